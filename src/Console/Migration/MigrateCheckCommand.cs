@@ -190,11 +190,6 @@ internal static class MigrateCheckCommand
             }
         }
 
-        if (progress.Answers.Where(s => s.ReadOnlyMode).Select(s => s.Server).ToList() is { Count: > 0 } readable)
-        {
-            report.Warning($"new server {string.Join(", ", readable)} has readonlymode.enabled: ClickHouse would use it before the switch, and could not write. Remove the option if ClickHouse is a client");
-        }
-
         if (progress.Servers.Count(s => !s.Server.Observer) == 1)
         {
             report.Warning("ZooKeeper's reconfig usually demands two voting servers, and the new ensemble has one: start more; otherwise all of ZooKeeper's servers must be stopped for the switch");

@@ -585,7 +585,6 @@ internal sealed class MigrationManager(
             Server = local.Id.Value,
             ClientPort = options.Servers.FirstOrDefault(s => s.Id == local.Id.Value)?.ClientPort ?? 0,
             MaxSessionTimeout = options.Replica.MaxSessionTimeout ?? options.Replica.TickTime * 20,
-            ReadOnlyMode = options.Replica.ReadOnlyMode,
         };
         if (store.Record is not { State: not MigrationState.None } record)
         {

@@ -53,7 +53,6 @@ public static class MigrationCallCodec
         writer.Int(status.ReconfigDelay);
         writer.Int(status.ClientPort);
         writer.Int(status.MaxSessionTimeout);
-        writer.Bool(status.ReadOnlyMode);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -78,6 +77,5 @@ public static class MigrationCallCodec
         ReconfigDelay = reader.Int(),
         ClientPort = reader.Int(),
         MaxSessionTimeout = reader.Int(),
-        ReadOnlyMode = reader.Bool(),
     };
 }

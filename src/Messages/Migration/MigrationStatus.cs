@@ -65,7 +65,4 @@ public sealed record MigrationStatus
 
     /// <summary>The longest session timeout in ms that the answering server grants.</summary>
     public int MaxSessionTimeout { get; init; }
-
-    /// <summary>Whether the answering server accepts read-only clients while it follows ZooKeeper.</summary>
-    public bool ReadOnlyMode { get; init; }
 }

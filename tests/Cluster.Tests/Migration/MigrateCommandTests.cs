@@ -74,7 +74,6 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         Assert.Equal(0, code);
         Assert.Contains("warning  no server accepts observers from this machine on its quorum port", output, StringComparison.Ordinal);
         Assert.Contains("new server 1 shortens session timeouts to 2000 ms: set maxSessionTimeout=15000 as in ZooKeeper", output, StringComparison.Ordinal);
-        Assert.Contains("warning  new server 3 has readonlymode.enabled: ClickHouse would use it before the switch", output, StringComparison.Ordinal);
         Assert.EndsWith($": {zooKeeper.Address},127.0.0.1:{ports[2]},127.0.0.1:{ports[5]},{string.Join(',', servers.ClientPorts.Select(p => $"127.0.0.1:{p}"))}\n", output, StringComparison.Ordinal);
         Assert.DoesNotContain("clientPort", output, StringComparison.Ordinal);
     }
@@ -244,7 +243,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
 
         internal static ServerConfiguration Configure(ServerConfiguration configuration) => configuration with
         {
-            Replica = configuration.Replica with { SuperDigest = "super:b8n9d90aGP2J8rOQe8IcvpL0hBM=", MinSessionTimeout = SessionTimeout, MaxSessionTimeout = SessionTimeout, ReadOnlyMode = configuration.Self.Value == 3 },
+            Replica = configuration.Replica with { SuperDigest = "super:b8n9d90aGP2J8rOQe8IcvpL0hBM=", MinSessionTimeout = SessionTimeout, MaxSessionTimeout = SessionTimeout },
         };
 
         internal Task<(int Code, string Output, string Error)> GkAsync(params string[] args) => Gk.RunAsync(Cluster.Address(["--auth", Administrator, .. args]));

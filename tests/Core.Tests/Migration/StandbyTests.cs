@@ -20,7 +20,7 @@ public sealed class StandbyTests
         var accepting = new TestClient(ensemble[1]).Connect(readOnly: true);
         var reader = new TestClient(ensemble[1]).Connect(password: StandbySession.Password.ToArray(), readOnly: true);
 
-        // A reply would tell the client that its session has expired. ClickHouse always accepts read-only sessions, and would keep one.
+        // A reply would tell the client that its session has expired. Read-only clients must wait for the first copy.
         const string Reason = "this server follows another ensemble, and serves no clients yet; try another server";
         Assert.Equal((Reason, Reason, Reason, null), (plain.CloseReason, attaching.CloseReason, accepting.CloseReason, reader.CloseReason));
         Assert.Empty(plain.ConnectResponse.Concat(attaching.ConnectResponse).Concat(accepting.ConnectResponse));
@@ -30,15 +30,44 @@ public sealed class StandbyTests
     }
 
     [Fact]
-    public void Read_only_clients_may_read_a_complete_copy_if_the_operator_allows_it()
+    public void Read_only_clients_may_read_a_complete_copy()
     {
-        var ensemble = new TestEnsemble(3, new ReplicaOptions { Standby = true, ReadOnlyMode = true }, elect: false);
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { Standby = true }, elect: false);
         var early = new TestClient(ensemble[1]).Connect(readOnly: true);
         Assert.Contains("serves no clients yet", early.CloseReason, StringComparison.Ordinal);
 
         ensemble[1].State.Replay(new Txn(Zxid.Of(new Epoch(1), 1), TxnKind.Application, TestTransactions.Create(ensemble[1].State.Tree, "/a")));
         Assert.Equal(ErrorCode.Ok, new TestClient(ensemble[1]).Connect(readOnly: true).Exists("/a").Error);
         Assert.Contains("serves no clients yet", new TestClient(ensemble[1]).Connect().CloseReason, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("/keeper/api_version")]
+    [InlineData("/keeper/feature_flags")]
+    public void ClickHouse_is_sent_to_another_server_although_it_accepts_read_only_sessions(string firstRead)
+    {
+        const string Address = "192.0.2.7";
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { Standby = true }, elect: false);
+        ensemble.Servers.ForEach(s => s.State.Replay(new Txn(Zxid.Of(new Epoch(1), 1), TxnKind.Application, TestTransactions.Create(s.State.Tree, "/a"))));
+        var first = new TestClient(ensemble[1], Address).Connect(readOnly: true);
+        first.Send(OpCode.GetData, Frames.PathWatch(firstRead, watch: false));
+        ensemble.Run();
+        Assert.Equal("this server follows another ensemble, and ClickHouse needs a session that can write; try another server", first.CloseReason);
+        Assert.Empty(first.Received);
+
+        var again = new TestClient(ensemble[1], Address).Connect(readOnly: true);
+        Assert.Contains("try another server", again.CloseReason, StringComparison.Ordinal);
+        Assert.Empty(again.ConnectResponse);
+
+        // Other addresses, .NET clients and the comparison of the trees are not affected.
+        TestClient[] others =
+        [
+            new TestClient(ensemble[1]).Connect(readOnly: true),
+            new TestClient(ensemble[1], Address, keptResults: 8).Connect(readOnly: true),
+            new TestClient(ensemble[1], Address).Connect(password: StandbySession.Password.ToArray(), readOnly: true),
+        ];
+        Assert.All(others, c => Assert.Equal(ErrorCode.Ok, c.Exists("/a").Error));
+        Assert.All(others[1..], c => Assert.Equal(ErrorCode.Ok, c.Error(OpCode.GetData, Frames.PathWatch(firstRead, watch: false))));
     }
 
     [Fact]

@@ -14,7 +14,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
     /// <summary>
     /// The number of moves to this product, each followed by one back; the number of nodes of 1,000 bytes, which are written all the time; and whether ZooKeeper allows its <c>reconfig</c>. If not, its servers use TLS and SASL.
     /// </summary>
-    public static TheoryData<int, int, bool> Moves => TestDepth.IsLong ? new() { { Requested ?? 10, 0, true }, { 3, 1_000_000, true }, { 1, 0, false } } : new() { { 1, 0, true } };
+    public static TheoryData<int, int, bool> Moves => TestDepth.IsLong ? new() { { Requested ?? 20, 0, true }, { 3, 1_000_000, true }, { 1, 0, false } } : new() { { 1, 0, true } };
 
     private static int? Requested => int.TryParse(Environment.GetEnvironmentVariable("GRAINKEEPER_MOVES"), out var moves) ? moves : null;
 
@@ -44,6 +44,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
         // Before they follow, the new servers would accept these clients.
         var hosts = withReconfig ? move.Hosts : move.FilteredHosts;
         using var clients = await MovingClients.StartAsync(hosts);
+        await ReadCopyAsync(move);
         using var others = TestDepth.IsLong ? await OtherClients.StartAsync(hosts, nodes, WritesPerSecond, retryTimeout: withReconfig ? 10 : 30) : null;
         for (var number = 1; number <= moves; number++)
         {
@@ -95,6 +96,10 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
         var used = move.ZooKeeper.ProcessorTimes().Zip(before, (now, then) => $"{(now - then).TotalSeconds:0.0}");
         output.WriteLine($"first copy: {watch.Elapsed.TotalSeconds:0.0} s; processor seconds of ZooKeeper's servers: {string.Join(", ", used)}; {(await move.GkAsync("migrate", "status")).Trim()}");
     }
+
+    /// <summary>A read-only client that knows only the new servers reads what was written to ZooKeeper, and cannot write.</summary>
+    private static async Task ReadCopyAsync(Move move) =>
+        Assert.EndsWith("ok", (await ChildProcess.RunAsync("/usr/bin/python3", [Ensemble.FileOf("kazoo", "readonly.py"), move.Ours.Hosts, "/moving/writes/1", "--copy"])).Trim(), StringComparison.Ordinal);
 
     /// <summary>Compares both trees, and reports how far the new servers are behind in the meantime.</summary>
     private async Task CompareAsync(Move move, bool withNodes)

@@ -2,6 +2,7 @@
 """A kazoo client without and with read_only=True while an ensemble has no quorum, and after the quorum has returned.
 
     readonly.py HOSTS PATH     (only one server of HOSTS runs; PATH exists and holds "before")
+    readonly.py HOSTS PATH --copy     (the servers follow another ensemble, which has PATH; prints "ok")
 
 Prints "READ-ONLY" if all checks without a quorum succeed. Then waits for a line on standard input, which reports that the quorum has returned, and prints "ok" once it can write.
 """
@@ -29,6 +30,16 @@ def refused(call, error):
     except error:
         return
     raise AssertionError(error.__name__ + ' expected')
+
+
+def read_copy(hosts, path):
+    client = KazooClient(hosts=hosts, timeout=6.0, read_only=True)
+    client.start(DEADLINE)
+    assert client.client_state == KeeperState.CONNECTED_RO, client.client_state
+    wait_for(lambda: client.exists(path), 'the node is copied')
+    refused(lambda: client.set(path, b'changed'), errors.NotReadOnlyCallError)
+    client.stop()
+    print('ok')
 
 
 def main(hosts, path):
@@ -60,4 +71,4 @@ def main(hosts, path):
 
 
 if __name__ == '__main__':
-    main(*sys.argv[1:])
+    (read_copy if '--copy' in sys.argv else main)(*sys.argv[1:3])

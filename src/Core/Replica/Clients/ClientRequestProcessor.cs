@@ -708,6 +708,12 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     {
         try
         {
+            if (client.MayBeClickHouse && IsStandby && _opener.ClickHouse.Recognizes(client, type, body))
+            {
+                _connections.Close(client, "this server follows another ensemble, and ClickHouse needs a session that can write; try another server");
+                return;
+            }
+
             _reads.Answer(client, xid, type, body);
         }
         catch (JuteFormatException)

@@ -42,6 +42,9 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Whether it is ClickHouse: it has read which of ClickHouse Keeper's features this server has. Its multiReads have other results, and may set watches.</summary>
     public bool UsesKeeperDialect { get; set; }
 
+    /// <summary>Whether it has a read-only session on a standby server, and <see cref="ClickHouseFilter"/> checks its reads.</summary>
+    public bool MayBeClickHouse { get; set; }
+
     /// <summary>Whether its last request waits for the host: for the log, or for the evaluation of a SASL token. Later frames wait in <see cref="EarlyFrames"/>.</summary>
     public bool AwaitsHost { get; set; }
 

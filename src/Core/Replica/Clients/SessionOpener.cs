@@ -14,7 +14,10 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
     private readonly SessionPasswordPolicy _passwords = new(options, state);
 
     /// <summary>Whether read-only clients may read what a standby server has copied.</summary>
-    private bool OffersCopy => options.ReadOnlyMode && state.LastApplied > Zxid.Zero && state.Tree.IsExact;
+    private bool OffersCopy => state.LastApplied > Zxid.Zero && state.Tree.IsExact;
+
+    /// <summary>The clients that a standby server refuses although they accept read-only sessions.</summary>
+    public ClickHouseFilter ClickHouse { get; } = new();
 
     /// <summary>Handles a client's ConnectRequest.</summary>
     /// <param name="client">The client.</param>
@@ -40,9 +43,9 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 
         client.RequestedReadOnly = request.ReadOnly;
         client.ConnectRequest = frame;
-        if (isStandby && !(request.ReadOnly == true && request.SessionId == 0 && (OffersCopy || offersReads || request.Password.SequenceEqual(StandbySession.Password))))
+        if (isStandby && !(request.ReadOnly == true && request.SessionId == 0 && (request.Password.SequenceEqual(StandbySession.Password) || ((OffersCopy || offersReads) && ClickHouse.Admit(client)))))
         {
-            // The client gets no answer, so it keeps its session and tries another server. Read-only sessions need the option, because some clients always accept them, and would stay here without being able to write.
+            // The client gets no answer, so it keeps its session and tries another server.
             connections.Close(client, "this server follows another ensemble, and serves no clients yet; try another server");
             return false;
         }
@@ -202,6 +205,46 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 
     private int Clamp(int timeout) => Math.Clamp(
         timeout, options.MinSessionTimeout ?? options.TickTime * 2, options.MaxSessionTimeout ?? options.TickTime * 20);
+}
+
+/// <summary>
+/// Keeps ClickHouse off a server that follows another ensemble. ClickHouse always accepts a read-only session, and would keep it without being able to write. Its ConnectRequest is like that of any read-only client, so
+/// it is recognized by its first read. That connection is closed, and further ones from its address are refused at once, which makes ClickHouse try the next server.
+/// </summary>
+internal sealed class ClickHouseFilter
+{
+    /// <summary>With more addresses, all are forgotten, and recognized again.</summary>
+    private const int MaxAddresses = 10_000;
+
+    private readonly HashSet<string> _addresses = [];
+
+    /// <summary>Whether a client may get a read-only session. If it may be ClickHouse, <see cref="Recognizes"/> checks its reads from now on.</summary>
+    public bool Admit(ConnectedClient client)
+    {
+        client.MayBeClickHouse = !client.IsNative && client.ReplyCacheSize == 0;
+        return !client.MayBeClickHouse || !_addresses.Contains(AddressOf(client));
+    }
+
+    /// <summary>Whether a read shows that an admitted client is ClickHouse.</summary>
+    /// <exception cref="JuteFormatException">The request is malformed.</exception>
+    public bool Recognizes(ConnectedClient client, OpCode type, ReadOnlySpan<byte> body)
+    {
+        var reader = new JuteReader(body);
+        if (type != OpCode.GetData || !KeeperFeatures.IsPath(PathWatchRequest.Read(ref reader).Path))
+        {
+            return false;
+        }
+
+        if (_addresses.Count == MaxAddresses)
+        {
+            _addresses.Clear();
+        }
+
+        _addresses.Add(AddressOf(client));
+        return true;
+    }
+
+    private static string AddressOf(ConnectedClient client) => client.Credentials.Identities is [{ Scheme: AuthSchemes.Ip } first, ..] ? first.Id : string.Empty;
 }
 
 /// <summary>The read-only sessions with which an administrator's tool reads a server that follows another ensemble.</summary>
