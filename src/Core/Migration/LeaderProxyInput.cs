@@ -10,10 +10,10 @@ public abstract record LeaderProxyInput
     {
     }
 
-    /// <summary>The replica has no leader: after its start, and whenever it has lost this one.</summary>
+    /// <summary>The replica has no leader. Reported after the replica starts, and whenever it loses this proxy as its leader.</summary>
     public sealed record ReplicaLooking : LeaderProxyInput;
 
-    /// <summary>The replica has lost its history. After <see cref="End"/> it can get it from this ensemble's leader; before, this input has no effect, and must be repeated.</summary>
+    /// <summary>The replica has lost its history. After <see cref="End"/> it can get the history from this ensemble's leader. Until then this input has no effect, and the host must repeat it.</summary>
     public sealed record ReplicaLost : LeaderProxyInput;
 
     /// <summary>The replica has sent a message to its leader.</summary>
@@ -22,17 +22,17 @@ public abstract record LeaderProxyInput
 
     /// <summary>The replica has applied a transaction.</summary>
     /// <param name="Zxid">The transaction.</param>
-    /// <param name="Hash">ZooKeeper's hash of the tree after it.</param>
+    /// <param name="Hash">The hash of the tree after the transaction, computed with ZooKeeper's algorithm.</param>
     public sealed record TreeHashed(Zxid Zxid, ulong Hash) : LeaderProxyInput;
 
     /// <summary>The answer to <see cref="LeaderProxyEffect.Connect"/>: a connection to ZooKeeper's leader is open.</summary>
     public sealed record Connected : LeaderProxyInput;
 
-    /// <summary>Bytes of ZooKeeper's leader.</summary>
+    /// <summary>Bytes have arrived from ZooKeeper's leader.</summary>
     /// <param name="Bytes">The bytes, which are copied.</param>
     public sealed record Received(ReadOnlyMemory<byte> Bytes) : LeaderProxyInput;
 
-    /// <summary>The connection has ended, or none was possible.</summary>
+    /// <summary>The connection has ended, or could not be opened.</summary>
     /// <param name="Reason">The reason.</param>
     public sealed record Disconnected(string Reason) : LeaderProxyInput;
 
@@ -40,8 +40,10 @@ public abstract record LeaderProxyInput
     /// <param name="Votes">Whether to acknowledge transactions.</param>
     public sealed record RoleChanged(bool Votes) : LeaderProxyInput;
 
-    /// <summary>Continue without ZooKeeper. <see cref="LeaderProxyEffect.Ended"/> follows when the replica may take part in elections. It can be repeated after a restart.</summary>
-    /// <param name="EpochOffset">The epoch that replaces <see cref="LeaderProxyOptions.SourceEpoch"/>, and later ones accordingly; above all epochs that ZooKeeper or earlier data of these servers have.</param>
+    /// <summary>Continue without ZooKeeper. The proxy emits <see cref="LeaderProxyEffect.Ended"/> when the replica may take part in elections. This input can be repeated after a restart.</summary>
+    /// <param name="EpochOffset">
+    /// The epoch to which <see cref="LeaderProxyOptions.SourceEpoch"/> is raised; later epochs rise by the same amount. It exceeds all epochs of ZooKeeper and of these servers' earlier data.
+    /// </param>
     public sealed record End(int EpochOffset) : LeaderProxyInput;
 
     /// <summary><see cref="ZooKeeperLeaderProxy.NextDeadline"/> has passed.</summary>
@@ -55,7 +57,9 @@ public abstract record LeaderProxyEffect : Effect
     {
     }
 
-    /// <summary>Find ZooKeeper's leader and connect to its quorum port. Answer <see cref="LeaderProxyInput.Connected"/>, or <see cref="LeaderProxyInput.Disconnected"/> after a pause.</summary>
+    /// <summary>
+    /// Find ZooKeeper's leader and connect to its quorum port. Answer with <see cref="LeaderProxyInput.Connected"/>, or, if that fails, with <see cref="LeaderProxyInput.Disconnected"/> after a pause.
+    /// </summary>
     public sealed record Connect : LeaderProxyEffect;
 
     /// <summary>Send bytes to ZooKeeper's leader.</summary>
@@ -72,11 +76,13 @@ public abstract record LeaderProxyEffect : Effect
     /// <summary>The replica has received a complete copy.</summary>
     /// <param name="Nodes">The number of nodes.</param>
     /// <param name="Sessions">The number of sessions.</param>
-    /// <param name="LargestBytes">The length of the longest data and path of a node.</param>
+    /// <param name="LargestBytes">The size in bytes of the largest node: its data and its path.</param>
     /// <param name="LargestPath">The path of that node.</param>
     public sealed record Copied(int Nodes, int Sessions, int LargestBytes, string LargestPath) : LeaderProxyEffect;
 
-    /// <summary>ZooKeeper's ensemble has ended: it has committed a server list with only the servers of this ensemble. All servers must stop following, also those that do not know it yet.</summary>
+    /// <summary>
+    /// ZooKeeper's ensemble has ended: it has committed a server list with only the servers of this ensemble. All servers must stop following, including those that have not received this commit.
+    /// </summary>
     /// <param name="Zxid">The last transaction that ZooKeeper has committed.</param>
     public sealed record SwitchCommitted(Zxid Zxid) : LeaderProxyEffect;
 
@@ -84,8 +90,8 @@ public abstract record LeaderProxyEffect : Effect
     public sealed record Ended : LeaderProxyEffect;
 
     /// <summary>Something prevents or delays the copy.</summary>
-    /// <param name="Text">What it is.</param>
-    /// <param name="IsLasting">Whether another copy of everything follows, and may fail for the same reason: it must not follow at once.</param>
+    /// <param name="Text">The description of the problem.</param>
+    /// <param name="IsLasting">Whether a new full copy is needed, which may fail for the same reason. The host must pause before it starts that copy.</param>
     public sealed record Problem(string Text, bool IsLasting) : LeaderProxyEffect;
 }
 
@@ -95,31 +101,31 @@ public sealed record LeaderProxyOptions
     /// <summary>This server.</summary>
     public required ServerId Self { get; init; }
 
-    /// <summary>The id under which this server joins ZooKeeper's ensemble, which has no such server: 1 to 254.</summary>
+    /// <summary>The id under which this server joins ZooKeeper's ensemble: 1 to 254, and not used by a ZooKeeper server.</summary>
     public required int SourceId { get; init; }
 
-    /// <summary>The ids under which the servers of this ensemble do.</summary>
+    /// <summary>The ids under which the servers of this ensemble join ZooKeeper's ensemble.</summary>
     public required IReadOnlySet<int> NewServers { get; init; }
 
     /// <summary>The interval of heartbeats to the replica. Default 250.</summary>
     public int HeartbeatInterval { get; init; } = 250;
 
-    /// <summary>The silence after which ZooKeeper's leader is abandoned. It sends a ping each half tick. Default 15,000.</summary>
+    /// <summary>The proxy disconnects if it receives nothing from ZooKeeper's leader for this long. The leader sends a ping every half tick. Default 15,000.</summary>
     public int SourceTimeout { get; init; } = 15_000;
 
     /// <summary>The maximum number of bytes that were sent to the replica and are not on its disk. Default 64 MiB.</summary>
     public long MaxBytesInTransit { get; init; } = 64L * 1024 * 1024;
 
-    /// <summary>The maximum size of the transactions that ZooKeeper may carry out while it sends its state. They are held in memory. Default 1 GiB.</summary>
+    /// <summary>The maximum total size of the transactions that ZooKeeper executes while it sends its snapshot. The proxy holds them in memory. Default 1 GiB.</summary>
     public long MaxTailBytes { get; init; } = 1024L * 1024 * 1024;
 
     /// <summary>The largest transaction that the storage accepts, in bytes. Default 32 MiB.</summary>
     public int MaxTxnBytes { get; init; } = 32 * 1024 * 1024;
 
-    /// <summary>ZooKeeper's epoch when the migration began. Leaders of earlier ones are refused.</summary>
+    /// <summary>ZooKeeper's epoch when the migration began. The proxy refuses leaders of earlier epochs.</summary>
     public int SourceEpoch { get; init; }
 
-    /// <summary>The epoch from which ZooKeeper is refused.</summary>
+    /// <summary>The proxy refuses leaders of this epoch and of later ones.</summary>
     public int MaxEpoch { get; init; } = int.MaxValue / 2;
 }
 

@@ -24,7 +24,7 @@ internal enum QuorumPacketType
     InformAndActivate = 19,
 }
 
-/// <summary>A packet between ZooKeeper's leader and a learner. It has no length in front, so it must be decoded to find its end.</summary>
+/// <summary>A packet between ZooKeeper's leader and a learner. It has no length prefix, so it must be decoded to find its end.</summary>
 /// <param name="type">The type.</param>
 /// <param name="zxid">The zxid to which it refers.</param>
 /// <param name="data">The data; empty for null.</param>
@@ -85,7 +85,9 @@ internal readonly ref struct QuorumPacket(QuorumPacketType type, long zxid, Read
     }
 }
 
-/// <summary>Reads jute values from a stream of which only a part has arrived. Each method returns false if the value is incomplete; the caller then repeats everything later.</summary>
+/// <summary>
+/// Reads jute values from a partly received stream. Each method returns false if the value is incomplete. The caller then reads the whole record again when more bytes have arrived.
+/// </summary>
 /// <param name="received">The part that has arrived.</param>
 internal ref struct PartialJuteReader(ReadOnlySpan<byte> received)
 {
@@ -118,7 +120,7 @@ internal ref struct PartialJuteReader(ReadOnlySpan<byte> received)
         return true;
     }
 
-    /// <exception cref="JuteFormatException">The length is negative, except −1 for null, or above the limit.</exception>
+    /// <exception cref="JuteFormatException">The length is above the limit, or negative and not −1 (null).</exception>
     public bool TryBuffer(int limit, out ReadOnlySpan<byte> value, out bool isNull)
     {
         value = default;

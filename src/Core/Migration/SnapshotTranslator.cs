@@ -8,8 +8,8 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Migration;
 
 /// <summary>
-/// Translates the state that ZooKeeper's leader sends (SNAP) to slices of this program's state, as it arrives. The state is fuzzy: it may already contain later transactions. Only the leader's next packets show
-/// up to which one, so the last slice follows with <see cref="Complete"/>.
+/// Translates the snapshot that ZooKeeper's leader sends (SNAP) to slices of GrainKeeper's state, as it arrives. The snapshot is fuzzy: it may already contain changes of later
+/// transactions. Only the leader's next packets identify the last of these transactions, so <see cref="Complete"/> produces the last slice afterwards.
 /// </summary>
 internal sealed class SnapshotTranslator
 {
@@ -42,7 +42,7 @@ internal sealed class SnapshotTranslator
     /// <summary>The number of sessions.</summary>
     public int Sessions => _sessions.Count;
 
-    /// <summary>The length of the longest data and path of a node, in bytes, and its path.</summary>
+    /// <summary>The largest node: the size of its data and path in bytes, and its path.</summary>
     public (int Bytes, string Path) Largest { get; private set; }
 
     /// <summary>Whether the whole state was read.</summary>
@@ -51,8 +51,8 @@ internal sealed class SnapshotTranslator
     /// <summary>Reads as much as has arrived.</summary>
     /// <param name="input">The stream.</param>
     /// <param name="slices">Receives the completed slices.</param>
-    /// <exception cref="JuteFormatException">The bytes are not a state.</exception>
-    /// <exception cref="NotTransferableException">This program cannot hold a part of the state.</exception>
+    /// <exception cref="JuteFormatException">The bytes are not a snapshot.</exception>
+    /// <exception cref="NotTransferableException">GrainKeeper cannot store a part of the snapshot.</exception>
     public void Read(ReceivedStream input, List<ReadOnlyMemory<byte>> slices)
     {
         while (_stage != Stage.Complete)
@@ -68,10 +68,10 @@ internal sealed class SnapshotTranslator
     }
 
     /// <summary>Returns the last slices.</summary>
-    /// <param name="fuzzyUntil">The last transaction of which the state may contain a part.</param>
+    /// <param name="fuzzyUntil">The last transaction whose changes may be in the snapshot.</param>
     public IReadOnlyList<ReadOnlyMemory<byte>> Complete(Zxid fuzzyUntil)
     {
-        // A session that began while the state was copied may be missing, although its nodes are included. Without it they would never be deleted.
+        // A session that was created during the copy may be missing, although its ephemeral nodes are included. Without the session these nodes would never be deleted.
         foreach (var owner in _owners)
         {
             _sessions.TryAdd(owner, MaxSessionTimeout);
@@ -228,7 +228,7 @@ internal sealed class SnapshotTranslator
             _owners.Add(owner.Value);
         }
 
-        // ACLs are written first. That of a node that was created or changed after that is missing (ZOOKEEPER-4846), and follows with the transaction.
+        // ZooKeeper writes the ACLs before the nodes. If a node was created or changed in between, its ACL is missing (ZOOKEEPER-4846). The transaction that follows the snapshot supplies it.
         _tree.Add(path, owner.Kind, owner.Value, data, isNull, _acls.GetValueOrDefault(acl) ?? new AclList([]), stat);
     }
 
@@ -241,7 +241,7 @@ internal sealed class SnapshotTranslator
         }
     }
 
-    /// <summary>All sessions. Each is listed twice, which marks it as one of ZooKeeper.</summary>
+    /// <summary>Encodes all sessions. Each is listed twice, which marks it as created by ZooKeeper.</summary>
     private ReadOnlyMemory<byte> SessionSlice()
     {
         var slice = new ArrayBufferWriter<byte>(64 + (_sessions.Count * 24));
@@ -262,7 +262,7 @@ internal sealed class SnapshotTranslator
 internal static class OwnNodes
 {
     /// <summary>Whether the node is the server list.</summary>
-    /// <exception cref="NotTransferableException">The node is at the path of this program's list of trees.</exception>
+    /// <exception cref="NotTransferableException">The node conflicts with GrainKeeper's list of trees.</exception>
     public static bool Contains(ReadOnlySpan<byte> path)
     {
         NotTransferableException.Check(
@@ -271,7 +271,7 @@ internal static class OwnNodes
     }
 }
 
-/// <summary>ZooKeeper has something that this program cannot hold. The message names it and the remedy. Another attempt fails in the same way until it is changed there.</summary>
+/// <summary>ZooKeeper has data that GrainKeeper cannot store. The message names the data and the remedy. A retry fails in the same way until the data is changed in ZooKeeper.</summary>
 internal sealed class NotTransferableException(string message) : Exception(message)
 {
     public static void Check(bool condition, string message)

@@ -6,14 +6,15 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Migration;
 
-/// <summary>A transaction of ZooKeeper in this program's format.</summary>
+/// <summary>A ZooKeeper transaction in GrainKeeper's format.</summary>
 /// <param name="Txn">The transaction, with ZooKeeper's zxid.</param>
-/// <param name="TreeHash">ZooKeeper's hash of the tree after it, if it sends one.</param>
+/// <param name="TreeHash">ZooKeeper's hash of the tree after the transaction; null if ZooKeeper sends none.</param>
 /// <param name="Servers">For a reconfiguration: ZooKeeper's new server list; otherwise null.</param>
 internal readonly record struct TranslatedTxn(Txn Txn, ulong? TreeHash, byte[]? Servers);
 
 /// <summary>
-/// Translates transactions of ZooKeeper. Every one stays a transaction with the same zxid, also if it changes nothing here: ZAB needs each counter, and clients compare zxids.
+/// Translates ZooKeeper's transactions. Each becomes one transaction with the same zxid, even if it changes nothing
+/// in this ensemble, because ZAB allows no gaps in the counters and clients compare zxids.
 /// </summary>
 internal sealed class TxnTranslator(int maxBytes)
 {
@@ -21,7 +22,7 @@ internal sealed class TxnTranslator(int maxBytes)
 
     /// <summary>Translates a transaction.</summary>
     /// <exception cref="JuteFormatException">The bytes are not a transaction.</exception>
-    /// <exception cref="NotTransferableException">This program cannot hold it.</exception>
+    /// <exception cref="NotTransferableException">GrainKeeper cannot store the transaction.</exception>
     public TranslatedTxn Translate(ReadOnlySpan<byte> bytes)
     {
         var source = new ZooKeeperTxnReader(bytes);
@@ -43,7 +44,7 @@ internal sealed class TxnTranslator(int maxBytes)
             }
             else if (type != OpCode.Multi)
             {
-                // The server list is this ensemble's own. A change of its ACL there changes nothing here.
+                // This ensemble has its own server list, so a change of the ACL of ZooKeeper's list has no effect.
                 writer.Error(ErrorCode.Ok);
             }
         }
@@ -75,7 +76,7 @@ internal sealed class TxnTranslator(int maxBytes)
                 writer.SetAcl(operation.Path, AclOf(operation), operation.Version);
                 break;
             case OpCode.Check:
-                // ZooKeeper logs the version after the one that it has checked.
+                // ZooKeeper logs the checked version plus one, so the version is not checked again.
                 writer.Check(operation.Path, -1);
                 break;
             case OpCode.CreateSession:

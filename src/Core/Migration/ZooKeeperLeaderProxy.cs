@@ -8,19 +8,23 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Migration;
 
 /// <summary>
-/// Makes this server's replica follow the leader of a ZooKeeper ensemble. Towards ZooKeeper it is a learner that no configuration lists: an observer, or for the switch a follower. Towards the replica it is the leader. So
-/// the replica is an ordinary learner of ZAB, with its log, snapshots and recovery. It is a deterministic state machine without clock, thread or I/O.
+/// Makes this server's replica follow the leader of a ZooKeeper ensemble. To ZooKeeper, the proxy is a learner that no configuration lists: an observer, or a follower during the switch. To the
+/// replica, the proxy is the leader, so the replica is an ordinary ZAB learner with its log, snapshots and recovery. The proxy is a deterministic state machine without clock, thread or I/O.
 /// </summary>
 /// <remarks>
-/// <para>The replica promises ZooKeeper's epochs and logs its transactions under their zxids. Both sides are synchronized together, and anew after each lost connection:</para>
+/// <para>The replica promises ZooKeeper's epochs and logs ZooKeeper's transactions under their original zxids. On each new connection, the proxy synchronizes with both sides at the same time:</para>
 /// <list type="number">
-/// <item>ZooKeeper's leader sends its epoch. Only then the replica gets this proxy as its leader, promises the epoch, and reports the end of its log, which goes to ZooKeeper.</item>
-/// <item>DIFF, TRUNC and SNAP are translated as they arrive. A copied state is fuzzy. NEWLEADER shows up to which transaction, because ZooKeeper's leader queues it when the copy is complete.</item>
-/// <item>After UPTODATE everything is committed, and the replica applies it. Later transactions are committed when they arrive (INFORM), or as a follower by COMMIT, after the replica has acknowledged them from its own disk.</item>
+/// <item>ZooKeeper's leader sends its epoch. Only then does the proxy become the replica's leader. The replica promises the epoch and reports its last zxid, which the proxy forwards to ZooKeeper.</item>
+/// <item>The proxy translates DIFF, TRUNC and SNAP as they arrive. A snapshot is fuzzy up to the last transaction before NEWLEADER, because ZooKeeper's leader queues NEWLEADER when the snapshot is complete.</item>
+/// <item>
+/// After UPTODATE the whole history is committed, and the replica applies it. An observer commits each later transaction when it
+/// arrives (INFORM). A follower acknowledges it once it is on the replica's disk, and commits it on COMMIT.
+/// </item>
 /// </list>
 /// <para>
-/// <b>The switch.</b> A committed <c>reconfig</c> that names only the new servers ends ZooKeeper's ensemble: its leader commits nothing more, and each quorum of the new servers has everything that it has committed. From then on
-/// the new servers continue by ZAB itself. <see cref="LeaderProxyInput.End"/> raises the epoch of the replica's history by the same number on each server, which keeps their order and exceeds every epoch that ZooKeeper or an earlier ensemble of these servers could use.
+/// <b>The switch.</b> A committed <c>reconfig</c> that names only the new servers ends ZooKeeper's ensemble. Its leader commits nothing more, and every quorum of the new servers has all
+/// committed transactions. The new servers then run ZAB among themselves. <see cref="LeaderProxyInput.End"/> raises the epoch of the replica's history by the same amount on each server.
+/// This preserves the order of the histories, and the new epochs exceed every epoch that ZooKeeper or an earlier ensemble of these servers could use.
 /// </para>
 /// </remarks>
 public sealed class ZooKeeperLeaderProxy
@@ -100,7 +104,7 @@ public sealed class ZooKeeperLeaderProxy
         Serving,
     }
 
-    /// <summary>Whether the host may pass more of what it has received. Otherwise it must keep it until a later step changes this.</summary>
+    /// <summary>Whether the host may pass on more received bytes. While this is false, the host must buffer them; a later step can make it true again.</summary>
     public bool AcceptsInput => _chunks - _chunksReceived < MaxChunksInTransit
         && (_source != Connection.UpToDate || _bytesInTransit < (_replica == Learner.Serving ? _options.MaxBytesInTransit : _options.MaxTailBytes));
 
@@ -153,7 +157,7 @@ public sealed class ZooKeeperLeaderProxy
                 _replica = Learner.Looking;
                 if (_source > Connection.AwaitingReplica)
                 {
-                    // ZooKeeper's leader continues from the position that the replica had reported. It has another one now.
+                    // ZooKeeper's leader continues from the position that the replica reported earlier, but that position has changed.
                     Close("the replica starts again", effects);
                 }
 
@@ -173,7 +177,7 @@ public sealed class ZooKeeperLeaderProxy
                 Decode(effects);
                 break;
             case LeaderProxyInput.ReplicaLost when _epochOffset is not null && !_hasEnded:
-                // It has no history that could enter another epoch, and gets it from this ensemble's leader.
+                // The replica has no history whose epoch could be raised. It gets the history from this ensemble's leader.
                 Finish(effects);
                 break;
             case LeaderProxyInput.Disconnected(var reason) when _source != Connection.None:
@@ -204,7 +208,7 @@ public sealed class ZooKeeperLeaderProxy
                 Tick(now, effects);
                 break;
             default:
-                // It concerns a connection that has ended.
+                // The input belongs to a connection that has ended.
                 break;
         }
 
@@ -229,7 +233,7 @@ public sealed class ZooKeeperLeaderProxy
         }
     }
 
-    /// <summary>The replica has no leader, and no connection exists: connects to ZooKeeper, or ends.</summary>
+    /// <summary>Connects to ZooKeeper, or after the switch becomes the replica's leader to raise its epoch. Called when the replica has no leader and no connection exists.</summary>
     private void Continue(List<Effect> effects)
     {
         if (_epochOffset is null)
@@ -259,14 +263,14 @@ public sealed class ZooKeeperLeaderProxy
         BinaryPrimitives.WriteInt32BigEndian(data[8..], QuorumPacket.ProtocolVersion);
         BinaryPrimitives.WriteInt64BigEndian(data[12..], 0);
 
-        // A leader waits only a short time until a follower has written a copy to its disk.
+        // If a copy is needed, join as an observer: ZooKeeper's leader waits only a short time for a follower to write a snapshot to disk.
         _isFollower = _votes && !_needsCopy;
 
-        // Accepted epoch 0 and configuration 0 never influence ZooKeeper's ensemble.
+        // With accepted epoch 0 and configuration version 0, this learner cannot influence ZooKeeper's ensemble.
         SendToSource(_isFollower ? QuorumPacketType.FollowerInfo : QuorumPacketType.ObserverInfo, 0, data, effects);
     }
 
-    /// <summary>Connects again if the server has to join as a follower, or to observe again.</summary>
+    /// <summary>Reconnects if the server must change between observer and follower.</summary>
     private void ChangeRole(List<Effect> effects)
     {
         if (_source >= Connection.AwaitingEpoch && _isFollower != _votes)
@@ -333,7 +337,7 @@ public sealed class ZooKeeperLeaderProxy
                 CopyAsObserver(effects);
                 break;
             case QuorumPacketType.Trunc when _source == Connection.AwaitingSync && packet.Zxid < _oldest.Value:
-                // The log does not reach back so far.
+                // The replica's log does not reach back to this zxid.
                 _needsCopy = true;
                 Disconnect($"the log cannot be truncated after 0x{packet.Zxid:x}: the whole state is needed", effects);
                 break;
@@ -403,7 +407,7 @@ public sealed class ZooKeeperLeaderProxy
         }
     }
 
-    /// <summary>The replica's log will equal ZooKeeper's up to a transaction, which is committed.</summary>
+    /// <summary>Starts the synchronization at a committed transaction, up to which the replica's log will equal ZooKeeper's.</summary>
     private void Begin(Zxid last)
     {
         _lastReceived = _lastSent = _committed = last;
@@ -432,7 +436,7 @@ public sealed class ZooKeeperLeaderProxy
         var translated = _txns.Translate(bytes);
         var txn = translated.Txn;
 
-        // A copied state already contains the first ones.
+        // Skip transactions that the snapshot already contains.
         if (txn.Zxid > _lastReceived)
         {
             if (translated.TreeHash is { } hash)
@@ -467,14 +471,14 @@ public sealed class ZooKeeperLeaderProxy
         _committed = Later(_committed, zxid < _lastReceived ? zxid : _lastReceived);
         if (zxid > _proposedSwitch)
         {
-            // The operator has revived ZooKeeper after an interrupted switch. Nothing is committed after a complete one.
+            // Nothing is committed after a complete switch. So this switch was interrupted, and the operator has put ZooKeeper back into service.
             _proposedSwitch = null;
         }
 
         ReportSource(zxid);
     }
 
-    /// <summary>ZooKeeper has a transaction. A leader without one reports counter 0, and what follows the switch is never committed.</summary>
+    /// <summary>Records ZooKeeper's latest zxid in the status. Ignores counter 0, which a leader reports before its first transaction, and zxids after the switch, which are never committed.</summary>
     private void ReportSource(Zxid zxid)
     {
         if (zxid.Counter > 0)
@@ -487,7 +491,7 @@ public sealed class ZooKeeperLeaderProxy
     {
         if (_source == Connection.ReceivingTail)
         {
-            // The leader has queued everything that the state may contain before this packet.
+            // The leader queues this packet after all transactions that the snapshot may contain.
             _slices.AddRange(_snapshot!.Complete(_committed));
             SendSlices(isLast: true, effects);
             _needsCopy = false;
@@ -504,7 +508,7 @@ public sealed class ZooKeeperLeaderProxy
         Send(new ZabMessage.NewLeader(_epoch, _historyEnd), effects);
         if (!_isFollower)
         {
-            // The leader does not rely on an observer's disk, and would close the connection if this one needs long for a copied state.
+            // Acknowledge at once: the leader does not rely on an observer's disk, and would close the connection if writing the snapshot took too long.
             AcknowledgeLeader(effects);
         }
     }
@@ -565,7 +569,7 @@ public sealed class ZooKeeperLeaderProxy
         _slices.Clear();
     }
 
-    /// <summary>Sends the decoded transactions together, and how far they are committed.</summary>
+    /// <summary>Sends the decoded transactions to the replica in one batch, followed by the commit position.</summary>
     private void FlushProposals(List<Effect> effects)
     {
         if (_channel is null)
@@ -581,7 +585,7 @@ public sealed class ZooKeeperLeaderProxy
         }
     }
 
-    /// <summary>Sends transactions to the replica. Before NEWLEADER these are only committed ones: they form the history that the replica makes durable first. Others may follow it.</summary>
+    /// <summary>Sends transactions to the replica. Before NEWLEADER it sends only committed ones, which form the history that the replica makes durable first. Uncommitted ones wait until after NEWLEADER.</summary>
     private void SendProposals(List<Effect> effects)
     {
         var count = _source >= Connection.AwaitingUpToDate ? _toSend.Count : _source == Connection.ReceivingLog ? _toSend.FindLastIndex(t => t.Zxid <= _committed) + 1 : 0;
@@ -594,7 +598,7 @@ public sealed class ZooKeeperLeaderProxy
         }
     }
 
-    /// <summary>The next message allows the replica to apply transactions. Then it can no longer discard them.</summary>
+    /// <summary>Records the commit position that the next message carries. Once the replica has applied these transactions, it can no longer discard them.</summary>
     private void MarkCommitted(Zxid upTo)
     {
         _commitSent = upTo;
@@ -664,7 +668,7 @@ public sealed class ZooKeeperLeaderProxy
             return;
         }
 
-        // After a truncation that was not possible, the histories have no known common transaction.
+        // If the replica could not truncate its log as requested, the two histories have no known common transaction.
         _needsCopy |= _truncatedTo < position.LastZxid;
         _truncatedTo = null;
         var hasHistory = position.CurrentEpoch > Epoch.None && position.LastZxid > Zxid.Zero && !_needsCopy;
@@ -681,7 +685,7 @@ public sealed class ZooKeeperLeaderProxy
         SendToSource(QuorumPacketType.AckEpoch, hasHistory ? position.LastZxid.Value : NoZxid, epoch, effects);
     }
 
-    /// <summary>Makes the replica enter the epoch with which its history takes part in this ensemble's elections. A replica without a complete history gets it from the next leader.</summary>
+    /// <summary>Makes the replica enter the raised epoch, with which it takes part in this ensemble's elections. A replica without a complete history gets the history from the next leader.</summary>
     private void EnterLastEpoch(ZabMessage.AckEpoch position, int offset, List<Effect> effects)
     {
         if (position.CurrentEpoch == Epoch.None || position.CurrentEpoch.Value >= offset)
@@ -690,7 +694,8 @@ public sealed class ZooKeeperLeaderProxy
         }
         else if (_lastEpoch is null)
         {
-            // A crash may have left it promised but not entered. A higher promise is impossible, and must never raise the epoch: all servers raise theirs alike, so that the longest history wins the election.
+            // Start from the current epoch, not the promised one: after a crash the replica may have promised the raised epoch without entering it. A higher promise is
+            // impossible, and must never raise the epoch. All servers raise their epochs by the same amount, so that the longest history wins the election.
             _lastEpoch = new Epoch(offset + position.CurrentEpoch.Value - _options.SourceEpoch);
             Abandon("its epoch is known", effects);
         }
