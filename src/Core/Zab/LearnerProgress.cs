@@ -19,13 +19,13 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
         /// <summary>The leader searches its log for the last transaction that both histories have.</summary>
         Searching,
 
-        /// <summary>The leader sends its state.</summary>
+        /// <summary>The leader sends a snapshot.</summary>
         SendingState,
 
         /// <summary>The leader reads the transactions that the learner lacks from the log.</summary>
         ReadingLog,
 
-        /// <summary>The learner was sent the whole history and receives new proposals, but has not acknowledged the epoch.</summary>
+        /// <summary>The leader has sent the whole history and sends new proposals, but the learner has not acknowledged the epoch.</summary>
         NewLeaderSent,
 
         /// <summary>The learner has acknowledged the epoch: its history and epoch are durable.</summary>
@@ -50,25 +50,26 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>Whether the learner keeps only the end of the log.</summary>
     public bool IsWitness { get; } = info.Witness;
 
-    /// <summary>On a witness: its log has all transactions after this one.</summary>
+    /// <summary>If the learner is a witness: its log has all transactions after this one.</summary>
     public Zxid LogStart { get; set; }
 
-    /// <summary>Whether this server is taking the learner's history, and cannot lead without the rest of it.</summary>
+    /// <summary>Whether this server is fetching the learner's history, and cannot lead until it has all of it.</summary>
     public bool IsHistoryNeeded { get; set; }
 
     public Stage State { get; set; } = Stage.Joined;
 
     public long LastMessageAt { get; set; } = now;
 
-    /// <summary>The last zxid of the learner's log when it joined, and the lowest one to which it can truncate the log.</summary>
+    /// <summary>The last zxid of the learner's log when it joined.</summary>
     public Zxid LastZxid { get; set; }
 
+    /// <summary>The lowest zxid to which the learner can truncate its log.</summary>
     public Zxid OldestZxid { get; set; }
 
     /// <summary>The last transaction that was sent to the learner or that it already had.</summary>
     public Zxid Sent { get; set; }
 
-    /// <summary>The last transaction sent at the time <c>At</c>. The mark is renewed when the learner has that transaction on disk.</summary>
+    /// <summary>The last transaction that had been sent at time <c>At</c>. Updated when the learner has that transaction on disk.</summary>
     public (Zxid Sent, long At) BacklogMark { get; set; }
 
     /// <summary>The number of heartbeats sent to the learner and the number that it has answered.</summary>
@@ -77,7 +78,7 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <inheritdoc cref="Pings"/>
     public long Pongs { get; set; }
 
-    /// <summary>The number of heartbeats sent at the time <c>At</c>. The mark is renewed when the learner has answered them.</summary>
+    /// <summary>The number of heartbeats that had been sent at time <c>At</c>. Updated when the learner has answered them.</summary>
     public (long Pings, long At) HeartbeatMark { get; set; }
 
     /// <summary>The monotonic ms at which the learner last acknowledged further transactions.</summary>
@@ -89,13 +90,16 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>Monotonic ms since which <see cref="ProposalBroadcast"/> defers transactions to the learner; null if it has been sent everything.</summary>
     public long? DeferredSince { get; set; }
 
-    /// <summary>Whether the learner and the leader form a quorum, and the committed configuration to which that applies.</summary>
+    /// <summary>Caches whether the learner and the leader form a quorum, with the committed configuration for which this was computed.</summary>
     public (QuorumConfiguration Of, bool IsQuorum)? QuorumWithLeader { get; set; }
 
     /// <summary>The last zxid of the history that the learner acknowledges with the epoch.</summary>
     public Zxid HistoryEnd { get; set; }
 
-    /// <summary>Monotonic ms since which the learner waits for a state that cannot be sent before the epoch is established, or null.</summary>
+    /// <summary>
+    /// The monotonic time in ms since which the learner has waited for a snapshot that cannot be
+    /// sent before the epoch is established; null if it is not waiting.
+    /// </summary>
     public long? SnapshotAwaitedSince { get; set; }
 
     /// <summary>The id of the log read in progress for the learner, or 0.</summary>
@@ -106,18 +110,18 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
 
     public long BytesRead { get; set; }
 
-    /// <summary>Whether a state was sent on this channel. After that, missing transactions can come only from the log.</summary>
+    /// <summary>Whether a snapshot was sent on this channel. After that, missing transactions can come only from the log.</summary>
     public bool SnapshotSent { get; set; }
 
-    /// <summary>The search for the last common transaction in the leader's log; null if there is none in progress.</summary>
+    /// <summary>The search for the last common transaction in the leader's log; null if no search is in progress.</summary>
     public LogSearch? Search { get; set; }
 
-    /// <summary>The last confirmation round in which the learner was asked, and the last one that it has confirmed.</summary>
+    /// <summary>The last confirmation round that the leader sent to the learner, and the last one that the learner has confirmed.</summary>
     public (long Asked, long Answered) Confirmation { get; set; }
 
     public IStateReader? Reader { get; set; }
 
-    /// <summary>The chunks of the state in progress; null if no state was sent.</summary>
+    /// <summary>The chunks of the snapshot that is being sent; null if no snapshot was sent.</summary>
     public SnapshotChunkWindow? Chunks { get; set; }
 
     public bool IsLive => State >= Stage.NewLeaderSent;

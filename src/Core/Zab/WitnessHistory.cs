@@ -3,13 +3,17 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>
-/// On an elected leader, before it enters its epoch: takes the transactions that it lacks from the witness. The witness may have the most recent history of the quorum, but cannot lead.
+/// Fetches missing transactions from the witness. Runs on an elected leader before it enters its epoch. The witness may have the most recent history of the quorum, but cannot lead.
 /// </summary>
 /// <remarks>
-/// <para>The leader asks for the transactions after its own last one, a part at a time. If the witness does not have that one, another leader has replaced the end of this server's log, so this server truncates it first.</para>
 /// <para>
-/// The witness's promise counts only when this server has its whole history on disk. If a quorum promises the epoch without the witness, the witness is omitted: everything that was committed is in the log with which
-/// this server was elected. The same applies if the witness disconnects, or no longer has the transactions. After a truncation, or if another server of that quorum has more than that log, this server needs the witness.
+/// The leader requests the transactions after its own last one, in batches. If the witness does not have that last
+/// transaction, another leader has replaced the end of this server's log, so this server truncates its log first.
+/// </para>
+/// <para>
+/// The witness's promise counts only when this server has the witness's whole history on disk. This server continues without the witness if the other servers that promise the epoch
+/// form a quorum, because then the log with which it was elected contains all committed transactions. It does the same if the witness disconnects or no longer has the transactions.
+/// However, the witness is required if this server has truncated its log, or if another server of that quorum has a more recent history than that log.
 /// </para>
 /// </remarks>
 internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
@@ -26,7 +30,7 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
         Unused,
         Receiving,
 
-        /// <summary>This server reads its own log for the last transaction before the present epoch's.</summary>
+        /// <summary>This server searches its own log for the last transaction of an earlier epoch than that of its last entry.</summary>
         Scanning,
         Writing,
         Complete,
@@ -35,7 +39,7 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
     /// <summary>Whether transactions are missing, or not on disk yet.</summary>
     public bool IsPending => _state is State.Receiving or State.Scanning or State.Writing;
 
-    /// <summary>The history that this server has, or will have when it is no longer <see cref="IsPending"/>: the epoch and the last zxid.</summary>
+    /// <summary>The epoch and the last zxid of this server's history. While <see cref="IsPending"/>, the values that it will have afterwards.</summary>
     public (Epoch Epoch, Zxid Last) End { get; private set; } = (peer.History.CurrentEpoch, peer.History.LastLogged);
 
     /// <summary>The witness, once its history is needed.</summary>
@@ -51,7 +55,7 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
     /// <summary>Records the history of a server whose promise counts.</summary>
     public void Count(Epoch epoch, Zxid last) => _longestCounted = (epoch, last).CompareTo(_longestCounted) > 0 ? (epoch, last) : _longestCounted;
 
-    /// <summary>Begins to take the history of a witness that has more than this server.</summary>
+    /// <summary>Starts to fetch the history of a witness that is ahead of this server.</summary>
     public void Begin(LearnerProgress witness, ZabMessage.AckEpoch m, List<Effect> effects)
     {
         if (Witness is not null)
@@ -66,12 +70,12 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
     }
 
     /// <summary>Handles an answer of the witness.</summary>
-    /// <returns>The problem, if the witness is at fault; otherwise null.</returns>
+    /// <returns>A description of the error if the witness's answer is invalid; otherwise null.</returns>
     public string? OnPart(ZabMessage.HistoryPart m, List<Effect> effects)
     {
         if (_state == State.Complete)
         {
-            // The witness was omitted in the meantime.
+            // This server has since decided to continue without the witness.
             return null;
         }
 
@@ -102,7 +106,7 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
         return null;
     }
 
-    /// <summary>Handles a part of this server's own log.</summary>
+    /// <summary>Handles the result of a read of this server's own log.</summary>
     public void OnLogRead(IReadOnlyList<Txn>? txns, List<Effect> effects)
     {
         ReadId = 0;
@@ -121,8 +125,8 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
         }
     }
 
-    /// <summary>Counts the promise of the witness, once this server has its whole history on disk.</summary>
-    /// <returns>Whether it counts from now on.</returns>
+    /// <summary>Counts the witness's promise once this server has the witness's whole history on disk.</summary>
+    /// <returns>Whether this call has counted the promise.</returns>
     public bool TryComplete(List<Effect> effects)
     {
         if (_state != State.Writing || !History.IsDiskIdle)
@@ -141,7 +145,7 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
         return true;
     }
 
-    /// <summary>Called when a quorum has promised the epoch. If the witness does not belong to it yet, it is omitted, provided that this is safe.</summary>
+    /// <summary>Called when a quorum has promised the epoch. If the witness's promise does not count yet, continues without the witness where that is safe.</summary>
     /// <returns>Whether this server has all transactions that it needs, on its disk.</returns>
     public bool TrySettle()
     {
@@ -181,8 +185,8 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
         Witness!.Channel.Send(new ZabMessage.HistoryRequest(_asked), effects);
     }
 
-    /// <summary>Truncates this server's log. Everything after a zxid is not in the history of the witness.</summary>
-    /// <param name="common">The last common zxid, or one with counter 0 if the witness has nothing of that epoch.</param>
+    /// <summary>Truncates this server's log to the last transaction that the witness's history also contains.</summary>
+    /// <param name="common">The last common zxid, or a zxid with counter 0 if the witness has no transaction of that epoch.</param>
     /// <param name="effects">Receives the effects.</param>
     private void FindCommon(Zxid common, List<Effect> effects)
     {
