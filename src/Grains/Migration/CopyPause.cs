@@ -1,7 +1,8 @@
 namespace GrainKeeper.Grains.Migration;
 
 /// <summary>
-/// The pause after a failed copy of ZooKeeper. Each copy reads everything from ZooKeeper's leader, which serves its clients at the same time. So the pause doubles with each failure up to a minute. Thread-safe.
+/// The backoff after a failed copy of ZooKeeper's state. The pause doubles with each failure, up to a minute, because
+/// each copy reads the whole state from ZooKeeper's leader, which also serves clients. Thread-safe.
 /// </summary>
 /// <param name="clock">The monotonic time in ms.</param>
 internal sealed class CopyPause(Func<long> clock)
@@ -9,14 +10,14 @@ internal sealed class CopyPause(Func<long> clock)
     private const int Shortest = 1_000;
     private const int Longest = 60_000;
 
-    /// <summary>The time without a failure after which the next pause is short again. A copy may take long before it fails.</summary>
+    /// <summary>After this many ms without a failure, the pause is reset to the shortest one. The time is long because a copy may run for a long time before it fails.</summary>
     private const int Memory = 3_600_000;
 
     private readonly Lock _gate = new();
     private int _length;
     private long _end;
 
-    /// <summary>The rest of the pause in ms; 0 if there is none.</summary>
+    /// <summary>The remaining time of the pause in ms; 0 if no pause is in progress.</summary>
     public int Remaining
     {
         get
@@ -28,7 +29,7 @@ internal sealed class CopyPause(Func<long> clock)
         }
     }
 
-    /// <summary>A copy has failed, and the next one may fail for the same reason.</summary>
+    /// <summary>Starts a pause. Called when a copy has failed and the next one may fail for the same reason.</summary>
     public void Begin()
     {
         lock (_gate)

@@ -3,8 +3,8 @@ using GrainKeeper.Grains.Trees;
 
 namespace GrainKeeper.Grains.Migration;
 
-/// <summary>Creates the leader of the root tree's replica while this ensemble follows ZooKeeper.</summary>
-/// <param name="store">The migration.</param>
+/// <summary>Creates the proxy that acts as the leader of the root tree's replica while this ensemble follows ZooKeeper.</summary>
+/// <param name="store">Provides the migration record.</param>
 /// <param name="tls">See <see cref="ZooKeeperConnector"/>.</param>
 internal sealed class LeaderProxyFactory(MigrationStore store, IQuorumTls? tls = null)
 {

@@ -12,11 +12,11 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Migration;
 
 /// <summary>
-/// Drives a <see cref="ZooKeeperLeaderProxy"/>: connects it with ZooKeeper's leader, and with the root tree's replica on this server in place of the election. Thread-safe.
+/// Drives a <see cref="ZooKeeperLeaderProxy"/>: connects it to ZooKeeper's leader and to the root tree's replica on this server. For that replica, the host replaces leader election. Thread-safe.
 /// </summary>
 internal sealed class LeaderProxyHost : IAsyncDisposable
 {
-    /// <summary>The time in ms after a lost connection, and the shortest time between two attempts.</summary>
+    /// <summary>The delay in ms after a lost connection, and the minimum time between two connection attempts.</summary>
     private const int Pause = 300;
 
     private readonly List<Effect> _effects = [];
@@ -77,7 +77,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
     /// <summary>The replica takes part in this ensemble's elections.</summary>
     public event Action? Ended;
 
-    /// <summary>The replica has failed, and its data is only a copy: the server discards it and copies the state again.</summary>
+    /// <summary>The replica has failed. Its data is only a copy, so the server discards it and copies the state again.</summary>
     public event Action? CopyFailed;
 
     /// <summary>The id under which the replica knows this leader. No server of the ensemble has it.</summary>
@@ -89,17 +89,17 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
     /// <summary>The progress.</summary>
     public LeaderProxyStatus Status => _core.Status;
 
-    /// <summary>The last problem; empty if there is none at present.</summary>
+    /// <summary>The last problem; empty if no problem exists at present.</summary>
     public string Problem => _problem;
 
     /// <summary>The quorum address of ZooKeeper's leader; empty without a connection.</summary>
     public string Leader => _leader;
 
-    /// <summary>What is copied, but cannot be used here in the same way.</summary>
+    /// <summary>Warnings about data that was copied, but cannot be used in this ensemble as it is in ZooKeeper.</summary>
     public string[] Warnings => _warnings;
 
     /// <summary>Discards the copy after a failure.</summary>
-    /// <returns>False if this server has acknowledged transactions, so that others rely on its data.</returns>
+    /// <returns>False if the copy must be kept: this server has acknowledged transactions, so others rely on its data.</returns>
     public bool TryDiscardCopy(string reason)
     {
         if (!_isActive || !_isDisposable)
@@ -120,10 +120,13 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
     /// <summary>Connects the replica, before it starts.</summary>
     public void Attach(ReplicaHost replica) => _replica = replica;
 
-    /// <summary>Applies a decision about the same copy. When this completes after a return to <see cref="Contracts.Migration.MigrationState.Following"/>, the server acknowledges no further transaction to ZooKeeper.</summary>
+    /// <summary>
+    /// Applies a new decision about the current copy. If the decision is a return to <see cref="Contracts.Migration.MigrationState.Following"/>,
+    /// the server acknowledges no further transaction to ZooKeeper once the task has completed.
+    /// </summary>
     public Task ContinueAsync(MigrationRecord record)
     {
-        // First: from the next input on, ZooKeeper may rely on this server's disk.
+        // Set this first: ZooKeeper may rely on this server's disk as soon as the proxy has handled the input.
         _isDisposable = record.IsDisposable;
         return _executor.InvokeAsync(() =>
         {
@@ -167,7 +170,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
     {
         Step(input);
 
-        // The replica may have confirmed what the core was waiting for.
+        // The input may be an acknowledgement from the replica, after which the core accepts more bytes.
         if (_connection is { } connection)
         {
             Take(connection);
@@ -295,7 +298,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
         }
         catch (Exception e) when (e is not InvariantViolationException)
         {
-            // For example, the certificate is just being replaced.
+            // For example, the certificate is being replaced.
             reason = e.Message;
         }
 
@@ -312,7 +315,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
         }
     }
 
-    /// <summary>Passes on what was received, as much as the core accepts now.</summary>
+    /// <summary>Passes received bytes to the core for as long as it accepts them.</summary>
     private void Take(SourceConnection connection)
     {
         while (_connection == connection && _core.AcceptsInput && connection.TryTake(out var bytes))
@@ -322,7 +325,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
     }
 }
 
-/// <summary>Handles failures of a replica that follows ZooKeeper. A copy can be replaced, so the server need not end.</summary>
+/// <summary>Handles failures of a replica that follows ZooKeeper. If the copy can be replaced, the server continues to run.</summary>
 internal sealed class CopyFailureHandler(LeaderProxyHost leader, IServerFailureHandler failures) : IServerFailureHandler
 {
     /// <inheritdoc/>
@@ -336,11 +339,11 @@ internal sealed class CopyFailureHandler(LeaderProxyHost leader, IServerFailureH
 }
 
 /// <summary>
-/// A connection to ZooKeeper's leader. It is read at all times, because the leader keeps everything that it cannot send in its memory; what the replica cannot take yet waits here, up to a limit.
+/// A connection to ZooKeeper's leader. It reads continuously, because the leader keeps all unsent data in memory. Bytes that the replica cannot accept yet are queued here, up to a limit.
 /// </summary>
 internal sealed class SourceConnection : IDisposable
 {
-    /// <summary>After the last byte of a copy, ZooKeeper waits only <c>initLimit</c> ticks for the acknowledgement. A slow server must have processed by then what waits here.</summary>
+    /// <summary>Limits the queue. After the last byte of a snapshot, ZooKeeper waits only <c>initLimit</c> ticks for the acknowledgement, and even a slow server must process the queue within that time.</summary>
     private const int MaxQueuedBytes = 16 * 1024 * 1024;
     private const int BufferBytes = 256 * 1024;
     private const int MaxWait = 30_000;

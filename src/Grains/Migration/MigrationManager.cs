@@ -16,8 +16,8 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Migration;
 
 /// <summary>
-/// Carries out the administrator's requests about a migration from ZooKeeper, and distributes the decisions. Each decision is durable on one server first. Servers exchange their records until all have the newest one, and repeat that
-/// while there is a migration, because one of them may have been down.
+/// Executes the administrator's requests for a migration from ZooKeeper, and distributes the resulting decisions. Each decision is first made durable on one server. The
+/// servers then exchange their records until all have the newest one. They repeat the exchange throughout the migration, because a server may have been down.
 /// </summary>
 internal sealed class MigrationManager(
     MigrationStore store,
@@ -33,7 +33,7 @@ internal sealed class MigrationManager(
     ILogger<MigrationManager> logger,
     IQuorumTls? tls = null) : ILifecycleParticipant<ISiloLifecycle>, IDisposable
 {
-    /// <summary>ZooKeeper has no leader while it waits for the new servers, and after the switch. The operator must not make it elect one by other means then.</summary>
+    /// <summary>ZooKeeper has no leader while it waits for the new servers, and after the switch. In these states the operator must not force it to elect one.</summary>
     private const string NoLeader = "nothing was changed: ZooKeeper commits no transactions at present. Start all servers of both ensembles, and repeat the command. "
         + "If ZooKeeper's servers elect no leader, 'gk migrate switch' names the remedy";
 
@@ -43,7 +43,7 @@ internal sealed class MigrationManager(
     /// <summary>The number of timer ticks between two exchanges when no migration is in progress.</summary>
     private const int TicksOfQuietEnsemble = 30;
 
-    /// <summary>The time in ms that ZooKeeper and the new servers need for a reconfiguration, with a reserve.</summary>
+    /// <summary>The time in ms that ZooKeeper and the new servers need for a reconfiguration, including a margin.</summary>
     private const int CommitTime = 250;
 
     /// <summary>The time in ms that a healthy ensemble may need until it serves.</summary>
@@ -128,7 +128,7 @@ internal sealed class MigrationManager(
         proxy.Ended += () => Repeat(() => AdoptAsync(r => r is { State: MigrationState.Completed } ? r with { HasEnded = true } : null));
     }
 
-    /// <summary>Carries out a decision, and retries while this fails, for example because the disk is full. The event that requires the decision is raised only once.</summary>
+    /// <summary>Applies a decision, and retries until it succeeds, because the event that requires it is raised only once. It can fail if the disk is full, for example.</summary>
     private async void Repeat(Func<Task> decide)
     {
         var stopping = _stopping.Token;
@@ -247,7 +247,7 @@ internal sealed class MigrationManager(
             return added;
         }
 
-        // While some of the new servers are down, ZooKeeper may still rely on the copies.
+        // If some of the new servers are down, ZooKeeper may still rely on the copies.
         var obstacle = present.HasJoined ? await LeaveAsync(present) : null;
         if (obstacle == NoLeader)
         {
@@ -270,7 +270,7 @@ internal sealed class MigrationManager(
             ? $"server {id} was added after 'gk migrate follow', and cannot follow ZooKeeper: use 'gk migrate cancel', then 'gk migrate follow' again"
             : null;
 
-    /// <summary>Returns why the root tree cannot be replaced, and the remedy.</summary>
+    /// <summary>Returns why the root tree cannot be replaced, and the remedy; null if it can be replaced.</summary>
     private async Task<string?> FindObstacleAsync(bool replaces)
     {
         if (trees.Names.Length > 1)
@@ -375,8 +375,8 @@ internal sealed class MigrationManager(
     }
 
     /// <summary>
-    /// Whether a server has all transactions up to a zxid. A server that has copied the state may report the start of an epoch, with counter 0. Others with the same history report their last transaction, from an earlier
-    /// epoch, so their current epoch decides.
+    /// Returns whether a server has all transactions up to a zxid. A server that has received a snapshot may report the start of an epoch (counter 0). Other servers with the
+    /// same history report their last transaction, which is from an earlier epoch. For such a zxid, the method therefore compares their current epoch.
     /// </summary>
     internal static bool HasAll(Zxid last, long own, int epoch) => own >= last.Value || (last.Counter == 0 && epoch >= last.Epoch.Value);
 
@@ -410,7 +410,7 @@ internal sealed class MigrationManager(
     }
 
     /// <summary>Turns servers that have joined ZooKeeper's ensemble into observers again. Then ZooKeeper can no longer commit the reconfiguration that ends its ensemble, so the copies may be deleted.</summary>
-    /// <returns>Why this is not certain; null if it is.</returns>
+    /// <returns>Null if the copies may be deleted; otherwise the reason why that is not certain.</returns>
     private async Task<string?> LeaveAsync(MigrationRecord record)
     {
         // This check comes first: a ZooKeeper leader that waits for the new servers would step down without them, and ZooKeeper could not elect another one.
@@ -425,7 +425,7 @@ internal sealed class MigrationManager(
             return "a majority of the new servers must run: start them, and repeat the command";
         }
 
-        // The transactions that they acknowledged before are committed by now, or lost.
+        // The transactions that the new servers acknowledged as followers are now either committed or lost.
         return await IsCommittingAsync(record) ? null : NoLeader;
     }
 
@@ -445,16 +445,16 @@ internal sealed class MigrationManager(
     }
 
     /// <summary>Exchanges the record with all voting servers.</summary>
-    /// <returns>Those that observe ZooKeeper, or do not follow it.</returns>
+    /// <returns>The servers that observe ZooKeeper or do not follow it.</returns>
     private async Task<IReadOnlyCollection<ServerId>> ExchangeWithVotersAsync()
     {
         var records = await Task.WhenAll(ensemble.Quorum.Participants.Where(p => p != options.Self).Select(async p => (Server: p, Record: store.Record is { } own ? await SendAsync(p, own.Encode()) : null)));
         return [.. records.Append((Server: options.Self, store.Record)).Where(r => r.Record is { State: not MigrationState.Joined }).Select(r => r.Server)];
     }
 
-    /// <summary>Stores a newer record, and makes the root tree follow it.</summary>
-    /// <param name="decide">Returns the new record; null if the present one does not allow it.</param>
-    /// <param name="isOwn">Whether this server has decided it, so that the others must learn it at once.</param>
+    /// <summary>Stores a newer record, and applies it to the root tree.</summary>
+    /// <param name="decide">Returns the new record; null if the current record does not allow the change.</param>
+    /// <param name="isOwn">Whether this server has made the decision, and so must send it to the others at once.</param>
     private async Task AdoptAsync(Func<MigrationRecord?, MigrationRecord?> decide, bool isOwn = true)
     {
         await _gate.WaitAsync(_stopping.Token);
@@ -505,7 +505,7 @@ internal sealed class MigrationManager(
         await _gate.WaitAsync(_stopping.Token);
         try
         {
-            // Otherwise another tree has replaced the failed copy already.
+            // If the proxy differs, another tree has already replaced the failed copy.
             if (manager.FindOutsideLeader() == failed)
             {
                 await manager.RestartRootAsync(store.DiscardCopy);
@@ -530,7 +530,7 @@ internal sealed class MigrationManager(
             leader.TryDiscardCopy(damage);
         }
 
-        // After a migration only a server that has lost its disk lacks the record.
+        // After a migration, exchanges can be rare: only a server that has lost its disk lacks the record.
         if (store.Record is { IsActive: true } || _ticks++ % TicksOfQuietEnsemble == 0)
         {
             Distribute();

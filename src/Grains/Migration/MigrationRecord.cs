@@ -11,7 +11,8 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Grains.Migration;
 
 /// <summary>
-/// What the servers of this ensemble have decided about a migration from ZooKeeper. Each server has it on disk. They exchange it, and the one with the highest number counts, so a server that was down learns it, too.
+/// The latest decision of this ensemble about a migration from ZooKeeper. Each server stores the record on disk. The servers exchange
+/// their records and adopt the one with the highest number, so a server that was down also learns the decision.
 /// </summary>
 internal sealed record MigrationRecord
 {
@@ -25,11 +26,12 @@ internal sealed record MigrationRecord
     public MigrationState State { get; init; }
 
     /// <summary>
-    /// Identifies the root tree that is copied from ZooKeeper, as <see cref="TreeLoadContext.Created"/> does for other trees: a server that still has the tree from before exchanges no transaction with those that have the copy.
+    /// Identifies the root tree that is copied from ZooKeeper, as <see cref="TreeLoadContext.Created"/> does for other trees. A
+    /// server that still has the previous root tree exchanges no transactions with servers that have the copy.
     /// </summary>
     public long Copy { get; init; }
 
-    /// <summary>The same for the root tree from before: 0, or that of an earlier migration.</summary>
+    /// <summary>Identifies the previous root tree: 0, or the copy of an earlier migration.</summary>
     public long Before { get; init; }
 
     /// <summary>The client addresses of ZooKeeper's servers.</summary>
@@ -44,10 +46,10 @@ internal sealed record MigrationRecord
     /// <summary>That user's password. A secret.</summary>
     public string Password { get; init; } = string.Empty;
 
-    /// <summary>The id in ZooKeeper's ensemble for each server of this one.</summary>
+    /// <summary>Maps the id of each server of this ensemble to its id in ZooKeeper's ensemble.</summary>
     public Dictionary<int, int> SourceIds { get; init; } = [];
 
-    /// <summary>The addresses at which ZooKeeper's servers listen for elections, which they do in each state.</summary>
+    /// <summary>The election addresses of ZooKeeper's servers. A running server listens there in every state.</summary>
     public string[] ElectionAddresses { get; init; } = [];
 
     /// <summary>The addresses at which a leader of ZooKeeper accepts learners.</summary>
@@ -56,19 +58,19 @@ internal sealed record MigrationRecord
     /// <summary>ZooKeeper's epoch when the migration began.</summary>
     public int SourceEpoch { get; init; }
 
-    /// <summary>The epoch that replaces <see cref="SourceEpoch"/> at the end, and later ones accordingly; above all epochs of this ensemble and of ZooKeeper until then.</summary>
+    /// <summary>The epoch to which <see cref="SourceEpoch"/> is raised at the switch; later epochs rise by the same amount. It exceeds all earlier epochs of this ensemble and of ZooKeeper.</summary>
     public int EpochOffset { get; init; }
 
-    /// <summary>Whether servers have joined ZooKeeper's ensemble at any time. Then it may rely on transactions that they have acknowledged, also after they observe again.</summary>
+    /// <summary>Whether the servers have ever joined ZooKeeper's ensemble as followers. If so, ZooKeeper may rely on transactions that they have acknowledged, even after they have become observers again.</summary>
     public bool HasJoined { get; init; }
 
-    /// <summary>Whether ZooKeeper has committed transactions without the servers after these had joined, so that it no longer relies on their copies.</summary>
+    /// <summary>Whether ZooKeeper has committed transactions without the new servers since they joined. If so, it no longer relies on their copies.</summary>
     public bool HasLeft { get; init; }
 
-    /// <summary>Only on this server's disk: whether its replica already takes part in elections again.</summary>
+    /// <summary>Whether this server's replica takes part in elections again. This value is local to each server.</summary>
     public bool HasEnded { get; init; }
 
-    /// <summary>The identity of the root tree that is in force.</summary>
+    /// <summary>The identity of the current root tree.</summary>
     [JsonIgnore]
     public Zxid Root => new(State == MigrationState.None ? Before : Copy);
 
@@ -76,12 +78,13 @@ internal sealed record MigrationRecord
     [JsonIgnore]
     public bool IsActive => State is MigrationState.Following or MigrationState.Joined;
 
-    /// <summary>Whether a server may delete its copy and get another one. Otherwise ZooKeeper may rely on transactions that only the new servers have.</summary>
+    /// <summary>Whether a server may delete its copy and fetch a new one. If false, ZooKeeper may rely on transactions that only the new servers have.</summary>
     [JsonIgnore]
     public bool IsDisposable => State == MigrationState.Following && (!HasJoined || HasLeft);
 
     /// <summary>
-    /// Whether this record counts instead of another one. Two servers can decide at the same time, and all must choose alike. That ZooKeeper's ensemble has ended is a fact, which no decision about the same copy replaces.
+    /// Returns whether this record supersedes another one. Two servers can decide concurrently, and all servers must choose the same record. A
+    /// completed record supersedes all other states of the same copy, because the end of ZooKeeper's ensemble cannot be undone.
     /// </summary>
     public bool Replaces(MigrationRecord? other) =>
         other is null || (Copy == other.Copy && (State == MigrationState.Completed) != (other.State == MigrationState.Completed)
@@ -115,7 +118,7 @@ internal sealed record MigrationRecord
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, WriteIndented = true)]
 internal sealed partial class MigrationRecordContext : JsonSerializerContext;
 
-/// <summary>The file of the <see cref="MigrationRecord"/>, and the directories of the root tree's copies. It is read with the first use, when the process has exclusive access to the data.</summary>
+/// <summary>Manages the file of the <see cref="MigrationRecord"/> and the directories of the root tree's copies. Reads the file on first use, when the process has exclusive access to the data.</summary>
 internal sealed class MigrationStore(string dataDirectory)
 {
     private const string FileName = "migration";
@@ -123,7 +126,7 @@ internal sealed class MigrationStore(string dataDirectory)
     private MigrationRecord? _record;
     private bool _isRead;
 
-    /// <summary>The decision in force; null if there never was a migration. Thread-safe.</summary>
+    /// <summary>The current decision; null if no migration was ever started. Thread-safe.</summary>
     /// <exception cref="StorageException">The file is damaged.</exception>
     public MigrationRecord? Record
     {
@@ -143,13 +146,13 @@ internal sealed class MigrationStore(string dataDirectory)
         }
     }
 
-    /// <summary>The identity of the root tree in force.</summary>
+    /// <summary>The identity of the current root tree.</summary>
     public Zxid Root => Record?.Root ?? Zxid.Zero;
 
     /// <summary>Replaces the record, durably. One caller at a time.</summary>
     public void Save(MigrationRecord record)
     {
-        // The directory exists before the record names it. So a record without one means that the directory has its usual name.
+        // Create the directory before the record refers to it. A missing directory then always means that the copy was renamed to the root tree's usual name.
         if (record.Root != Root && record.State != MigrationState.None)
         {
             Directory.CreateDirectory(TreeDirectories.OfCopy(dataDirectory, record.Root));
@@ -158,17 +161,17 @@ internal sealed class MigrationStore(string dataDirectory)
 
         if (record.State == MigrationState.Completed && Record is { State: MigrationState.Completed, HasEnded: true } present && present.Copy == record.Copy)
         {
-            // Another server has numbered the same decision differently.
+            // Another server has stored the same decision under a different number.
             record = record with { HasEnded = true };
         }
 
         if (!record.IsActive)
         {
-            // Nothing connects to ZooKeeper any more.
+            // The server no longer connects to ZooKeeper, so it does not need the credentials.
             record = record with { User = string.Empty, Password = string.Empty };
         }
 
-        // The file has a password, so it is readable by nobody else before that is written.
+        // The file contains a password, so restrict it to its owner before writing.
         var temporary = Path.Combine(dataDirectory, FileName + FileNames.TemporarySuffix);
         File.Create(temporary).Dispose();
         if (!OperatingSystem.IsWindows())
@@ -183,12 +186,12 @@ internal sealed class MigrationStore(string dataDirectory)
         }
     }
 
-    /// <summary>Deletes the present copy of the root tree, and begins another one, unless ZooKeeper's ensemble may rely on it.</summary>
+    /// <summary>Deletes the current copy of the root tree so that a new copy can start. Does nothing if ZooKeeper's ensemble may rely on the copy.</summary>
     public void DiscardCopy()
     {
         if (Record is { IsDisposable: true } record)
         {
-            // The directory itself remains: without it, the tree from before would be used as the copy.
+            // Keep the directory itself: without it, the previous root tree would be used as the copy.
             var copy = new DirectoryInfo(TreeDirectories.OfCopy(dataDirectory, record.Root));
             Array.ForEach(copy.GetDirectories(), d => d.Delete(recursive: true));
             Array.ForEach(copy.GetFiles(), f => f.Delete());
@@ -196,7 +199,7 @@ internal sealed class MigrationStore(string dataDirectory)
         }
     }
 
-    /// <summary>Deletes the copy of a cancelled migration, and moves a tree aside that another one has replaced.</summary>
+    /// <summary>Deletes the copy of a cancelled migration, and moves replaced trees aside.</summary>
     public void RemoveUnused()
     {
         if (Record is { } record)
@@ -221,7 +224,7 @@ internal sealed class MigrationStore(string dataDirectory)
         }
     }
 
-    /// <summary>Completes a cancellation. When a migration is over, its copy gets the usual name of the root tree's directory, and the tree from before is moved aside.</summary>
+    /// <summary>Completes a cancellation. After a migration, moves the previous root tree aside and renames the copy's directory to the root tree's usual name.</summary>
     private void TidyUp(MigrationRecord? record)
     {
         if (record is null)
@@ -233,7 +236,7 @@ internal sealed class MigrationStore(string dataDirectory)
         var copy = TreeDirectories.OfCopy(dataDirectory, record.Root);
         if (record.IsActive)
         {
-            // Without the directory, the tree from before would be used as the copy.
+            // Without the directory, the previous root tree would be used as the copy.
             Directory.CreateDirectory(copy);
         }
 
@@ -250,7 +253,7 @@ internal sealed class MigrationStore(string dataDirectory)
     {
         foreach (var copy in TreeDirectories.FindCopies(dataDirectory))
         {
-            // While the servers follow ZooKeeper, the tree from before is kept for a cancellation.
+            // While the servers follow ZooKeeper, the previous root tree is kept in case the migration is cancelled.
             if (copy == TreeDirectories.OfCopy(dataDirectory, record.Root) || (record.IsActive && copy == TreeDirectories.OfCopy(dataDirectory, new Zxid(record.Before))))
             {
                 continue;

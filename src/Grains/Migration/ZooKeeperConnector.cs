@@ -29,11 +29,12 @@ internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls
     private static readonly TimeSpan HandshakePatience = TimeSpan.FromSeconds(10);
     private IReadOnlyList<(string Host, int Port)> _known = [.. record.QuorumAddresses.Select(Split)];
 
-    /// <summary>Connects to the leader: only this server listens on its quorum port.</summary>
+    /// <summary>Connects to the leader, which is the only server that listens on its quorum port.</summary>
     /// <exception cref="IOException">No leader can be reached. The message has the reason for each server.</exception>
     public async Task<(Stream Stream, string Address)> ConnectAsync(CancellationToken cancellationToken)
     {
-        // First without a session: ZooKeeper accepts none while its leader waits for this server's acknowledgement, and soon has no leader without it.
+        // Try the known addresses first, which needs no session. While ZooKeeper's leader waits for this server's
+        // acknowledgement, it accepts no sessions, and without the acknowledgement it soon steps down.
         if (await ConnectAsync(_known, [], cancellationToken) is { } connection)
         {
             return connection;
@@ -46,7 +47,7 @@ internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls
             : $"no leader accepts connections on its quorum port ({string.Join("; ", failures)})");
     }
 
-    /// <summary>Reads the servers' addresses again before the next connection: another program may use one of them now.</summary>
+    /// <summary>Makes the next connection attempt read the servers' addresses again, because another program may now use one of them.</summary>
     public void ForgetServers() => _known = [];
 
     private async Task<(Stream Stream, string Address)?> ConnectAsync(IReadOnlyList<(string Host, int Port)> addresses, List<string> failures, CancellationToken cancellationToken)
@@ -101,7 +102,7 @@ internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls
         throw new IOException($"no server of ZooKeeper answers ({string.Join("; ", failures)})");
     }
 
-    /// <summary>Finds a server that runs, also while the ensemble elects a leader or refuses clients: it listens at its election or client address.</summary>
+    /// <summary>Finds a running ZooKeeper server by connecting to the election and client addresses. This works even while the ensemble elects a leader or refuses clients.</summary>
     /// <returns>The address; null if all known ones refuse connections or do not answer.</returns>
     public async Task<string?> FindRunningServerAsync(CancellationToken cancellationToken)
     {
@@ -184,7 +185,7 @@ internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls
         writer.WriteLong(0);
         writer.WriteBuffer(new byte[16]);
 
-        // A server without a leader offers read-only sessions, which prove no commit.
+        // A server without a leader offers read-only sessions, which do not prove that the ensemble can commit.
         writer.WriteBool(!afterProposals);
         await SendAsync(stream, connect.WrittenMemory, cancellationToken);
         await ReceiveAsync(stream, cancellationToken);
@@ -257,7 +258,7 @@ internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls
 /// <param name="Ids">Their ids.</param>
 /// <param name="Quorum">Their quorum addresses; several for a server with several networks.</param>
 /// <param name="Election">Their addresses for elections.</param>
-/// <param name="Clients">Their client addresses, as far as the list has them.</param>
+/// <param name="Clients">Their client addresses, where the server list contains them.</param>
 /// <param name="Epoch">The ensemble's epoch.</param>
 internal sealed record ZooKeeperServers(
     IReadOnlySet<int> Ids, IReadOnlyList<(string Host, int Port)> Quorum, IReadOnlyList<(string Host, int Port)> Election, IReadOnlyList<(string Host, int Port)> Clients, Epoch Epoch)
@@ -308,7 +309,7 @@ internal sealed record ZooKeeperServers(
 
     private static bool IsWildcard(string host) => IPAddress.TryParse(host, out var ip) && (ip.Equals(IPAddress.Any) || ip.Equals(IPAddress.IPv6Any));
 
-    /// <summary>Returns ids that no server has, from the highest on.</summary>
+    /// <summary>Returns the ids that no server uses, in descending order.</summary>
     public IEnumerable<int> FreeIds() => Enumerable.Range(1, MaxId).Reverse().Where(id => !Ids.Contains(id));
 
     /// <summary>Parses <c>host:quorumPort:electionPort[:role]</c>.</summary>
