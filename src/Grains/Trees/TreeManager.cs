@@ -109,7 +109,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         return Task.CompletedTask;
     }
 
-    // Releases the loaded data if the silo stops before it takes it.
+    // Releases the preloaded data if the silo stops before the root tree has taken it over.
     private Task EndLoadingAsync(CancellationToken cancellationToken) => _loading.DisposeAsync().AsTask();
 
     private async Task StartAsync(CancellationToken cancellationToken)
@@ -117,7 +117,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         ReplicaLoadTask? loaded;
         lock (_gate)
         {
-            // Since the load began, other servers may have decided that the root tree is another one.
+            // Since the load began, other servers may have decided to replace the root tree.
             var context = RootContext();
             loaded = _loading.Take();
             var isUsable = loaded?.Directory == context.Directory;
@@ -135,7 +135,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         _loop = Task.Run(RunAsync, CancellationToken.None);
     }
 
-    /// <summary>The leader of the root tree while the ensemble follows ZooKeeper. A tree that is being started has the decisions that were stored before this call.</summary>
+    /// <summary>Returns the proxy that leads the root tree while the ensemble follows ZooKeeper. If the tree is starting concurrently, it sees all decisions that were stored before this call.</summary>
     public LeaderProxyHost? FindOutsideLeader()
     {
         lock (_gate)
@@ -144,8 +144,8 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         }
     }
 
-    /// <summary>Replaces the root tree's replica by that of the tree that <see cref="MigrationStore.Root"/> names. Other trees must not exist.</summary>
-    /// <param name="whileStopped">Called in between; null for nothing.</param>
+    /// <summary>Stops the root tree's replica, and starts a replica of the tree that <see cref="MigrationStore.Root"/> identifies. No other trees may exist.</summary>
+    /// <param name="whileStopped">Called after the old replica has stopped and before the new one starts; may be null.</param>
     public async Task RestartRootAsync(Action? whileStopped = null)
     {
         TreeHost? root;
@@ -197,7 +197,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         }
     }
 
-    /// <summary>Ends a server that was started as a witness and is none in the list of the last reconfiguration, or the reverse: it does not have the files for the other role.</summary>
+    /// <summary>Terminates the server if it was started as a witness but the latest server list gives it another role, or the reverse. It does not have the files for the other role.</summary>
     private void CheckRole()
     {
         var quorum = _ensemble.Quorum;
@@ -294,7 +294,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
 
         if (_earlierEnd is null && (listing.Recovered != Zxid.Zero || listing.IsCommitted))
         {
-            // Without a log of its own, this server may have lost its data of any tree that exists.
+            // If this server has recovered no log, it may have lost the data of any existing tree.
             _earlierEnd = listing.Recovered != Zxid.Zero ? listing.Recovered : listing.Trees.Select(t => t.Created).DefaultIfEmpty().Max();
         }
 
@@ -306,7 +306,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         _wanted = wanted;
     }
 
-    /// <summary>Starts the listed trees that do not run yet. If the process is nearly out of file descriptors, a new tree would stop the server with all other trees, so it has to wait.</summary>
+    /// <summary>Starts the listed trees that are not running yet. If the process is nearly out of file descriptors, new trees wait, because starting one could stop the server with all its trees.</summary>
     private void StartWanted()
     {
         var shortage = _options.Shortage();
@@ -357,7 +357,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
 
             if (_options.IsWitness)
             {
-                // Nothing can be restored from the end of a log.
+                // A witness keeps only the end of the log, from which no tree can be restored.
                 Directory.Delete(target, recursive: true);
             }
             else
