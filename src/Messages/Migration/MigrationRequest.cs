@@ -2,7 +2,9 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Contracts.Migration;
 
-/// <summary>What an administrator asks one server to do about the migration from a running ZooKeeper ensemble. The server passes decisions on to all servers of its ensemble.</summary>
+/// <summary>
+/// An administrator's action in the migration from a running ZooKeeper ensemble. The server that receives it distributes the resulting decision to all servers of its ensemble.
+/// </summary>
 public enum MigrationAction
 {
     /// <summary>Only return the status.</summary>
@@ -17,7 +19,7 @@ public enum MigrationAction
     /// <summary>Continue without ZooKeeper, whose servers the operator has stopped.</summary>
     Finish = 3,
 
-    /// <summary>Stop following, and return to the tree from before.</summary>
+    /// <summary>Stop following, and restore the previous root tree.</summary>
     Cancel = 4,
 }
 
@@ -47,7 +49,7 @@ public enum MigrationState
 [Immutable, Alias("gk.MigrationRequest")]
 public sealed record MigrationRequest
 {
-    /// <summary>The maximum number of <see cref="Source"/>.</summary>
+    /// <summary>The maximum number of addresses in <see cref="Source"/>.</summary>
     public const int MaxServers = 255;
 
     /// <summary>What to do.</summary>

@@ -4,7 +4,7 @@ namespace GrainKeeper.Contracts.Migration;
 [Immutable, Alias("gk.MigrationStatus")]
 public sealed record MigrationStatus
 {
-    /// <summary>ZooKeeper's epochs must not exceed this many during a migration. After the switch, those of the new servers are higher by at least this number.</summary>
+    /// <summary>The number of epochs that ZooKeeper may use during a migration. The switch raises the epochs of the new servers by at least this number.</summary>
     public const int EpochsOfMigration = 1_000_000;
 
     /// <summary>The server that answers.</summary>
@@ -22,7 +22,7 @@ public sealed record MigrationStatus
     /// <summary>The quorum address of ZooKeeper's leader that this server follows; empty while it has none.</summary>
     public string SourceLeader { get; init; } = string.Empty;
 
-    /// <summary>The id under which this server joins ZooKeeper's ensemble: 1 to 254, and free there. <c>reconfig</c> must use it.</summary>
+    /// <summary>The id under which this server joins ZooKeeper's ensemble: 1 to 254, and not used by a ZooKeeper server. <c>reconfig</c> must use it.</summary>
     public int SourceId { get; init; }
 
     /// <summary>Whether this server will vote after the switch, so that <c>reconfig</c> must name it as a participant.</summary>
@@ -52,11 +52,12 @@ public sealed record MigrationStatus
     /// <summary>The last problem, such as a lost connection; empty if no problem exists at present.</summary>
     public string Problem { get; init; } = string.Empty;
 
-    /// <summary>What cannot be taken over from ZooKeeper.</summary>
+    /// <summary>Warnings about data that cannot be used in this ensemble as it is in ZooKeeper.</summary>
     public string[] Warnings { get; init; } = [];
 
     /// <summary>
-    /// How many milliseconds to wait before <c>reconfig</c> is sent, for the shortest pause. ZooKeeper's leader keeps its clients until it checks its followers, which it does after every second ping.
+    /// The time in ms to wait before sending <c>reconfig</c>, so that clients see the shortest pause. ZooKeeper's leader
+    /// disconnects its clients only when it checks its followers, which it does after every second ping.
     /// </summary>
     public int ReconfigDelay { get; init; }
 
