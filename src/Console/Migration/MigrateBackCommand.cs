@@ -16,13 +16,14 @@ using GrainKeeper.Storage.ZooKeeper;
 namespace GrainKeeper.Console.Migration;
 
 /// <summary>
-/// The way back to ZooKeeper. While the servers run, it gives all clients session passwords that ZooKeeper accepts. When they are stopped, it writes the files with which ZooKeeper's servers start.
+/// The command that migrates back to ZooKeeper. While the servers run, it gives all clients session passwords that
+/// ZooKeeper accepts. After the servers have stopped, it writes the data files for ZooKeeper's servers.
 /// </summary>
 internal static class MigrateBackCommand
 {
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>More than servers grant: the session then has the longest possible timeout.</summary>
+    /// <summary>A session timeout above any server's maximum, so that the session gets the longest possible timeout.</summary>
     private static readonly TimeSpan _longest = TimeSpan.FromDays(1);
 
     internal static Command Make(CommandContext context)
@@ -77,10 +78,10 @@ internal static class MigrateBackCommand
                     throw new IOException($"nothing was changed: programs cannot finish transactions over their databases at ZooKeeper, and {open} is in progress. Stop them, and wait until 'gk tx list' is empty");
                 }
 
-                // A repeated command only waits: each change disconnects all clients.
+                // If the command is repeated, it only waits, because each change disconnects all clients.
                 if (isUndone || ZooKeeperPasswords.Parse((await client.GetDataAsync(ZooKeeperPasswords.Path, cancellationToken: token)).Data.Span) != ZooKeeperPasswordUse.Issued)
                 {
-                    // A client that gets another password may connect to any server next, so all must accept both before.
+                    // A client that gets a new password may connect to any server next, so all servers must accept both passwords first.
                     await ChangeAsync(context, parsed, client, ZooKeeperPasswordUse.Accepted, token);
                     await ChangeAsync(context, parsed, client, isUndone ? ZooKeeperPasswordUse.Replaced : ZooKeeperPasswordUse.Issued, token);
                 }
@@ -116,8 +117,8 @@ internal static class MigrateBackCommand
     }
 
     /// <summary>
-    /// Waits until each session has a connection again, and with it the new password: ZooKeeper would end the others. Sessions whose clients do not return expire within the longest timeout. So those that exist after twice that time have
-    /// the new password, even if new sessions have lost their connections in the meantime.
+    /// Waits until every session has reconnected and so has received its new password. ZooKeeper would end a session with the old password. A session whose client does not reconnect expires
+    /// within the longest timeout. The wait therefore ends after twice that time: all remaining sessions then have the new password, even if newer sessions are disconnected.
     /// </summary>
     private static async Task WaitForClientsAsync(CommandContext context, ParseResult parsed, TimeSpan longest, CancellationToken token)
     {
@@ -148,7 +149,7 @@ internal static class MigrateBackCommand
                 throw new UnauthorizedAccessException("only the administrator may change the passwords of sessions: put digest:USER:PASSWORD into the variable GK_AUTH");
             }
 
-            // A server that does not serve now receives the change before it does.
+            // A server that is not serving receives the change before it serves again.
             while ((await EnsembleStatusPoller.ReadAsync(context, parsed, allTrees: false, limited)).Servers.Any(s => s.Status is { Phase: ServerPhase.Broadcast } status && status.LastCommitted < changed))
             {
                 await Task.Delay(_pause, limited);

@@ -139,7 +139,10 @@ internal static class MigrateCheckCommand
         }
     }
 
-    /// <summary>Returns the client addresses of ZooKeeper's servers: those that were given, and if some are missing, those in its server list, which has them only where they are part of the server lines.</summary>
+    /// <summary>
+    /// Returns the client addresses of ZooKeeper's servers. If the user has not named all servers, adds the addresses
+    /// from ZooKeeper's server list. That list has them only if the server lines include them.
+    /// </summary>
     private static IReadOnlyList<ServerEndpoint> AddressesOf(MigrationSource source, IReadOnlyList<ZooKeeperMember> members, CheckReport report)
     {
         if (source.Servers.Count >= members.Count)
@@ -195,7 +198,7 @@ internal static class MigrateCheckCommand
             report.Warning("ZooKeeper's reconfig usually demands two voting servers, and the new ensemble has one: start more; otherwise all of ZooKeeper's servers must be stopped for the switch");
         }
 
-        // Clients that do not know all new servers could have none after the switch.
+        // A client whose connect string lacks some of the new servers might reach no server after the switch.
         report.ConnectString = addresses.Count == source.Count + progress.Servers.Count ? string.Join(',', addresses) : null;
     }
 }

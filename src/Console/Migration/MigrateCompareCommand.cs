@@ -31,7 +31,7 @@ internal static class MigrateCompareCommand
             var source = MigrationSource.Parse(string.Join(',', progress.Answers[0].Source), parsed.GetValue(auth));
             await using var connection = await source.ConnectAsync(token);
 
-            // The answer to a read has the session's own transaction or a later one.
+            // The reply to a read carries the zxid that created this session, or a later one.
             await ZooKeeperMembers.ReadAsync(connection, token);
             var (compared, isEqual) = await CompareHashesAsync(client, context.Terminal, connection.Zxid, token);
             var differences = new List<string>();
@@ -47,7 +47,7 @@ internal static class MigrateCompareCommand
         return command;
     }
 
-    /// <summary>Waits until each server has checked a transaction of now. The session of this command is one.</summary>
+    /// <summary>Waits until each server has verified its hash at a current transaction. Opening this command's session has created such a transaction.</summary>
     private static async Task<(MigrationProgress Progress, bool IsEqual)> CompareHashesAsync(MigrationClient client, Terminal terminal, long zxid, CancellationToken token)
     {
         // ZooKeeper 3.5 sends no hashes, so nothing is ever verified there.

@@ -10,8 +10,8 @@ using GrainKeeper.Storage.ZooKeeper;
 namespace GrainKeeper.Console.Migration;
 
 /// <summary>
-/// The command that copies a service which speaks only the protocol of ZooKeeper's clients, such as ClickHouse Keeper. It reads every node like a client, and writes the files that <c>grainkeeper import</c> reads, so that stats are kept, and
-/// new sequence numbers are higher than before.
+/// The command that copies a service which implements only ZooKeeper's client protocol, such as ClickHouse Keeper. It reads every node as a client, and writes
+/// the files that <c>grainkeeper import</c> reads. This preserves the stats, and new sequence numbers are higher than the existing ones.
 /// </summary>
 internal static class MigrateCopyCommand
 {
@@ -73,7 +73,7 @@ internal sealed class TreeCopy(ZooKeeperConnection connection)
     internal long Ephemerals { get; private set; }
 
     /// <summary>Reads all nodes.</summary>
-    /// <param name="report">Called with the number of nodes read, and of those known.</param>
+    /// <param name="report">Called with the number of nodes read and the number of nodes found so far.</param>
     /// <param name="token">Cancels the copy.</param>
     /// <exception cref="IOException">A node cannot be read, or was changed during the copy.</exception>
     internal async Task RunAsync(Action<long, long> report, CancellationToken token)
@@ -128,7 +128,8 @@ internal sealed class TreeCopy(ZooKeeperConnection connection)
         var stat = node.Stat;
         _last = Math.Max(_last, Math.Max(stat.Czxid, Math.Max(stat.Mzxid, stat.Pzxid)));
 
-        // The next sequence number is the number of creates. ZooKeeper shows clients twice that number minus the children, of which it has not counted /zookeeper. ClickHouse Keeper shows the number itself, or a higher one.
+        // The next sequence number is the number of children ever created. As the cversion, ZooKeeper reports twice that number minus the current
+        // number of children; /zookeeper does not count as created. ClickHouse Keeper reports the number itself, or a higher one.
         var creates = Math.Max(stat.CVersion, (int)(((long)stat.CVersion + stat.NumChildren + 1) / 2));
         _builder.Add(
             Encoding.UTF8.GetBytes(node.Path), node.Data, node.Acl, owner.Kind, owner.Kind == NodeKind.Ttl ? owner.Value : 0,

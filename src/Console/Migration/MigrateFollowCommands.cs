@@ -9,7 +9,7 @@ internal static class MigrateFollowCommands
 {
     private const string PeerVariable = "GK_SOURCE_PEER_AUTH";
 
-    /// <summary>How long a command waits without progress. The servers continue without it.</summary>
+    /// <summary>How long a command waits without progress. The servers continue after the command has exited.</summary>
     private static readonly TimeSpan _patience = TimeSpan.FromMinutes(1);
 
     internal static Command Follow(CommandContext context)

@@ -13,8 +13,8 @@ using GrainKeeper.Core.Replica.Clients;
 namespace GrainKeeper.Console.Migration;
 
 /// <summary>
-/// The command that moves all clients to the new servers. The new servers join ZooKeeper's ensemble as followers. Then one <c>reconfig</c> that names only them is ZooKeeper's last transaction, which both ensembles have committed.
-/// Each step can be repeated.
+/// The command that moves all clients to the new servers. First the new servers join ZooKeeper's ensemble as followers. Then a <c>reconfig</c> replaces
+/// ZooKeeper's servers with the new ones. It is ZooKeeper's last transaction, and both ensembles commit it. Each step can be repeated.
 /// </summary>
 internal static class MigrateSwitchCommand
 {
@@ -53,8 +53,8 @@ internal static class MigrateSwitchCommand
         return command;
     }
 
-    /// <summary>After a move, checks that ZooKeeper no longer serves.</summary>
-    /// <exception cref="IOException">It serves: the operator has gone back to it, or started it by mistake.</exception>
+    /// <summary>After a migration, checks that ZooKeeper no longer serves.</summary>
+    /// <exception cref="IOException">ZooKeeper serves: the operator has migrated back to it, or started it by mistake.</exception>
     internal static async Task RequireStoppedAsync(MigrationProgress progress, CancellationToken token)
     {
         if (await FindServingAsync(progress, token) is var (serving, last))
@@ -65,7 +65,10 @@ internal static class MigrateSwitchCommand
         }
     }
 
-    /// <summary>Finds a server of ZooKeeper that accepts a new session, for which its ensemble must commit a transaction: it works without the new servers. These may have taken over the old addresses.</summary>
+    /// <summary>
+    /// Finds a ZooKeeper server that accepts a new session. A new session needs a commit, so it proves that ZooKeeper works without the new
+    /// servers. Returns null if a new server answers, because the new servers may have taken over the old addresses.
+    /// </summary>
     private static async Task<(ServerEndpoint Server, Zxid Last)?> FindServingAsync(MigrationProgress progress, CancellationToken token)
     {
         try
@@ -80,7 +83,7 @@ internal static class MigrateSwitchCommand
         }
     }
 
-    /// <summary>Lets ZooKeeper replace its own servers by the new ones, which have a limited time for each step.</summary>
+    /// <summary>Asks ZooKeeper to replace its servers with the new ones. Waits a limited time for the new servers at each step.</summary>
     private static async Task<int> ReplaceAsync(Terminal terminal, MigrationClient client, MigrationProgress progress, string? auth, bool isSure, TimeSpan patience, CancellationToken token)
     {
         var followed = progress.Answers.First(s => s.Source.Length > 0).Source;
@@ -116,7 +119,7 @@ internal static class MigrateSwitchCommand
         var begun = Stopwatch.GetTimestamp();
         while (true)
         {
-            // A quorum of the servers that ZooKeeper names must overlap with each quorum of the new ensemble. So it must name all of them.
+            // Every quorum of the servers in the reconfig must overlap every quorum of the new ensemble, so the reconfig must name all voting servers.
             (progress, var isWhole) = await MigrationProgress.WaitAsync(
                 client, terminal, p => p.HasReached(MigrationState.Completed) || p.Servers.All(s => s.Server.Observer || s.Status is not null), patience, token);
             if (progress.HasReached(MigrationState.Completed))
@@ -155,7 +158,8 @@ internal static class MigrateSwitchCommand
     }
 
     /// <summary>
-    /// Names what to do with a ZooKeeper that has no leader. A proposed reconfiguration needs the new servers, and ZooKeeper keeps it in the file zoo.cfg.dynamic.next. But it may also be committed, and then ZooKeeper must not serve again.
+    /// Returns the remedy for a ZooKeeper ensemble without a leader. ZooKeeper stores a proposed reconfiguration in zoo.cfg.dynamic.next, and then needs the
+    /// new servers for a quorum. But the reconfiguration may already be committed, and in that case ZooKeeper must not serve again.
     /// </summary>
     internal static string Remedy(MigrationProgress progress)
     {
@@ -220,7 +224,7 @@ internal static class MigrateSwitchCommand
         {
             await using var connection = await source.ConnectAsync(token);
 
-            // Curator replaces its connect string by the client addresses in the server list. Without any, it keeps those of both ensembles, also for a way back.
+            // Curator replaces its connect string with the client addresses in the server list. If the list has none, Curator keeps the addresses of both ensembles, which also allows migrating back.
             var hasClientPorts = (await ZooKeeperMembers.ReadAsync(connection, token)).Any(m => m.Client is not null);
             var members = Encoding.UTF8.GetBytes(string.Join(',', progress.Servers.Where(s => s.Status is { Votes: true, SourceId: > 0 }).Select(s => string.Create(
                 CultureInfo.InvariantCulture,

@@ -31,7 +31,7 @@ internal sealed record MigrationProgress(IReadOnlyList<(ServerDescription Server
     /// <summary>The greatest zxid that ZooKeeper has reported to any server.</summary>
     internal long SourceZxid => Answers.Max(s => Math.Max(s.SourceZxid, s.LastZxid));
 
-    /// <summary>Returns the address of a new server for ZooKeeper's clients. Without a client port, that is its gateway port.</summary>
+    /// <summary>Returns the address at which a new server accepts ZooKeeper clients: its client port, or its gateway port if it has none.</summary>
     internal static ServerEndpoint AddressOf(ServerDescription server, MigrationStatus status) =>
         new(server.Host, status.ClientPort > 0 ? status.ClientPort : server.GatewayPort);
 
@@ -50,7 +50,7 @@ internal sealed record MigrationProgress(IReadOnlyList<(ServerDescription Server
         return progress.Answers.Count > 0 ? progress : throw new IOException($"no new server reports its state; server {progress.Servers[0].Server.Id}: {progress.Servers[0].Reason}");
     }
 
-    /// <summary>Waits until a condition holds. Reports new problems of the servers, and on a screen the progress.</summary>
+    /// <summary>Waits until a condition holds. Prints new problems of the servers, and also the progress if the output is a terminal.</summary>
     /// <param name="client">The new servers.</param>
     /// <param name="terminal">The terminal.</param>
     /// <param name="condition">The condition.</param>
@@ -91,7 +91,7 @@ internal sealed record MigrationProgress(IReadOnlyList<(ServerDescription Server
                 await terminal.Error.WriteLineAsync($"gk: {problem}");
             }
 
-            // Writes at ZooKeeper are no progress, and neither is a copy that begins again: with them, the wait for a server that cannot follow would never end.
+            // Only a growing first copy counts as progress. If writes at ZooKeeper or a restarted copy counted, the wait for a server that cannot follow would never end.
             var advanced = isCopying ? progress.Answers.Where(s => s.State < MigrationState.Following && s.Nodes > copied.GetValueOrDefault(s.Server)).ToList() : [];
             if (advanced.Count > 0)
             {

@@ -93,8 +93,8 @@ internal sealed class MigrationSource
         return error == ErrorCode.BadVersion ? ReconfigSupport.Allowed : ReconfigSupport.Forbidden;
     }
 
-    /// <summary>Finds the leader, which alone listens on its quorum port, and begins to join it as an observer.</summary>
-    /// <returns>The leader and null; or the reason why the leader, or all servers, cannot be joined.</returns>
+    /// <summary>Finds the leader, which is the only server that listens on its quorum port, and starts an observer handshake with it.</summary>
+    /// <returns>The leader, or null if none was found; and the reason why it cannot be joined, or null if it can.</returns>
     internal static async Task<(ZooKeeperMember? Leader, string? Problem)> FindLeaderAsync(IReadOnlyList<ZooKeeperMember> members, CancellationToken token)
     {
         var reasons = new List<string>();
@@ -127,7 +127,7 @@ internal sealed class MigrationSource
     /// <summary>Returns the ids that no server of ZooKeeper has.</summary>
     internal static IReadOnlyList<int> FindFreeIds(IReadOnlyList<ZooKeeperMember> members) => [.. Enumerable.Range(1, LargestId).Except(members.Select(m => m.Id))];
 
-    /// <summary>Sends the first packet of an observer that has promised no epoch, which cannot influence an election.</summary>
+    /// <summary>Sends an observer's first packet. The packet states that no epoch was promised, so it cannot influence an election.</summary>
     /// <returns>Whether the leader answers with its epoch.</returns>
     private static async Task<bool> IntroduceAsync(Stream stream, int id, CancellationToken token)
     {

@@ -9,7 +9,7 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
     private const int MostDifferences = 100;
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>Nodes that servers change without a transaction, or that describe the ensemble itself.</summary>
+    /// <summary>Nodes that describe the ensemble itself, and are not compared.</summary>
     private static readonly string[] _local = ["/zookeeper/config", "/zookeeper/trees"];
 
     private readonly ZooKeeperTreeReader _source = new(source, withData: true);
@@ -18,14 +18,14 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
     /// <summary>The number of nodes compared.</summary>
     internal long Nodes { get; private set; }
 
-    /// <summary>The first nodes that differ, with the part that does.</summary>
+    /// <summary>The first nodes that differ, each with the name of the differing part.</summary>
     internal List<string> Differences { get; } = [];
 
-    /// <summary>Nodes that have changed at each attempt to compare them.</summary>
+    /// <summary>The number of nodes that could not be compared, because they changed during every attempt.</summary>
     internal long Changing { get; private set; }
 
     /// <summary>Compares the trees. Ends early after 100 differences.</summary>
-    /// <param name="report">Called with the number of nodes compared, and of those known.</param>
+    /// <param name="report">Called with the number of nodes compared and the number of nodes found so far.</param>
     /// <param name="token">Cancels the comparison.</param>
     /// <exception cref="IOException">ZooKeeper does not allow these credentials to read a node, or a connection is lost.</exception>
     internal async Task RunAsync(Action<long, long> report, CancellationToken token)
@@ -62,7 +62,8 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
     }
 
     /// <summary>
-    /// Compares a node again that may have changed in between. It differs for certain if ZooKeeper shows the same before and after the copy was read, and the copy has at least the transactions of the first answer.
+    /// Compares a node again, because it may have changed between the two reads. The node certainly differs if ZooKeeper returns the
+    /// same node before and after the copy is read, and the copy's zxid is between those of the two replies.
     /// </summary>
     private async Task CompareAgainAsync(string path, CancellationToken token)
     {
@@ -91,7 +92,7 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
 
     private static string? Compare(ZooKeeperNode source, ZooKeeperNode copy)
     {
-        // The list of trees counts as a child here. ZooKeeper updates the statistics of quotas without a transaction.
+        // In the copy, /zookeeper has the list of trees as an additional child. ZooKeeper updates the statistics of quotas without a transaction.
         var isLocal = source.Path == "/zookeeper" || source.Path.EndsWith("/zookeeper_stats", StringComparison.Ordinal);
         return isLocal && source.Error == ErrorCode.Ok && copy.Error == ErrorCode.Ok ? null : source.DifferenceFrom(copy);
     }

@@ -3,15 +3,16 @@ using GrainKeeper.Storage.ZooKeeper;
 
 namespace GrainKeeper.Console.Migration;
 
-/// <summary>Reads nodes of ZooKeeper, without their data, and finds what is different in this product.</summary>
+/// <summary>Reads ZooKeeper's nodes without their data, and finds those that GrainKeeper would treat differently.</summary>
 internal sealed class TreeSurvey
 {
     /// <summary>The number of nodes that are usually read. Each costs ZooKeeper three requests.</summary>
     internal const int SampleSize = 100_000;
 
-    /// <summary>The default of <c>jute.maxbuffer</c> in bytes, and its maximum here.</summary>
+    /// <summary>The default of <c>jute.maxbuffer</c> in bytes.</summary>
     private const int UsualFrame = 0xfffff;
 
+    /// <summary>The maximum of <c>jute.maxbuffer</c> in GrainKeeper, in bytes.</summary>
     private const int LargestFrame = 33_488_896;
     private const string OwnNode = "/zookeeper/trees";
     private readonly InaccessibleNodes _locked = new();
@@ -34,15 +35,15 @@ internal sealed class TreeSurvey
 
     /// <summary>Reads the tree.</summary>
     /// <param name="connection">The connection.</param>
-    /// <param name="maxNodes">The number of nodes after which the survey ends. They are chosen at random among the children of those that were read.</param>
-    /// <param name="report">Called with the number of nodes read, and of those known.</param>
+    /// <param name="maxNodes">The maximum number of nodes to read. Each is chosen at random among the children of the nodes already read.</param>
+    /// <param name="report">Called with the number of nodes read and the number of nodes found so far.</param>
     /// <param name="token">Cancels the survey.</param>
     internal static async Task<TreeSurvey> RunAsync(ZooKeeperConnection connection, long maxNodes, Action<long, long> report, CancellationToken token)
     {
         var survey = new TreeSurvey();
         var reader = new ZooKeeperTreeReader(connection, withData: false);
 
-        // A sample could miss the second one.
+        // Always read /zookeeper/trees, which a sample could miss.
         var pending = new List<string> { "/", OwnNode };
         while (pending.Count > 0 && survey.Nodes < maxNodes)
         {
@@ -59,7 +60,7 @@ internal sealed class TreeSurvey
         return survey;
     }
 
-    /// <summary>Returns the problems: what cannot be taken over.</summary>
+    /// <summary>Returns the problems that prevent the migration.</summary>
     internal IEnumerable<string> Problems()
     {
         if (_largest.Bytes > LargestFrame)

@@ -12,7 +12,7 @@ namespace GrainKeeper.Console.Migration;
 /// <summary>A session at one ZooKeeper server. It also reads from servers that follow ZooKeeper, which accept only read-only sessions. Supports one caller at a time.</summary>
 internal sealed class ZooKeeperConnection : IAsyncDisposable
 {
-    /// <summary>In ms; as long as a request may take. A session that ZooKeeper's last transaction cuts off continues at the new servers until then.</summary>
+    /// <summary>In ms; equal to the request timeout. If the switch disconnects the session, it remains on the new servers until this time has passed.</summary>
     private const int SessionTimeout = 15_000;
     private static readonly TimeSpan _patience = TimeSpan.FromSeconds(15);
     private readonly TcpClient _socket;
@@ -78,7 +78,7 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
         }
     }
 
-    /// <summary>Asks a server for the answer to a four-letter word.</summary>
+    /// <summary>Sends a four-letter word to a server and returns the reply.</summary>
     /// <exception cref="IOException">The server does not answer.</exception>
     internal static async Task<string> AskWordAsync(ServerEndpoint server, string word, CancellationToken token)
     {

@@ -54,7 +54,7 @@ internal static class ZooKeeperMembers
         return end > 0 && text[end..].Split(':') is [_, var port, ..] && TryParsePort(port, out var number) ? new ServerEndpoint(text[..end].Trim('[', ']'), number) : null;
     }
 
-    /// <summary>Parses <c>port</c> or <c>address:port</c>. A server that listens on all addresses has the host of its quorum address.</summary>
+    /// <summary>Parses <c>port</c> or <c>address:port</c>. If the server listens on all addresses, uses the host of its quorum address.</summary>
     private static ServerEndpoint? ParseClient(string text, string host)
     {
         var colon = text.LastIndexOf(':');

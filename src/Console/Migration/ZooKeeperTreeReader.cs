@@ -6,7 +6,7 @@ namespace GrainKeeper.Console.Migration;
 
 /// <summary>A node as a server shows it to its clients.</summary>
 /// <param name="Path">Its path.</param>
-/// <param name="Error">Why it, its ACL or its children cannot be read.</param>
+/// <param name="Error">The error from reading the node, its ACL or its children.</param>
 /// <param name="Data">Its data; null if it has none, or if only its length was read.</param>
 /// <param name="Stat">Its stat.</param>
 /// <param name="Acl">Its ACL.</param>
@@ -29,7 +29,7 @@ internal sealed record ZooKeeperNode(string Path, ErrorCode Error, byte[]? Data,
 /// <param name="withData">Whether to read the data, and not only its length.</param>
 internal sealed class ZooKeeperTreeReader(ZooKeeperConnection connection, bool withData)
 {
-    /// <summary>The number of nodes that are requested together. The answers to all of them wait in the server.</summary>
+    /// <summary>The number of nodes that are requested together. The server buffers the replies for all of them.</summary>
     internal const int Batch = 128;
 
     /// <summary>Removes the paths that are read next.</summary>
