@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="Version">The version of the record's node.</param>
 internal sealed record EnlistedTransaction(string Id, EnlistedTransactionState State, EnlistedTransactionRecord Record, DateTimeOffset Since, int Version)
 {
-    /// <summary>The databases in which it is or may be prepared, and hold locks.</summary>
+    /// <summary>The databases in which the transaction is or may be prepared, and so may hold locks.</summary>
     public IEnumerable<EnlistedDatabase> Unfinished => Record.Unfinished;
 
     /// <summary>Whether it is decided, and all databases have finished.</summary>
@@ -32,6 +32,9 @@ internal enum EnlistedTransactionState
     /// <summary>It can no longer be committed. Databases that have not finished roll back when they are available.</summary>
     Aborted,
 
-    /// <summary>This session may not read its record, or this version does not know its form. Nothing may be decided about it.</summary>
+    /// <summary>
+    /// This session may not read the record, or this version does not know the record's
+    /// format. The transaction must be neither committed nor rolled back.
+    /// </summary>
     Unknown,
 }

@@ -4,13 +4,14 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Repeats failed changes of transactions' records until they succeed or the program's session has ended. As long as the session exists, workers leave a transaction with the node <c>owner</c> to the program, and it can hold
-/// locks. Repetitions use another session: a transaction of the servers can lock the nodes, and later requests of a session wait behind one for a locked node. Safe for any thread.
+/// Retries failed changes of transaction records until they succeed or the program's session ends. While the session exists, workers do not finish a
+/// transaction that has an <c>owner</c> node, so the transaction can hold locks. Retries use another session, because a server-coordinated
+/// transaction can lock the nodes, and a request for a locked node blocks all later requests of its session. Thread-safe.
 /// </summary>
 /// <param name="client">The program's session.</param>
 internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAsyncDisposable
 {
-    /// <summary>The number of records from which on no further transactions may begin.</summary>
+    /// <summary>No new transaction may begin while this many records wait for a change.</summary>
     public const int MaxPending = 10_000;
 
     private const int ChangesAtOnce = 100;
@@ -70,7 +71,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
         }
     }
 
-    /// <summary>Ends the repetitions, because the session ends.</summary>
+    /// <summary>Stops the retries, because the session ends.</summary>
     public ValueTask DisposeAsync() => new(_disposing.CancelAsync());
 
     private async Task RepeatAsync()

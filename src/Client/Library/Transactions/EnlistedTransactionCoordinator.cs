@@ -6,8 +6,8 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Commits a transaction over the program's own connections: prepares them, writes the decision to the tree (see <see cref="EnlistedTransactionStore"/>), and finishes them. It decides at most once. Whatever it cannot finish
-/// itself remains in the record, and a worker finishes it (<see cref="EnlistedTransactionRecovery"/>). Not thread-safe.
+/// Commits a transaction over the program's own connections: prepares them, writes the decision to the tree (see <see cref="EnlistedTransactionStore"/>), and finishes them. It decides
+/// at most once. Databases that it cannot finish remain in the record, and a worker finishes them (<see cref="EnlistedTransactionRecovery"/>). Not thread-safe.
 /// </summary>
 /// <param name="client">The session.</param>
 /// <param name="transaction">The id that the caller receives with the outcome; null for a <c>TransactionScope</c>, whose connections finish by themselves after they have learned the outcome.</param>
@@ -17,7 +17,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private static readonly TimeSpan ShortestPause = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
 
-    // Several rounds of the workers.
+    // Long enough for several recovery rounds of the workers.
     private static readonly TimeSpan ScopeLifetime = TimeSpan.FromSeconds(15);
     private readonly EnlistedTransactionStore _store = client.EnlistedTransactions;
     private readonly List<ITransactionResource> _resources = [];
@@ -31,7 +31,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private string _reason = string.Empty;
     private long _decidedAt;
 
-    /// <summary>Whether the outcome can no longer be found out, because the record was deleted. Then nothing is prepared any longer.</summary>
+    /// <summary>Whether the outcome can no longer be determined, because the record was deleted. In that case no database has the transaction prepared.</summary>
     public bool IsForgotten { get; private set; }
 
     private string Id => transaction ?? (_creating is { IsCompletedSuccessfully: true } ? _creating.Result : string.Empty);
@@ -48,7 +48,8 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             throw new ArgumentException($"a transaction has at most {EnlistedTransactionStore.MaxDatabases} connections: split it", nameof(resource));
         }
 
-        // The record would have one entry for both, and a worker of one could finish it for the other. After a failover between the two connections the first one is lost, and nothing can be committed either.
+        // Refuse two connections with the same database id on different servers. The record would have one entry for both, so the worker of one database could mark the other as
+        // finished. If the cause is a failover between the two connections, the first connection is lost, so the transaction cannot commit in that case either.
         if (_resources.Find(r => r.DatabaseId == resource.DatabaseId && r.Server != resource.Server) is { } copy)
         {
             _refusal ??= new TransactionNo(
@@ -81,7 +82,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
     /// <summary>Commits, or continues a commit whose outcome is in doubt.</summary>
     /// <param name="operations">The program's operations in the session's tree.</param>
-    /// <param name="submit">Runs the given operations and the transaction's other participants as a transaction of the servers; null if no others exist.</param>
+    /// <param name="submit">Runs the given operations and the transaction's other participants as a server-coordinated transaction; null if it has no other participants.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
     public Task<TransactionOutcome> CommitAsync(IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit, CancellationToken cancellationToken)
     {
@@ -114,7 +115,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         await ((Task)_committing).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (_committing is { IsCompletedSuccessfully: true, Result: TransactionOutcome.InDoubt })
         {
-            // A worker finishes the databases as soon as the owner's node is gone. A transaction of the servers may still lock that node.
+            // A worker finishes the databases as soon as the owner node is deleted. A server-coordinated transaction may still lock that node.
             client.TransactionCleaner.Add(await _creating!.ConfigureAwait(false), EndAsync);
         }
     }
@@ -226,9 +227,11 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         return submit is null ? await ResolveAsync(id, mayBeLocked: false).ConfigureAwait(false) : await DecideAsync(id, operations, submit, isRepeated: true).ConfigureAwait(false);
     }
 
-    /// <summary>Finds out whether a decision that was sent has been made, and prevents it otherwise.</summary>
+    /// <summary>Determines whether a commit decision that was sent has been applied. If not, prevents it from being applied later.</summary>
     /// <param name="id">The name of the record.</param>
-    /// <param name="mayBeLocked">Whether a transaction of the servers may lock the owner's node. Later requests of a session wait behind one for a locked node, so this uses another session.</param>
+    /// <param name="mayBeLocked">
+    /// Whether a server-coordinated transaction may lock the owner node. If so, the method uses another session, because a request for a locked node blocks all later requests of its session.
+    /// </param>
     private async Task<TransactionOutcome> ResolveAsync(string id, bool mayBeLocked)
     {
         var (isKnown, state) = await EndAsync(id, mayBeLocked).ConfigureAwait(false);
@@ -257,7 +260,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         }
     }
 
-    /// <summary>Rolls back the databases. Called only if no decision can be made any longer.</summary>
+    /// <summary>Rolls back the databases. Called only when the transaction can no longer commit.</summary>
     private async Task<TransactionOutcome> AbortAsync(IReadOnlyList<TransactionNo> votes, bool isPrepared)
     {
         var id = _creating is { IsCompletedSuccessfully: true } ? _creating.Result : null;
@@ -283,7 +286,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
                 }
                 catch
                 {
-                    // A worker finishes this database as soon as the owner's node is gone, while others may still be rolling back.
+                    // Delete the owner node now, so that a worker can finish this database while the others may still be rolling back.
                     if (_creating is not null && Interlocked.Exchange(ref isLeft, 1) == 0)
                     {
                         _ = CleanAsync(_creating, EndAsync);
@@ -318,7 +321,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
     private static Task DeleteAsync(EnlistedTransactionStore store, string id, CancellationToken cancellationToken) => store.DeleteAsync(id, -1, cancellationToken);
 
-    /// <summary>Deletes the record of a committed scope after some time. Until then workers also commit connections that the scope did not name, if they have failed to commit, or if the program dies.</summary>
+    /// <summary>Deletes the record of a committed scope after a delay. While the record exists, workers can also commit connections that the scope did not name, in case their commit fails or the program dies.</summary>
     private async Task DeleteLaterAsync(string id)
     {
         var finished = _record with { Decision = EnlistedTransactionRecord.Commit, Databases = [.. _record.Databases.Select(d => d with { IsFinished = true })] };
@@ -329,7 +332,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
     private static Task EndAsync(EnlistedTransactionStore store, string id, CancellationToken cancellationToken) => store.EndAsync(id, cancellationToken);
 
-    /// <summary>Changes the record of an aborted transaction, which may still be being created.</summary>
+    /// <summary>Changes the record of an aborted transaction. Waits first if the record is still being created.</summary>
     private async Task CleanAsync(Task<string> creating, EnlistedTransactionCleaner.RecordChange change)
     {
         await ((Task)creating).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -339,7 +342,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         }
     }
 
-    /// <summary>Ends the transaction unless it is committed. Repeats it until it succeeds, for at most the timeout.</summary>
+    /// <summary>Aborts the transaction unless it is committed. Retries until this succeeds or the timeout expires.</summary>
     /// <returns>Whether it succeeded, and the final state.</returns>
     private async Task<(bool Succeeded, EnlistedTransactionState? State)> EndAsync(string id, bool mayBeLocked)
     {

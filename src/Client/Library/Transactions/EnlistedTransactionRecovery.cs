@@ -9,15 +9,18 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Finishes transactions over programs' own connections after the program has died. It never decides: it rolls back only if no decision can follow, and commits only what is decided (see <see cref="EnlistedTransactionStore"/>).
-/// So any number of instances can run at once. Each database has its own loop, so that an unavailable one delays no other.
+/// Finishes transactions over a program's own connections after the program has died. It never decides an outcome: it commits only after a commit decision, and rolls back only if no such decision can
+/// follow (see <see cref="EnlistedTransactionStore"/>). Any number of instances can therefore run at once. Each database has its own loop, so an unavailable database does not delay the others.
 /// </summary>
 /// <param name="client">A session in the tree with the records.</param>
 /// <param name="time">The clock.</param>
-/// <param name="logger">Receives what was finished, and errors.</param>
+/// <param name="logger">Logs finished transactions and errors.</param>
 internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, TimeProvider time, ILogger logger)
 {
-    /// <summary>How long the record of a committed transaction remains after a worker has finished it, for a program that does not know the outcome yet. Measured by each worker, because clocks differ.</summary>
+    /// <summary>
+    /// How long the record of a committed transaction is kept after a worker has finished it, so that the program can
+    /// still learn the outcome. Each worker measures this time itself, because clocks differ.
+    /// </summary>
     public static readonly TimeSpan OutcomeLifetime = TimeSpan.FromMinutes(10);
 
     // A program that ends soon after a scope does not delete the scope's record, and its worker ends before OutcomeLifetime has passed. Any worker deletes such a record after this time.
@@ -25,7 +28,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1.5);
 
-    // Programs that are alive finish their transactions themselves.
+    // Workers skip transactions that were prepared less than this long ago, because a running program finishes them itself.
     private static readonly TimeSpan Grace = TimeSpan.FromSeconds(1);
 
     // A transaction of another tree or application that is prepared for longer than this was probably forgotten, and is logged.
@@ -42,10 +45,10 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     // Problems that last until an operator has solved them are logged once.
     private readonly ConcurrentDictionary<(string Transaction, string Database), bool> _reported = new();
 
-    // The identity that each database has reported last, and the first and the last time of that report.
+    // The identity that each database reported last, and when it first and last reported that identity.
     private readonly ConcurrentDictionary<IRecoverableDatabase, (string Id, string? Server, long Since, long Until)> _servers = new();
 
-    // The prepared transactions of other trees that were reported in each database.
+    // For each database, the prepared transactions of other trees that have already been logged.
     private readonly ConcurrentDictionary<IRecoverableDatabase, HashSet<string>> _forgotten = new();
 
     /// <summary>Finishes transactions in a database until the token is cancelled, and disposes of it.</summary>
@@ -87,13 +90,17 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         }
     }
 
-    /// <summary>Finishes what can be finished now.</summary>
+    /// <summary>Runs one recovery round: finishes all transactions that can be finished now.</summary>
     /// <param name="database">The database.</param>
-    /// <param name="known">The transactions that had ended at the previous call and had a record; at first empty. The method replaces them by the present ones, even if it fails later. Only the records of known transactions are changed, because programs that are alive delete theirs themselves.</param>
+    /// <param name="known">
+    /// The transactions that had ended and had a record at the previous call; initially empty. The method replaces them with the current set, even if it
+    /// fails later. It changes only the records of these transactions, because running programs delete their records themselves.
+    /// </param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     public async Task RecoverAsync(IRecoverableDatabase database, HashSet<string> known, CancellationToken cancellationToken)
     {
-        // These states are final, so they can be out of date. They must be read before the database is queried: a committed transaction was prepared before, so it is in the database's list unless it has finished.
+        // A stale read is safe, because these states are final. Read them before querying the database: a transaction is prepared
+        // before it is committed, so the database then lists every committed transaction that it has not finished.
         var all = await _store.ListAsync(ReadConsistency.Sequential, id => _finished.GetValueOrDefault(id).Transaction, cancellationToken).ToListAsync(cancellationToken).ConfigureAwait(false);
         var ended = all.Where(t => t.State is EnlistedTransactionState.Committed or EnlistedTransactionState.Aborted).ToDictionary(t => t.Id, StringComparer.Ordinal);
         ClientTelemetry.RecordUnfinished(this, all);
@@ -120,7 +127,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var began = _time.GetTimestamp();
         var prepared = await database.ListAsync(string.Empty, cancellationToken).ConfigureAwait(false);
 
-        // Every role of a database can prepare a transaction with another name after the prefix.
+        // Ignore malformed names: any database role can prepare a transaction whose name starts with the prefix.
         var branches = prepared.Branches.Where(b => IsBranch(b.Name)).ToLookup(b => b.Name.StartsWith(prefix, StringComparison.Ordinal));
         ReportForgotten(database, branches[false]);
         prepared = prepared with { Branches = [.. branches[true]] };
@@ -143,7 +150,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     /// <summary>Deletes the records of finished transactions that no program needs any longer.</summary>
     private async Task DeleteOutdatedAsync(IEnumerable<EnlistedTransaction> finished, List<EnlistedTransaction> all, CancellationToken cancellationToken)
     {
-        // Compares only times of the leader: this machine's clock may be wrong.
+        // Compare only the leader's timestamps, because this machine's clock may be wrong.
         var latest = all.Select(t => t.Changed).DefaultIfEmpty().Max();
         var outdated = finished.Where(t => t.State == EnlistedTransactionState.Aborted || latest - t.Changed > RecordLifetime
             || (_finished.TryGetValue(t.Id, out var known) && _time.GetElapsedTime(known.Since) > OutcomeLifetime));
@@ -152,7 +159,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             await Task.WhenAll(some.Select(t => _store.DeleteAsync(t.Id, t.Version, cancellationToken))).ConfigureAwait(false);
             foreach (var transaction in some)
             {
-                // Reads the record again if it was changed.
+                // If the record was changed and so was not deleted, the next round reads it again.
                 _finished.TryRemove(transaction.Id, out _);
             }
         }
@@ -202,7 +209,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         return false;
     }
 
-    /// <summary>Logs each transaction once that was prepared long ago with the prefix of another tree. Another application may still finish it, but no worker does if its tree was restored or deleted.</summary>
+    /// <summary>Logs, once each, transactions of other trees that were prepared long ago. Another application may still finish them, but no worker will if their tree was restored or deleted.</summary>
     private void ReportForgotten(IRecoverableDatabase database, IEnumerable<(string Name, TimeSpan Age)> branches)
     {
         var forgotten = branches.Where(b => b.Age > ForgottenAge).Select(b => b.Name).ToHashSet(StringComparer.Ordinal);
@@ -225,14 +232,14 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     private static string IdOf(string branch) => branch[..branch.IndexOf('/', StringComparison.Ordinal)];
 
     /// <summary>Commits or rolls back the prepared transactions.</summary>
-    /// <returns>The transactions of which something may still be prepared.</returns>
+    /// <returns>The transactions that may still have a prepared branch.</returns>
     private async Task<HashSet<string>> FinishAsync(IRecoverableDatabase database, PreparedTransactions prepared, Dictionary<string, EnlistedTransaction> ended, CancellationToken cancellationToken)
     {
         var remaining = new HashSet<string>(StringComparer.Ordinal);
         var others = await _store.ReadAsync(
             prepared.Branches.Select(b => IdOf(b.Name)).Distinct().Where(id => !ended.ContainsKey(id)), ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false);
 
-        // Without a record it was aborted: the record is created before anything is prepared, and deleted after all databases have finished.
+        // A transaction without a record was aborted: the record is created before anything is prepared, and deleted after all databases have finished.
         EnlistedTransaction? Find(string id) => ended.GetValueOrDefault(id) ?? others.GetValueOrDefault(id);
         EnlistedTransactionState StateOf(string branch) => Find(IdOf(branch))?.State ?? EnlistedTransactionState.Aborted;
         foreach (var (branch, age) in prepared.Branches.OrderBy(b => StateOf(b.Name) == EnlistedTransactionState.Committed))
@@ -293,7 +300,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             }
             catch (Exception e) when (e is not OutOfMemoryException && !cancellationToken.IsCancellationRequested)
             {
-                // While the standby is down, each check would last until its limit.
+                // While the database's standby is down, each further check would wait for its full timeout.
                 canVerify &= e is GrainKeeperException;
                 problem ??= ExceptionDispatchInfo.Capture(e);
             }
@@ -302,7 +309,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         problem?.Throw();
     }
 
-    /// <summary>Notes in the record that the database has finished, and deletes the record of an aborted transaction after the last one.</summary>
+    /// <summary>Marks the database as finished in the record. Deletes the record of an aborted transaction when its last database has finished.</summary>
     private async Task UpdateAsync(IRecoverableDatabase database, string databaseId, EnlistedTransaction transaction, CancellationToken cancellationToken)
     {
         var isCommitted = transaction.State == EnlistedTransactionState.Committed;

@@ -11,11 +11,12 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// The records of transactions over programs' own database connections. A transaction has a persistent node <c>ID</c>, with its databases and its decision, and below it an ephemeral node <c>owner</c> of the program's session.
-/// One multi decides: it deletes <c>owner</c> and writes the decision to <c>ID</c>. So after <c>owner</c> has gone without a decision, none can follow, and the transaction is aborted.
+/// Stores the records of transactions over programs' own database connections. Each transaction has a persistent node <c>ID</c> with its databases and its decision,
+/// and an ephemeral child <c>owner</c> that belongs to the program's session. A single multi commits the transaction: it deletes <c>owner</c> and writes the decision
+/// to <c>ID</c>. So if <c>owner</c> is missing and the record has no decision, the transaction can never commit, and is aborted.
 /// </summary>
 /// <param name="client">The session.</param>
-/// <param name="cleaner">Removes records whose creation had no answer; null for a store that creates none.</param>
+/// <param name="cleaner">Removes records whose create request got no reply; null if this store creates no records.</param>
 internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, EnlistedTransactionCleaner? cleaner = null)
 {
     /// <summary>The parent of all records, below the client's chroot.</summary>
@@ -35,7 +36,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     /// <summary>Returns the path of a record.</summary>
     public static string PathOf(string id) => $"{Root}/{id}";
 
-    /// <summary>Creates the record and the owner's node of a new transaction.</summary>
+    /// <summary>Creates the record and the owner node of a new transaction.</summary>
     /// <param name="record">The content.</param>
     /// <returns>The transaction's id.</returns>
     /// <exception cref="GrainKeeperException">The record cannot be created.</exception>
@@ -54,7 +55,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             var creating = client.MultiAsync(
                 [new TreeOperation.Create(PathOf(id), record.Encode(), CreateMode.Persistent, root.Acl), new TreeOperation.Create($"{PathOf(id)}/{Owner}", default, CreateMode.Ephemeral, root.Acl)]);
 
-            // The answer to the later request shows whether the parent still has the ACL and the prefix that were used.
+            // This request runs after the multi. Its reply shows whether the parent still has the ACL and the prefix that the multi used.
             var checking = client.ExistsAsync(Root, null, ReadConsistency.Sequential);
             MultiResult created;
             Stat? stat;
@@ -109,7 +110,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     public static IReadOnlyList<TreeOperation> Commit(string id, EnlistedTransactionRecord record) =>
         [new TreeOperation.Delete($"{PathOf(id)}/{Owner}"), new TreeOperation.SetData(PathOf(id), (record with { Decision = EnlistedTransactionRecord.Commit }).Encode())];
 
-    /// <summary>Aborts a transaction unless it is committed. Afterwards the outcome is final, even if a request with the decision is still on its way.</summary>
+    /// <summary>Aborts a transaction unless it is committed. Afterwards the outcome is final, even if a commit request is still in flight.</summary>
     /// <returns>The outcome: committed or aborted. Null if the record does not exist: the transaction was aborted, or all databases have committed it some time ago.</returns>
     public async Task<EnlistedTransactionState?> EndAsync(string id, CancellationToken cancellationToken)
     {
@@ -161,7 +162,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     public async Task<EnlistedTransaction?> ReadAsync(string id, CancellationToken cancellationToken) =>
         (await ReadAsync([id], ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false)).GetValueOrDefault(id);
 
-    /// <summary>Reads the states of transactions. Those without a record are missing in the result, and those with a record that this session may not read are <see cref="EnlistedTransactionState.Unknown"/>.</summary>
+    /// <summary>Reads the states of transactions. The result omits transactions without a record. If this session may not read a record, its state is <see cref="EnlistedTransactionState.Unknown"/>.</summary>
     /// <param name="ids">Their ids.</param>
     /// <param name="consistency">Linearizable to decide something; otherwise the state may be out of date.</param>
     /// <param name="cancellationToken">Cancels the read.</param>
@@ -233,7 +234,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         }
     }
 
-    /// <summary>Returns the beginning of all ids below <see cref="Root"/>, which no other tree, ensemble or chroot shares; null while none exist.</summary>
+    /// <summary>Returns the prefix of all ids below <see cref="Root"/>, which is unique to this ensemble, tree and chroot; null if no prefix has been assigned yet.</summary>
     public async Task<string?> ReadPrefixAsync(CancellationToken cancellationToken)
     {
         try
@@ -319,12 +320,15 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         }
     }
 
-    /// <summary>Returns an ACL that was read. Sessions without the admin permission receive it without the hashes, and a node with such an ACL would be closed to all.</summary>
+    /// <summary>
+    /// Returns the ACL if it was read completely, and throws otherwise. Sessions without the admin permission receive
+    /// digest entries without their hashes, and no client could access a node with such an ACL.
+    /// </summary>
     private static AclList WholeOf(AclList acl, string path) => !acl.Any(e => e.Scheme == "digest" && e.Id.EndsWith(":x", StringComparison.Ordinal)) ? acl : throw new NoAuthException(
         $"the records of transactions get the ACL of {path}, which this session's identities may not read completely: let an administrator create {Root}, with all permissions (cdrwa) for each identity of the application", path);
 
     /// <summary>The parent of the records.</summary>
-    /// <param name="Prefix">The beginning of all ids.</param>
+    /// <param name="Prefix">The prefix of all ids.</param>
     /// <param name="Acl">Its ACL, which all records get.</param>
     /// <param name="Stat">Its stat.</param>
     private sealed record RecordRoot(string Prefix, AclList Acl, Stat Stat)
@@ -334,7 +338,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         /// <summary>Returns 64 random bits in hexadecimal digits.</summary>
         public static byte[] NewData() => Encoding.ASCII.GetBytes(Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(Digits / 2)));
 
-        /// <summary>Returns the beginning of the ids: the data as the first half of a UUID.</summary>
+        /// <summary>Returns the prefix of the ids: the data, formatted as the first half of a UUID.</summary>
         /// <exception cref="FormatException">The node has other data.</exception>
         public static string PrefixOf(ReadOnlySpan<byte> data) => data.Length == Digits && ulong.TryParse(data, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var prefix)
             ? string.Create(CultureInfo.InvariantCulture, $"{prefix >> 32:x8}-{(prefix >> 16) & 0xffff:x4}-{prefix & 0xffff:x4}-")
