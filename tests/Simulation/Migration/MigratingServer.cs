@@ -34,7 +34,7 @@ internal sealed class MigratingServer : ReplicaHarness
 
     public ServerId Id { get; }
 
-    /// <summary>The id towards ZooKeeper.</summary>
+    /// <summary>The server's id in ZooKeeper's ensemble.</summary>
     public int SourceId => 100 + Id.Value;
 
     /// <summary>Whether the server joins ZooKeeper as a follower.</summary>
@@ -131,7 +131,7 @@ internal sealed class MigratingServer : ReplicaHarness
         }
     }
 
-    /// <summary>The process is killed: some of the waiting writes reach the disk.</summary>
+    /// <summary>Simulates a killed process: only some of the pending writes reach the disk.</summary>
     public void Crash(int survivors)
     {
         for (; survivors > 0 && _toWrite.TryDequeue(out var effect); survivors--)
@@ -315,7 +315,7 @@ internal sealed class MigratingServer : ReplicaHarness
         _received.Clear();
     }
 
-    /// <summary>The network divides what the leader sends into parts of any length.</summary>
+    /// <summary>Splits the leader's bytes into parts of random length, as a network does.</summary>
     private void Split(byte[] bytes)
     {
         for (var start = 0; start < bytes.Length;)

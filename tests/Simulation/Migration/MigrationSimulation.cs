@@ -10,15 +10,15 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Simulation.Migration;
 
 /// <summary>
-/// Three servers follow a modelled ZooKeeper ensemble while clients write, connections break, leaders change and servers crash between any two effects. In the end they take over from it, and elect a leader. After each
-/// transaction their trees must have the hash of ZooKeeper's tree.
+/// Three servers follow a model of a ZooKeeper ensemble while clients write, connections break, leaders change and servers crash between any two effects. Finally
+/// the servers take over from ZooKeeper and elect a leader. After each transaction, their trees must have the same hash as ZooKeeper's tree.
 /// </summary>
 public sealed class MigrationSimulation
 {
-    /// <summary>The id of ZooKeeper's leader towards the replicas.</summary>
+    /// <summary>The id under which the replicas know ZooKeeper's leader.</summary>
     internal static readonly ServerId OutsideLeader = new(ServerId.Max);
 
-    /// <summary>By this number the epochs rise after the switch.</summary>
+    /// <summary>The switch raises the epochs by this number.</summary>
     internal const int EpochOffset = 1_000_000;
 
     private const int Servers = 3;
@@ -42,7 +42,7 @@ public sealed class MigrationSimulation
     /// <summary>The configuration of the new ensemble.</summary>
     internal QuorumConfiguration Configuration { get; }
 
-    /// <summary>The ids of its servers towards ZooKeeper.</summary>
+    /// <summary>The ids of the new servers in ZooKeeper's ensemble.</summary>
     internal IReadOnlySet<int> NewServers { get; } = Enumerable.Range(101, Servers).ToHashSet();
 
     internal ZooKeeperEnsemble ZooKeeper { get; }
@@ -91,7 +91,7 @@ public sealed class MigrationSimulation
             Happen();
         }
 
-        // The administrator repeats a switch that a leader has lost.
+        // The administrator repeats the switch if a leader change has discarded it.
         RunUntil(
             () =>
             {
@@ -155,7 +155,7 @@ public sealed class MigrationSimulation
         _servers.ForEach(s => s.Tick());
     }
 
-    /// <summary>No more faults or writes, until all servers have everything.</summary>
+    /// <summary>Runs without further faults or writes until all servers have applied all transactions.</summary>
     private void Settle()
     {
         ZooKeeper.Establish();

@@ -75,7 +75,8 @@ internal sealed record ZooKeeperTxn(long Zxid, long Session, long Time, ZooKeepe
 }
 
 /// <summary>
-/// A ZooKeeper ensemble as its learners see it: one leader at a time, with a history of which a part may not be committed. A new leader keeps everything that was committed, and some of the rest.
+/// Models a ZooKeeper ensemble as its learners see it: one leader at a time, whose history may end with uncommitted
+/// transactions. A new leader keeps all committed transactions and some of the uncommitted ones.
 /// </summary>
 internal sealed class ZooKeeperEnsemble(SimRandom random, bool isOld)
 {
@@ -94,12 +95,12 @@ internal sealed class ZooKeeperEnsemble(SimRandom random, bool isOld)
     /// <summary>All transactions of the present leader.</summary>
     public List<(ZooKeeperTxn Txn, byte[] Bytes)> History { get; } = [];
 
-    /// <summary>The number of committed ones.</summary>
+    /// <summary>The number of committed transactions.</summary>
     public int Committed { get; private set; }
 
     public int Epoch { get; private set; } = 1;
 
-    /// <summary>Whether a quorum has the leader's history. Only then it sends UPTODATE and accepts requests.</summary>
+    /// <summary>Whether a quorum has the leader's history. Only then does the leader send UPTODATE and accept requests.</summary>
     public bool IsEstablished { get; private set; } = true;
 
     /// <summary>Whether a leader exists.</summary>
@@ -223,7 +224,8 @@ internal sealed class ZooKeeperEnsemble(SimRandom random, bool isOld)
     }
 
     /// <summary>
-    /// The leader fails, and another one takes over with everything that was committed and some of the rest. If that includes a switch, its election needs a majority of the new servers, too, which never vote: no leader exists then.
+    /// Fails the leader. The next leader keeps all committed transactions and some of the uncommitted ones. If these include a switch, the
+    /// election also needs a majority of the new servers. They never vote, so the ensemble remains without a leader.
     /// </summary>
     public void ChangeLeader()
     {
@@ -255,7 +257,7 @@ internal sealed class ZooKeeperEnsemble(SimRandom random, bool isOld)
         }
     }
 
-    /// <summary>The operator deletes the proposed list on the servers of an ensemble that cannot elect a leader. Its transaction remains in their logs, without an effect.</summary>
+    /// <summary>Simulates an operator that deletes the proposed server list, because the ensemble cannot elect a leader. The reconfig transaction remains in the logs, but has no effect.</summary>
     public void ForgetSwitch()
     {
         if (!IsRunning && !HasEnded)

@@ -90,13 +90,13 @@ internal sealed class ZooKeeperLearner(ZooKeeperEnsemble ensemble, SimRandom ran
         }
     }
 
-    /// <summary>Sends the difference, or the whole state. What is committed in the meantime waits in the queue.</summary>
+    /// <summary>Sends the missing transactions, or a snapshot. Transactions that are committed during this time wait in the queue.</summary>
     private void Synchronize(long last)
     {
         // A leader that is not established sends its whole history as if it were committed.
         var known = ensemble.IsEstablished ? ensemble.Committed : ensemble.History.Count;
 
-        // It reports commits before it applies them, and knows only what it has applied.
+        // The leader reports commits before it applies them, but looks for the common transaction only among those that it has applied.
         var applied = ensemble.IsEstablished && random.Chance(0.2) ? Math.Min(known, Math.Max(1, known - random.Below(3))) : known;
         var common = last < 0 ? -1 : ensemble.History.FindLastIndex(Math.Max(applied - 1, 0), applied, t => t.Txn.Zxid <= last);
         _receivesChanges = true;
@@ -149,7 +149,8 @@ internal sealed class ZooKeeperLearner(ZooKeeperEnsemble ensemble, SimRandom ran
 
     private void SendNode(string path, IndependentJuteWriter output)
     {
-        // Clients continue to write while the leader reads its tree. A learner of version 3.5 cannot know the nodes of a session that ends in that time, nor their parents' last change.
+        // Clients continue to write while the leader reads its tree. Version 3.5 is excluded: if a session ends during
+        // that time, a learner cannot determine the session's nodes or the pzxid of their parents.
         if (ensemble.IsEstablished && !ensemble.IsOld && random.Chance(0.2))
         {
             ensemble.Propose();
