@@ -99,11 +99,10 @@ internal sealed class MigrationManager(
     {
         if (theirs is { Length: > 0 })
         {
-            var record = MigrationRecord.Decode(theirs);
-            await AdoptAsync(_ => record, isOwn: false);
+            await AdoptFromPeerAsync(theirs);
         }
 
-        return store.Record is { } own ? (own with { HasEnded = false }).Encode() : null;
+        return store.Record?.Encode();
     }
 
     private Task StartAsync(CancellationToken cancellationToken)
@@ -452,6 +451,15 @@ internal sealed class MigrationManager(
         return [.. records.Append((Server: options.Self, store.Record)).Where(r => r.Record is { State: not MigrationState.Joined }).Select(r => r.Server)];
     }
 
+    /// <summary>Adopts the record of another server if it is newer, and returns it.</summary>
+    private async Task<MigrationRecord> AdoptFromPeerAsync(byte[] encoded)
+    {
+        // This server's replica may take part in elections only after it has raised its own epoch, whatever the other server has done.
+        var record = MigrationRecord.Decode(encoded) with { HasEnded = false };
+        await AdoptAsync(_ => record, isOwn: false);
+        return record;
+    }
+
     /// <summary>Stores a newer record, and applies it to the root tree.</summary>
     /// <param name="decide">Returns the new record; null if the current record does not allow the change.</param>
     /// <param name="isOwn">Whether this server has made the decision, and so must send it to the others at once.</param>
@@ -542,7 +550,7 @@ internal sealed class MigrationManager(
         if (store.Record is { } record)
         {
             // Servers that will be added to the ensemble need the record, too: otherwise they have another root tree, and cannot synchronize.
-            var bytes = (record with { HasEnded = false }).Encode();
+            var bytes = record.Encode();
             foreach (var peer in ensemble.Quorum.Members.Select(m => m.Id).Union(_peers.Keys).Where(p => p != options.Self && liveness.IsUp(p)))
             {
                 _ = SendAsync(peer, bytes);
@@ -558,9 +566,7 @@ internal sealed class MigrationManager(
             var monitor = grains.GetGrain<IServerMonitorGrain>(ServerGrainKey.Format(TreeName.Root, peer));
             if (await monitor.ExchangeMigration(signer.Create(peer, Credentials.Server), record).WaitAsync(CallTimeout, _stopping.Token) is { } theirs)
             {
-                var answer = MigrationRecord.Decode(theirs);
-                await AdoptAsync(_ => answer, isOwn: false);
-                return answer;
+                return await AdoptFromPeerAsync(theirs);
             }
         }
         catch (Exception e)
