@@ -32,6 +32,11 @@ internal static partial class ServerProcess
 
         try
         {
+            if (configuration.SelfEntry.Role == MemberRole.Witness)
+            {
+                WitnessRuntime.Apply();
+            }
+
             return await RunAsync(configuration, level, supervised);
         }
         catch (Exception e)
