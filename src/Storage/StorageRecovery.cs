@@ -249,16 +249,10 @@ internal sealed class StorageRecovery
         {
             using var reader = SnapshotFileReader.Open(_files, snapshot.Path);
             var writer = _state.BeginRestore();
-            writer.Expect(reader.Length);
-            var offset = reader.Offset;
+            var loader = new SnapshotLoader(reader, writer);
             try
             {
-                while (reader.TryReadSlice(out var slice))
-                {
-                    writer.Write(slice);
-                    offset = reader.Offset;
-                }
-
+                loader.Load();
                 if (reader.Zxid != snapshot.Zxid)
                 {
                     return Corrupt(snapshot.Path, $"it is a snapshot of zxid {reader.Zxid}, not of the one in its file name");
@@ -270,7 +264,7 @@ internal sealed class StorageRecovery
             catch (FormatException e)
             {
                 return new StorageCorruptException(
-                    snapshot.Path, offset, $"the state cannot load a slice: {e.Message}", StorageCorruptException.TakeFromLeader);
+                    snapshot.Path, loader.Offset, $"the state cannot load a slice: {e.Message}", StorageCorruptException.TakeFromLeader);
             }
         }
         catch (StorageCorruptException e)

@@ -44,7 +44,7 @@ public sealed class SnapshotLoaderTests
     [InlineData(20)]
     public void Slice_that_the_state_rejects_is_reported_with_its_position(int slice)
     {
-        var offset = Write([.. Slices[..slice], Slices[slice][..^100], .. Slices[(slice + 1)..]])[slice];
+        var offset = Write([.. Slices[..slice], Slices[slice][..^1], .. Slices[(slice + 1)..]])[slice];
         using var reader = SnapshotFileReader.Open(_files, File);
         var loader = new SnapshotLoader(reader, new ReplicaState().BeginRestore());
         Assert.Throws<FormatException>(loader.Load);

@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
@@ -33,6 +35,30 @@ internal sealed class HashIndex
 
     /// <summary>The hash under which an item was added.</summary>
     public uint HashOf(int item) => _links[item].Hash;
+
+    /// <summary>
+    /// Reads the memory that searches for these hashes will need, so that it is in the processor's cache. The reads do not depend on each other, so their cache misses overlap. In a table of millions of items those
+    /// misses take most of the time of a search.
+    /// </summary>
+    /// <returns>A value without meaning, which keeps the compiler from removing the reads.</returns>
+    [MethodImpl(MethodImplOptions.NoInlining)]
+    public int Prefetch(ReadOnlySpan<uint> hashes)
+    {
+        var sum = 0;
+        foreach (var hash in hashes)
+        {
+            sum += _buckets[Bucket(hash)];
+        }
+
+        foreach (var hash in _count == 0 ? default : hashes)
+        {
+            // Item 0 stands in for an empty bucket: a branch would be mispredicted for every second hash.
+            var item = _buckets[Bucket(hash)] - 1;
+            sum += _links[item & ~(item >> 31)].Next;
+        }
+
+        return sum;
+    }
 
     public void Add(int item, uint hash)
     {

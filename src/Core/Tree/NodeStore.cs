@@ -38,6 +38,9 @@ internal sealed partial class NodeStore
     /// <summary>The size in bytes of all node arrays, including free entries.</summary>
     public long ReservedBytes => _paths.ReservedBytes + _nodes.Bytes + _changed.ReservedBytes + _specials.ReservedBytes + _values.ReservedBytes;
 
+    /// <summary>Whether one thread may call <see cref="SetData"/> for existing nodes while another one adds and links nodes, and sets their other values. The two use different fields.</summary>
+    public bool CanSetDataConcurrently => _nodes.IsStable;
+
     public ReferenceCountedAclCache Acls => _acls;
 
     public AutoDeletedNodes AutoDeleted => _specials;
@@ -58,6 +61,9 @@ internal sealed partial class NodeStore
 
     /// <summary>Reserves capacity for a number of nodes.</summary>
     public void Reserve(long nodes) => _paths.Reserve(nodes);
+
+    /// <inheritdoc cref="PathTable.Prefetch"/>
+    public void Prefetch(ReadOnlySpan<uint> hashes) => _paths.Prefetch(hashes);
 
     public bool IsLive(int index) => _paths.IsLive(index) && (_detached.Count == 0 || IsAttached(index));
 

@@ -28,6 +28,9 @@ internal sealed class PathTable
     /// <summary>Reserves capacity in the hash table, for which growth is most expensive.</summary>
     public void Reserve(long paths) => _index.Reserve(paths);
 
+    /// <summary>Prepares the processor's cache for searches of the paths with these hashes.</summary>
+    public void Prefetch(ReadOnlySpan<uint> hashes) => _ = _index.Prefetch(hashes);
+
     public bool IsLive(int id) => _entries[id].Length >= 0;
 
     public ReadOnlySpan<byte> PathOf(int id)

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Wire;
 
@@ -10,10 +11,21 @@ namespace GrainKeeper.Core.Tree;
 /// </summary>
 public sealed class TreeStateWriter
 {
+    /// <summary>The number of nodes that are decoded before any of them is added, so that the cache misses of their searches overlap.</summary>
+    private const int BatchSize = 32;
+    private const int BatchPathBytes = 16 * 1024;
+
     private readonly NodeStore _store = new();
+    private readonly DecodedNode[] _batch = new DecodedNode[BatchSize];
+    private readonly uint[] _hashes = new uint[BatchSize];
     private readonly List<int> _unlinked = [];
     private readonly List<int> _sliceAcls = [];
-    private byte[] _path = new byte[256];
+    private List<NodeData> _data = [];
+    private List<NodeData> _previousData = [];
+
+    // The paths of the batch, one after the other. The last decoded path is the base of the next one.
+    private byte[] _paths = new byte[256];
+    private int _pathStart;
     private int _pathLength;
     private int _lastParent;
     private ulong _read;
@@ -29,6 +41,28 @@ public sealed class TreeStateWriter
     /// <summary>Adds the next slice.</summary>
     /// <exception cref="FormatException">The bytes are not a valid slice, or follow the last one. The writer cannot be used afterwards.</exception>
     public void Write(ReadOnlySpan<byte> slice)
+    {
+        AddNodes(slice);
+        SetData(_data, slice);
+    }
+
+    /// <summary>Adds the next slice, but may leave it to the caller to copy the data of its nodes; see <see cref="Zab.IStateWriter.BeginWrite"/>.</summary>
+    internal Action? BeginWrite(ReadOnlyMemory<byte> slice)
+    {
+        (_data, _previousData) = (_previousData, _data);
+        AddNodes(slice.Span);
+        var data = _data;
+        if (_store.CanSetDataConcurrently)
+        {
+            return () => SetData(data, slice.Span);
+        }
+
+        SetData(data, slice.Span);
+        return null;
+    }
+
+    /// <summary>Adds the nodes of a slice without their data, and lists the positions of the data in <see cref="_data"/>.</summary>
+    private void AddNodes(ReadOnlySpan<byte> slice)
     {
         if (_last)
         {
@@ -47,15 +81,23 @@ public sealed class TreeStateWriter
         _store.Reserve(_forecast.Estimate((long)_read));
         _forecast.AddBytes(slice.Length);
         _sliceAcls.Clear();
+        _data.Clear();
         _pathLength = 0;
         long czxid = 0, ctime = 0;
+        var count = 0;
         while (reader.Unsigned("path length") is var suffix && suffix != 0)
         {
-            ReadPath(ref reader, suffix - 1);
-            ReadNode(ref reader, ref czxid, ref ctime);
-            _read++;
+            _hashes[count] = PathHash.Of(ReadPath(ref reader, suffix - 1, count == 0 ? 0 : _pathStart + _pathLength));
+            ReadNode(ref reader, ref czxid, ref ctime, ref _batch[count]);
+            if (++count == BatchSize || _pathStart + _pathLength > BatchPathBytes)
+            {
+                AddBatch(count);
+                count = 0;
+            }
         }
 
+        AddBatch(count);
+        _sliceAcls.ForEach(_store.Acls.Release);
         var end = reader.Byte("end of slice");
         if (end > TreeSliceFormat.Last)
         {
@@ -99,12 +141,11 @@ public sealed class TreeStateWriter
         }
 
         orphans.ForEach(_store.RemoveSubtree);
-        _store.Acls.ReleaseUnused();
-
         return new DataTree(_store, zxid, _fuzzyUntil);
     }
 
-    private void ReadPath(ref CompactReader reader, ulong suffixLength)
+    /// <summary>Decodes a path to a position of <see cref="_paths"/>.</summary>
+    private ReadOnlySpan<byte> ReadPath(ref CompactReader reader, ulong suffixLength, int start)
     {
         var shared = reader.Unsigned("shared length of a path");
         if (shared > (ulong)_pathLength || suffixLength > (ulong)reader.Remaining)
@@ -114,20 +155,21 @@ public sealed class TreeStateWriter
 
         var suffix = reader.Raw((int)suffixLength, "path");
         var length = (int)shared + suffix.Length;
-        if (length > _path.Length)
+        if (start + length > _paths.Length)
         {
-            Array.Resize(ref _path, length * 2);
+            Array.Resize(ref _paths, (start + length) * 2);
         }
 
-        suffix.CopyTo(_path.AsSpan((int)shared));
-        _pathLength = length;
-        if (length == 0 || _path[0] != (byte)'/' || (length > 1 && _path[length - 1] == (byte)'/'))
-        {
-            throw new FormatException($"the path before offset {reader.Position} does not begin with a slash, or ends with one");
-        }
+        var path = _paths.AsSpan(start, length);
+        _paths.AsSpan(_pathStart, (int)shared).CopyTo(path);
+        suffix.CopyTo(path[(int)shared..]);
+        (_pathStart, _pathLength) = (start, length);
+        return length == 0 || path[0] != (byte)'/' || (length > 1 && path[^1] == (byte)'/')
+            ? throw new FormatException($"the path before offset {reader.Position} does not begin with a slash, or ends with one")
+            : path;
     }
 
-    private void ReadNode(ref CompactReader reader, ref long czxid, ref long ctime)
+    private void ReadNode(ref CompactReader reader, ref long czxid, ref long ctime, ref DecodedNode node)
     {
         var kind = (NodeKind)reader.Byte("node kind");
         if (kind > NodeKind.Ttl)
@@ -135,18 +177,41 @@ public sealed class TreeStateWriter
             throw new FormatException($"node kind {(int)kind} before offset {reader.Position} is not known");
         }
 
-        var lifetime = kind is NodeKind.Ephemeral or NodeKind.Ttl ? reader.Fixed64("owner or time to live") : 0;
+        (node.PathStart, node.PathLength, node.Kind) = (_pathStart, _pathLength, kind);
+        node.Lifetime = kind is NodeKind.Ephemeral or NodeKind.Ttl ? reader.Fixed64("owner or time to live") : 0;
         var data = reader.NullableBytes("data", out var isNull);
-        var acl = ReadAcl(ref reader);
-        var index = FindOrAdd(_path.AsSpan(0, _pathLength));
-        _store.SetValues(index, data, isNull, acl, kind, lifetime);
+        (node.DataStart, node.DataLength) = (reader.Position - data.Length, isNull ? -1 : data.Length);
+        node.Acl = ReadAcl(ref reader);
         czxid = unchecked(czxid + reader.Signed("czxid"));
         var mzxid = unchecked(czxid + reader.Signed("mzxid"));
         var pzxid = unchecked(czxid + reader.Signed("pzxid"));
         ctime = unchecked(ctime + reader.Signed("ctime"));
         var mtime = unchecked(ctime + reader.Signed("mtime"));
         var (version, cversion, aversion) = (reader.Signed32("version"), reader.Signed32("cversion"), reader.Signed32("aversion"));
-        _store.SetStat(index, new PersistedStat(czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion));
+        node.Stat = new PersistedStat(czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion);
+    }
+
+    private void AddBatch(int count)
+    {
+        _store.Prefetch(_hashes.AsSpan(0, count));
+        foreach (ref readonly var node in _batch.AsSpan(0, count))
+        {
+            var index = FindOrAdd(_paths.AsSpan(node.PathStart, node.PathLength));
+            _store.SetAcl(index, node.Acl);
+            _store.SetKind(index, node.Kind, node.Lifetime);
+            _store.SetStat(index, node.Stat);
+            _data.Add(new NodeData(index, node.DataStart, node.DataLength));
+        }
+
+        _read += (ulong)count;
+    }
+
+    private void SetData(List<NodeData> nodes, ReadOnlySpan<byte> slice)
+    {
+        foreach (var (index, start, length) in CollectionsMarshal.AsSpan(nodes))
+        {
+            _store.SetData(index, slice.Slice(start, Math.Max(length, 0)), isNull: length < 0);
+        }
     }
 
     private int ReadAcl(ref CompactReader reader)
@@ -154,7 +219,9 @@ public sealed class TreeStateWriter
         var number = reader.Unsigned("ACL number");
         if (number == 0)
         {
+            // The slice holds a reference: an earlier node of the batch may replace the last other use of this ACL.
             var id = _store.Acls.Intern(reader.Bytes("ACL"));
+            _store.Acls.Acquire(id);
             _sliceAcls.Add(id);
             return id;
         }
@@ -194,6 +261,22 @@ public sealed class TreeStateWriter
         _lastParent = parent;
         _store.Link(parent, index);
         return true;
+    }
+
+    /// <summary>The position of a node's data in its slice. The length is −1 if the data is null.</summary>
+    private readonly record struct NodeData(int Index, int Start, int Length);
+
+    /// <summary>A node of the batch. Its path is in <see cref="_paths"/>, its data in the slice.</summary>
+    private struct DecodedNode
+    {
+        public int PathStart;
+        public int PathLength;
+        public int DataStart;
+        public int DataLength;
+        public int Acl;
+        public NodeKind Kind;
+        public long Lifetime;
+        public PersistedStat Stat;
     }
 }
 

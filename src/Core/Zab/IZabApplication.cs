@@ -89,6 +89,17 @@ public interface IStateWriter
     /// <exception cref="FormatException">The slice is malformed. The state cannot be completed.</exception>
     void Write(ReadOnlySpan<byte> slice);
 
+    /// <summary>Adds the next slice like <see cref="Write"/>, but may leave a part of the work to another thread.</summary>
+    /// <returns>
+    /// The remaining work, or null. It needs the slice, and may run during the next call of this method. It must have ended before any other call, and before the remaining work of the next slice begins.
+    /// </returns>
+    /// <exception cref="FormatException">The slice is malformed. The state cannot be completed.</exception>
+    Action? BeginWrite(ReadOnlyMemory<byte> slice)
+    {
+        Write(slice.Span);
+        return null;
+    }
+
     /// <summary>Replaces the application's state with the new one. <paramref name="zxid"/> is the new state's last applied transaction.</summary>
     /// <exception cref="FormatException">Slices are missing. The present state stays in use.</exception>
     void Complete(Zxid zxid);

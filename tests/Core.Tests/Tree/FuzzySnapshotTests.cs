@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
 
@@ -122,6 +123,58 @@ public class FuzzySnapshotTests
         {
             Assert.Equal(tree.Get("/" + name).Stat, restored.Get("/" + name).Stat);
         }
+    }
+
+    [Fact]
+    public void Node_keeps_an_ACL_whose_last_other_use_is_replaced_in_the_same_slice()
+    {
+        // The root of a new store has the open ACL until the slice replaces it.
+        var builder = new TreeBuilder();
+        builder.Add("/"u8, [], AclList.ReadOnly, NodeKind.Persistent, 0, default);
+        builder.Add("/open"u8, [], AclList.Open, NodeKind.Persistent, 0, default);
+        var tree = builder.Complete(Zxid.Zero);
+        var slices = new List<byte[]>();
+        Assert.False(ReadSlice(tree.OpenState(), new Random(0), slices, int.MaxValue));
+        AssertSame(tree, Restore(slices, Zxid.Zero), seed: 0);
+    }
+
+    [Fact]
+    public void Data_that_is_copied_a_slice_later_is_that_of_the_last_node_with_the_path()
+    {
+        const int Nodes = 6_000;
+        var tree = new DataTree();
+        for (var i = 0; i < Nodes; i++)
+        {
+            tree.ApplyNext(TestTransactions.Create(tree, $"/node{i}", [1, 2, 3]));
+        }
+
+        // A node of the current slice is created again with the number of a later one, so its path occurs in consecutive slices.
+        var (reader, slices, log) = (tree.OpenState(), new List<byte[]>(), new List<(Zxid Zxid, byte[] Payload)>());
+        for (var i = 0; ReadSlice(reader, new Random(0), slices, 4_400); i += 100)
+        {
+            if (tree.TryFind(Encoding.UTF8.GetBytes($"/node{i + 150}"), out _))
+            {
+                Apply(tree, TestTransactions.Delete($"/node{i}"), log);
+                Apply(tree, TestTransactions.Delete($"/node{i + 150}"), log);
+                Apply(tree, TestTransactions.Create(tree, $"/node{i}", new byte[i % 700]), log);
+            }
+        }
+
+        var writer = new TreeStateWriter();
+        var (unfinished, deferred) = (default(Action), 0);
+        foreach (var slice in slices)
+        {
+            var next = writer.BeginWrite(slice);
+            unfinished?.Invoke();
+            (unfinished, deferred) = (next, deferred + (next is null ? 0 : 1));
+        }
+
+        unfinished?.Invoke();
+        Assert.InRange(deferred, 10, slices.Count - 10);
+        var restored = writer.Complete(reader.Zxid);
+        Assert.Equal(TreeText.Of(Restore(slices, reader.Zxid)), TreeText.Of(restored));
+        log.ForEach(txn => restored.Apply(txn.Zxid, txn.Payload));
+        AssertSame(tree, restored, seed: 0);
     }
 
     [Fact]

@@ -53,6 +53,17 @@ internal sealed class ReplicaStateWriter(ReplicaState target) : IStateWriter
         }
     }
 
+    public Action? BeginWrite(ReadOnlyMemory<byte> slice)
+    {
+        if (slice.Span is [TreeStateReader.Section, ..])
+        {
+            return _tree.BeginWrite(slice);
+        }
+
+        Write(slice.Span);
+        return null;
+    }
+
     public void Complete(Zxid zxid) => target.Replace(_tree.Complete(zxid), _sessions, _results, _roles, _settled, _latest, _standby);
 
     private void WriteMembership(ReadOnlySpan<byte> slice)
