@@ -42,7 +42,16 @@ internal sealed class ChunkedArray<T>
         get => ref _chunks[index >> Shift][index & Mask];
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void EnsureCapacity(int count)
+    {
+        if (_chunkCount == 1 || count > _chunkCount << Shift)
+        {
+            Grow(count);
+        }
+    }
+
+    private void Grow(int count)
     {
         while (count > Capacity)
         {

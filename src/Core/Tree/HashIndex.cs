@@ -1,3 +1,4 @@
+using System.Numerics;
 using System.Runtime.CompilerServices;
 
 namespace GrainKeeper.Core.Tree;
@@ -24,6 +25,7 @@ internal sealed class HashIndex
     public long ReservedBytes => _buckets.Bytes + _links.Bytes;
 
     /// <summary>The first item that may have the hash, or −1.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public int First(uint hash) => Match(_buckets[Bucket(hash)] - 1, hash);
 
     /// <summary>The next item with the same hash, or −1.</summary>
@@ -41,7 +43,7 @@ internal sealed class HashIndex
     /// misses take most of the time of a search.
     /// </summary>
     /// <returns>A value without meaning, which keeps the compiler from removing the reads.</returns>
-    [MethodImpl(MethodImplOptions.NoInlining)]
+    [MethodImpl(MethodImplOptions.NoInlining | MethodImplOptions.AggressiveOptimization)]
     public int Prefetch(ReadOnlySpan<uint> hashes)
     {
         var sum = 0;
@@ -60,11 +62,15 @@ internal sealed class HashIndex
         return sum;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void Add(int item, uint hash)
     {
         _links.EnsureCapacity(item + 1);
         _count++;
-        Reserve(_count);
+        if (_bucketCount < 2L * _count)
+        {
+            Reserve(_count);
+        }
 
         ref var head = ref _buckets[Bucket(hash)];
         _links[item] = new Link { Hash = hash, Next = head };
@@ -74,7 +80,13 @@ internal sealed class HashIndex
     /// <summary>Reserves capacity for more items, so that their inserts cause no growth.</summary>
     public void Reserve(long items)
     {
-        while (_bucketCount < 2 * items && _bucketCount < MostBuckets)
+        var buckets = (int)Math.Min(2 * items, MostBuckets);
+        if (buckets / 2 > _bucketCount)
+        {
+            Rebuild(buckets);
+        }
+
+        while (_bucketCount < buckets)
         {
             Split();
         }
@@ -93,6 +105,7 @@ internal sealed class HashIndex
         _count--;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private int Match(int item, uint hash)
     {
         while (item >= 0)
@@ -109,10 +122,30 @@ internal sealed class HashIndex
         return -1;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private int Bucket(uint hash)
     {
         var bucket = hash & _mask;
         return (int)(bucket < (uint)_bucketCount ? bucket : bucket & (_mask >> 1));
+    }
+
+    /// <summary>Adds many buckets at once, and moves each item only once: it stays in its bucket, or belongs to a new one.</summary>
+    private void Rebuild(int buckets)
+    {
+        var before = _bucketCount;
+        _buckets.EnsureCapacity(buckets);
+        (_bucketCount, _mask) = (buckets, BitOperations.RoundUpToPowerOf2((uint)buckets) - 1);
+        for (var bucket = 0; bucket < before; bucket++)
+        {
+            var item = _buckets[bucket];
+            _buckets[bucket] = 0;
+            while (item != 0)
+            {
+                ref var link = ref _links[item - 1];
+                ref var head = ref _buckets[Bucket(link.Hash)];
+                (item, link.Next, head) = (link.Next, head, item);
+            }
+        }
     }
 
     /// <summary>Adds a bucket, and moves its items there from the one bucket that contained them so far.</summary>

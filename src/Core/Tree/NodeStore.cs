@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 
 namespace GrainKeeper.Core.Tree;
@@ -92,9 +93,13 @@ internal sealed partial class NodeStore
     }
 
     /// <summary>Finds the node of a path, or adds a new one without links and values.</summary>
-    public int FindOrAdd(ReadOnlySpan<byte> path, out bool added)
+    public int FindOrAdd(ReadOnlySpan<byte> path, out bool added) => FindOrAdd(path, PathHash.Of(path), out added);
+
+    /// <summary>The same for a path whose <see cref="PathHash"/> is known.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public int FindOrAdd(ReadOnlySpan<byte> path, uint hash, out bool added)
     {
-        var index = _paths.FindOrAdd(path, out added);
+        var index = _paths.FindOrAdd(path, hash, out added);
         if (!added && _detached.Count > 0 && !IsAttached(index))
         {
             _paths.Hide(index);

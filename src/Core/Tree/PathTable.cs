@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 
 namespace GrainKeeper.Core.Tree;
 
@@ -45,9 +46,12 @@ internal sealed class PathTable
     public uint HashOf(int id) => _index.HashOf(id);
 
     /// <summary>Returns the number of the path, and assigns one if necessary.</summary>
-    public int FindOrAdd(ReadOnlySpan<byte> path, out bool added)
+    public int FindOrAdd(ReadOnlySpan<byte> path, out bool added) => FindOrAdd(path, PathHash.Of(path), out added);
+
+    /// <summary>The same for a path whose <see cref="PathHash"/> is known.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public int FindOrAdd(ReadOnlySpan<byte> path, uint hash, out bool added)
     {
-        var hash = PathHash.Of(path);
         var id = Find(path, hash);
         added = id < 0;
         if (!added)
@@ -94,6 +98,7 @@ internal sealed class PathTable
         _freeHead = id;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private int Find(ReadOnlySpan<byte> path, uint hash)
     {
         for (var id = _index.First(hash); id >= 0; id = _index.Next(id))

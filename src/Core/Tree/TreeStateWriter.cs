@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Wire;
@@ -9,6 +10,7 @@ namespace GrainKeeper.Core.Tree;
 /// the snapshot, the later values are kept. A node without a parent in the snapshot is dropped: both were created after the snapshot began, or both
 /// were deleted.
 /// </summary>
+/// <remarks>The methods that run for each node are compiled with optimizations at once. During a server's start, the runtime would do that only after seconds.</remarks>
 public sealed class TreeStateWriter
 {
     /// <summary>The number of nodes that are decoded before any of them is added, so that the cache misses of their searches overlap.</summary>
@@ -62,6 +64,7 @@ public sealed class TreeStateWriter
     }
 
     /// <summary>Adds the nodes of a slice without their data, and lists the positions of the data in <see cref="_data"/>.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void AddNodes(ReadOnlySpan<byte> slice)
     {
         if (_last)
@@ -134,7 +137,7 @@ public sealed class TreeStateWriter
         var orphans = new List<int>();
         foreach (var index in _unlinked)
         {
-            if (!TryLink(index))
+            if (!TryLink(index, _store.PathOf(index)))
             {
                 orphans.Add(index);
             }
@@ -145,6 +148,7 @@ public sealed class TreeStateWriter
     }
 
     /// <summary>Decodes a path to a position of <see cref="_paths"/>.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private ReadOnlySpan<byte> ReadPath(ref CompactReader reader, ulong suffixLength, int start)
     {
         var shared = reader.Unsigned("shared length of a path");
@@ -169,6 +173,7 @@ public sealed class TreeStateWriter
             : path;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void ReadNode(ref CompactReader reader, ref long czxid, ref long ctime, ref DecodedNode node)
     {
         var kind = (NodeKind)reader.Byte("node kind");
@@ -191,12 +196,14 @@ public sealed class TreeStateWriter
         node.Stat = new PersistedStat(czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion);
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void AddBatch(int count)
     {
         _store.Prefetch(_hashes.AsSpan(0, count));
-        foreach (ref readonly var node in _batch.AsSpan(0, count))
+        for (var i = 0; i < count; i++)
         {
-            var index = FindOrAdd(_paths.AsSpan(node.PathStart, node.PathLength));
+            ref var node = ref _batch[i];
+            var index = FindOrAdd(_paths.AsSpan(node.PathStart, node.PathLength), _hashes[i]);
             _store.SetAcl(index, node.Acl);
             _store.SetKind(index, node.Kind, node.Lifetime);
             _store.SetStat(index, node.Stat);
@@ -206,6 +213,7 @@ public sealed class TreeStateWriter
         _read += (ulong)count;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void SetData(List<NodeData> nodes, ReadOnlySpan<byte> slice)
     {
         foreach (var (index, start, length) in CollectionsMarshal.AsSpan(nodes))
@@ -231,7 +239,8 @@ public sealed class TreeStateWriter
             : throw new FormatException($"ACL number {number} before offset {reader.Position} exceeds the {_sliceAcls.Count} of the slice");
     }
 
-    private int FindOrAdd(ReadOnlySpan<byte> path)
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private int FindOrAdd(ReadOnlySpan<byte> path, uint hash)
     {
         if (path.Length == 1)
         {
@@ -239,8 +248,8 @@ public sealed class TreeStateWriter
             return 0;
         }
 
-        var index = _store.FindOrAdd(path, out var added);
-        if (added && !TryLink(index))
+        var index = _store.FindOrAdd(path, hash, out var added);
+        if (added && !TryLink(index, path))
         {
             _unlinked.Add(index);
         }
@@ -248,10 +257,11 @@ public sealed class TreeStateWriter
         return index;
     }
 
-    private bool TryLink(int index)
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private bool TryLink(int index, ReadOnlySpan<byte> path)
     {
         // Siblings are often adjacent, so most parents are found without a search.
-        var parentPath = NodeStore.ParentPath(_store.PathOf(index));
+        var parentPath = NodeStore.ParentPath(path);
         var parent = _store.PathOf(_lastParent).SequenceEqual(parentPath) ? _lastParent : _store.Find(parentPath);
         if (parent < 0)
         {

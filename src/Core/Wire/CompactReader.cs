@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 using System.Text;
 
 namespace GrainKeeper.Core.Wire;
@@ -35,25 +36,18 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
         return value;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ulong Unsigned(string what)
     {
-        ulong value = 0;
-        for (var shift = 0; shift < 64; shift += 7)
+        // Most numbers have one byte.
+        var position = _position;
+        if ((uint)position < (uint)_input.Length && _input[position] is < 0x80 and var small)
         {
-            var b = Byte(what);
-            if (shift == 63 && b > 1)
-            {
-                break;
-            }
-
-            value |= (ulong)(b & 0x7f) << shift;
-            if (b < 0x80)
-            {
-                return value;
-            }
+            _position = position + 1;
+            return small;
         }
 
-        throw new FormatException($"{what} before offset {_position} is not a 64-bit number");
+        return UnsignedOfAnyLength(what);
     }
 
     public uint Unsigned32(string what)
@@ -62,18 +56,18 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
         return value <= uint.MaxValue ? (uint)value : throw new FormatException($"{what} {value} before offset {_position} exceeds 32 bits");
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public long Signed(string what)
     {
         var value = Unsigned(what);
         return (long)(value >> 1) ^ -(long)(value & 1);
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public int Signed32(string what)
     {
         var value = Signed(what);
-        return value is >= int.MinValue and <= int.MaxValue
-            ? (int)value
-            : throw new FormatException($"{what} {value} before offset {_position} exceeds 32 bits");
+        return value is >= int.MinValue and <= int.MaxValue ? (int)value : throw Exceeds32Bits(what, value);
     }
 
     public int Count(int smallest, int limit, string what)
@@ -118,6 +112,27 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
         }
     }
 
+    private ulong UnsignedOfAnyLength(string what)
+    {
+        ulong value = 0;
+        for (var shift = 0; shift < 64; shift += 7)
+        {
+            var b = Byte(what);
+            if (shift == 63 && b > 1)
+            {
+                break;
+            }
+
+            value |= (ulong)(b & 0x7f) << shift;
+            if (b < 0x80)
+            {
+                return value;
+            }
+        }
+
+        throw new FormatException($"{what} before offset {_position} is not a 64-bit number");
+    }
+
     private ReadOnlySpan<byte> Take(ulong length, string what)
     {
         if (length > (ulong)Remaining)
@@ -129,6 +144,8 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
         _position += (int)length;
         return slice;
     }
+
+    private readonly FormatException Exceeds32Bits(string what, long value) => new($"{what} {value} before offset {_position} exceeds 32 bits");
 
     private readonly FormatException Cut(string what) => new($"{what} is cut off at offset {_position}");
 }
