@@ -9,7 +9,8 @@ namespace GrainKeeper.Benchmarks;
 
 /// <summary>
 /// <c>restart</c> measures the restart of a server. <c>trees</c> generates load on several trees of an ensemble, and <c>client</c> on any ensemble with the .NET client. <c>tx</c> compares the commit protocols, and
-/// <c>databases</c> the ways to commit in two databases; both need servers that were started with <c>serve</c>. All other arguments are passed to BenchmarkDotNet, which lists the benchmarks of hot paths.
+/// <c>databases</c> the ways to commit in two databases; both need servers that were started with <c>serve</c>. All other arguments are passed to BenchmarkDotNet, which lists the benchmarks of hot paths,
+/// except <c>lock</c>, which holds a lock while a script disturbs the servers.
 /// </summary>
 internal static class Program
 {
@@ -28,6 +29,11 @@ internal static class Program
         if (args is ["client", .. var client])
         {
             return await ClientCommand.Create().Parse(client).InvokeAsync();
+        }
+
+        if (args is ["lock", .. var holder])
+        {
+            return await LockCommand.Create().Parse(holder).InvokeAsync();
         }
 
         if (args is ["tx", .. var transactions])

@@ -13,6 +13,9 @@ internal sealed class SessionLoad(Func<int, CancellationToken, Task> ask)
     /// <summary>The latencies in ms of the requests that started and ended during the measurement.</summary>
     public IReadOnlyList<double> Latencies => _latencies;
 
+    /// <summary>The time between the starts of two requests of the session; zero for no limit. Late requests are sent at once, so the average rate is kept.</summary>
+    public TimeSpan Interval { get; init; }
+
     public void Measure() => _measuring = true;
 
     public void End()
@@ -21,12 +24,18 @@ internal sealed class SessionLoad(Func<int, CancellationToken, Task> ask)
         _over = true;
     }
 
-    public Task RunAsync(int pipeline, CancellationToken cancellationToken) => Task.WhenAll(Enumerable.Range(0, pipeline).Select(place => AskAsync(place, cancellationToken)));
+    public Task RunAsync(int pipeline, CancellationToken cancellationToken) => Task.WhenAll(Enumerable.Range(0, pipeline).Select(place => AskAsync(place, pipeline, cancellationToken)));
 
-    private async Task AskAsync(int place, CancellationToken cancellationToken)
+    private async Task AskAsync(int place, int pipeline, CancellationToken cancellationToken)
     {
-        while (!_over)
+        var start = Stopwatch.GetTimestamp();
+        for (long number = place; !_over; number += pipeline)
         {
+            if (Interval > TimeSpan.Zero && (Interval * number) - Stopwatch.GetElapsedTime(start) is { Ticks: > 0 } early)
+            {
+                await Task.Delay(early, cancellationToken);
+            }
+
             var (measured, began) = (_measuring, Stopwatch.GetTimestamp());
             await ask(place, cancellationToken);
             if (measured && _measuring)

@@ -18,22 +18,34 @@ internal static class ClientCommand
         var clients = new Option<int>("--clients") { Description = "Number of sessions", DefaultValueFactory = _ => 1 };
         var pipeline = new Option<int>("--pipeline") { Description = "Requests in flight per session", DefaultValueFactory = _ => 1 };
         var seconds = new Option<int>("--seconds") { Description = "Duration in seconds", DefaultValueFactory = _ => 5 };
-        var command = new RootCommand("Generates load on an ensemble with the .NET client.") { servers, sets, clients, pipeline, seconds };
+        var rate = new Option<int>("--rate") { Description = "Requests per second of all sessions; default: no limit" };
+        var cluster = ClusterOption();
+        var command = new RootCommand("Generates load on an ensemble with the .NET client.") { servers, cluster, sets, clients, pipeline, seconds, rate };
         command.SetAction((parse, cancellationToken) => RunAsync(
-            parse.GetValue(servers)!, parse.GetValue(sets), parse.GetValue(clients), parse.GetValue(pipeline), TimeSpan.FromSeconds(parse.GetValue(seconds)), cancellationToken));
+            new GrainKeeperClientOptions { Servers = ConnectString.Parse(parse.GetValue(servers)!), ClusterId = parse.GetValue(cluster)! },
+            parse.GetValue(sets),
+            parse.GetValue(clients),
+            parse.GetValue(pipeline),
+            parse.GetValue(rate),
+            TimeSpan.FromSeconds(parse.GetValue(seconds)),
+            cancellationToken));
         return command;
     }
 
-    private static async Task RunAsync(string servers, bool sets, int clients, int pipeline, TimeSpan duration, CancellationToken cancellationToken)
+    public static Option<string> ClusterOption() => new("--cluster") { Description = "The ensemble's clusterId", DefaultValueFactory = _ => "grainkeeper" };
+
+    private static async Task RunAsync(GrainKeeperClientOptions options, bool sets, int clients, int pipeline, int rate, TimeSpan duration, CancellationToken cancellationToken)
     {
-        var options = new GrainKeeperClientOptions { Servers = ConnectString.Parse(servers) };
         var sessions = await Task.WhenAll(Enumerable.Range(0, clients).Select(_ => GrainKeeperClient.ConnectAsync(options, cancellationToken)));
         var value = new byte[128];
         var loads = new List<SessionLoad>();
         foreach (var session in sessions)
         {
             var path = (await session.CreateAsync("/client-", value, CreateMode.EphemeralSequential, cancellationToken: cancellationToken)).Path;
-            loads.Add(new SessionLoad((_, token) => sets ? session.SetDataAsync(path, value, cancellationToken: token) : session.GetDataAsync(path, cancellationToken: token)));
+            loads.Add(new SessionLoad((_, token) => sets ? session.SetDataAsync(path, value, cancellationToken: token) : session.GetDataAsync(path, cancellationToken: token))
+            {
+                Interval = rate > 0 ? TimeSpan.FromSeconds((double)clients / rate) : TimeSpan.Zero,
+            });
         }
 
         var running = loads.ConvertAll(l => l.RunAsync(pipeline, cancellationToken));
