@@ -1,4 +1,5 @@
 using GrainKeeper.Client;
+using GrainKeeper.Console.Standby;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Console.Tests;
@@ -64,6 +65,13 @@ public sealed class StandbyTests
         Assert.NotNull(await client.ExistsAsync("/lock"));
         Assert.Contains("no pair", await SucceedAsync(second, "status"), StringComparison.Ordinal);
     }
+
+    [Theory]
+    [InlineData(-5, "0.0")]
+    [InlineData(40, "0.1")]
+    [InlineData(300, "0.3")]
+    [InlineData(349, "0.4")]
+    public void Stated_loss_is_never_less_than_the_measured_one(long milliseconds, string stated) => Assert.Equal(stated, StandbyCommands.FormatBound(milliseconds));
 
     /// <summary>Switches from one ensemble to the other. On a machine without processor time a switch exceeds its limits, and changes nothing: then it is repeated.</summary>
     private static Task SwitchAsync(TestSilo silo, string from, string to) => Eventually.Is(

@@ -29,6 +29,9 @@ internal static class StandbyCommands
         Follow(context), Status(context), Switch(context), Promote(context), Detach(context),
     };
 
+    /// <summary>Formats an upper bound in seconds, rounded up to tenths.</summary>
+    internal static string FormatBound(long milliseconds) => (Math.Ceiling(Math.Max(0, milliseconds) / 100.0) / 10).ToString("0.0", CultureInfo.InvariantCulture);
+
     private static Command Follow(CommandContext context)
     {
         var servers = new Argument<string>("servers") { Description = "The ensemble to follow: host:port,host:port (gateway or client ports)" };
@@ -357,7 +360,7 @@ internal static class StandbyCommands
         }
 
         terminal.Line($"{leader.Name} has every write acknowledged before {Time(leader.CompleteUntil)}. Last contact with {leader.RemoteName}: {Time(leader.LastContact)}.");
-        terminal.Line($"If {leader.RemoteName} stopped then, at most {Math.Max(0, leader.LastContact - leader.CompleteUntil) / 1000.0:0.0} s of writes are missing; else also what it acknowledged later.");
+        terminal.Line($"If {leader.RemoteName} stopped then, at most {FormatBound(leader.LastContact - leader.CompleteUntil)} s of writes are missing; else also what it acknowledged later.");
         return true;
     }
 
