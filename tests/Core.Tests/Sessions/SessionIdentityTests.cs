@@ -96,6 +96,18 @@ public class SessionIdentityTests
         Assert.Equal(200, table.Count);
     }
 
+    [Theory]
+    [InlineData(3)]
+    [InlineData(1001)]
+    public void Servers_of_a_pair_with_equal_id_and_start_generate_different_session_ids(int server)
+    {
+        var ended = new SessionTable();
+        var (first, second) = (new SessionIdGenerator(new ServerId(server), 7L << 20), new SessionIdGenerator(new ServerId(server), 7L << 20));
+        var ids = Enumerable.Range(0, 100).SelectMany(_ => new[] { first.Next(ended, isSecond: false), second.Next(ended, isSecond: true) }).ToList();
+
+        Assert.Equal(200, ids.Distinct().Count());
+    }
+
     [Fact]
     public void Session_id_never_equals_the_container_marker()
     {
