@@ -1,4 +1,5 @@
 """What the scripts in this directory share: the network of relay.c, servers in its namespaces, and kazoo clients."""
+import atexit
 import contextlib
 import ctypes
 import http.client
@@ -141,6 +142,7 @@ def connect(hosts, **options):
     from kazoo.client import KazooClient
     client = KazooClient(hosts=hosts, timeout=10, connection_retry={'max_tries': -1, 'delay': 0.05, 'max_delay': 0.5}, **options)
     client.start(PATIENCE)
+    atexit.unregister(client.handler.stop)  # After a failure it would wait forever for a watch that waits for the servers.
     return client
 
 
