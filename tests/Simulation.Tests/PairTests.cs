@@ -10,15 +10,17 @@ public sealed class PairTests(ITestOutputHelper output)
     [Fact]
     public void Pair_properties_hold_for_all_seeds_despite_faults()
     {
-        var (failures, seen) = PairSimulationCommand.RunAll(first: 1, TestDepth.Of(gate: 4, whole: GateSeeds.Pairs), Environment.ProcessorCount, keepGoing: false);
+        // The gate runs twice the highest seed that tests/BrokenRules/run needs.
+        var (failures, seen) = PairSimulationCommand.RunAll(first: 1, TestDepth.Of(gate: 6, whole: GateSeeds.Pairs), Environment.ProcessorCount, keepGoing: false);
         output.WriteLine(seen.ToString());
         Assert.True(failures.Count == 0, failures.Count == 0 ? "" : $"seed {failures[0].Seed}: {failures[0].Failure}\nreplay: dotnet run -c Release --project tests/Simulation -- --pairs --seed {failures[0].Seed} --trace");
         Assert.True(seen.Acknowledged > 500 * seen.Runs, "writes were acknowledged");
+        Assert.True(seen.Disasters > seen.Runs / 2, "the planned disasters took place");
         if (TestDepth.IsLong)
         {
             Assert.True(seen.Switches > seen.Runs, "ensembles were switched");
             Assert.True(seen.Bounds > seen.Runs / 4 && seen.Lost > 0, "standbys were promoted with a known bound, and some acknowledged writes were lost within it");
-            Assert.True(seen.Disasters > seen.Runs / 10 && seen.Locks > 10 * seen.Runs, "both ensembles were lost in turn, and clients had locks");
+            Assert.True(seen.Locks > 10 * seen.Runs, "clients had locks");
         }
     }
 }

@@ -17,6 +17,8 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
 {
     private const int MaxNodes = 1_000_000;
     private int _node;
+    private long _sentAt;
+    private AcknowledgedNode? _lastOfSession;
 
     /// <summary>The acknowledged nodes.</summary>
     public List<AcknowledgedNode> Acknowledged { get; } = [];
@@ -30,6 +32,7 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
         }
 
         _node++;
+        _sentAt = World.Loop.Now;
         var value = ((long)number * MaxNodes) + _node;
         return Random.Below(200) == 0 && Tree == 0 ? new ClientRequest { Type = OpCode.Reconfig } : Random.Below(5) switch
         {
@@ -55,7 +58,22 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
 
         if (request.Type == OpCode.Create)
         {
-            Acknowledged.Add(new AcknowledgedNode(body.ReadString(), request.Value, new Zxid(header.Zxid), World.Loop.Now / EventLoop.Millisecond, ConnectedTo!.Name));
+            Acknowledged.Add(new AcknowledgedNode(body.ReadString(), request.Value, new Zxid(header.Zxid), World.Loop.Now / EventLoop.Millisecond, ConnectedTo!.Home.Name));
+            _lastOfSession = Acknowledged[^1];
+            if (Tree == 0)
+            {
+                World.Checker.CheckHold(_lastOfSession, _sentAt);
+            }
+        }
+    }
+
+    /// <inheritdoc/>
+    protected override void Opened(bool isNew)
+    {
+        _lastOfSession = isNew ? null : _lastOfSession;
+        if (_lastOfSession is { } node && ConnectedTo is { Status.Serving: true } server && !server.Has(node))
+        {
+            throw new PropertyViolatedException("a session ends when its writes are lost", $"{server.Name} continues the session that has created {node}, but lacks that node");
         }
     }
 

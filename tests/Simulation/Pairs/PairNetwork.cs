@@ -1,11 +1,14 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>The links within each ensemble, and the long line between the two, which loses questions and answers.</summary>
 public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation world) : VirtualNetwork(loop)
 {
-    private readonly Dictionary<long, (PairServer From, long Ticket, PairServer To)> _questions = [];
+    private readonly Dictionary<long, (PairServer From, long Ticket, PairServer To, Zxid? Acknowledged)> _questions = [];
+    private readonly Dictionary<PairEnsemble, long> _stalledUntil = [];
     private long _last;
 
     /// <summary>Whether the line between the ensembles is interrupted.</summary>
@@ -32,20 +35,25 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
             Isolate(other, duration);
         }
 
+        // A leader that notices it late is replaced without knowing that.
+        var isUnaware = random.Chance(0.5);
         foreach (var peer in server.Home.Servers.Where(s => s != server))
         {
             Cut(server, peer, Loop.Now + duration);
             Cut(peer, server, Loop.Now + duration);
-            Lose(server, peer, random.Between(0, EventLoop.Second));
-            Lose(peer, server, random.Between(0, EventLoop.Second));
+            Lose(server, peer, isUnaware ? Math.Min(duration, 3 * EventLoop.Second) : random.Between(0, EventLoop.Second));
+            Lose(peer, server, random.Between(0, isUnaware ? 10 * EventLoop.Millisecond : EventLoop.Second));
             ConnectAfter(duration, server, peer);
         }
     }
 
+    /// <summary>Loses the questions of one tree of one ensemble for a while. The other tree continues.</summary>
+    public void Stall(PairEnsemble tree, long duration) => _stalledUntil[tree] = Loop.Now + duration;
+
     /// <summary>Passes a question to the other ensemble.</summary>
     public void Ask(PairServer from, PairServer to, ReplicaEffect.AskRemote question)
     {
-        if (IsLineCut || !to.Running)
+        if (IsLineCut || !to.Running || Loop.Now < _stalledUntil.GetValueOrDefault(from.Home))
         {
             // Sometimes the sender learns it at once, sometimes it waits for its own timeout.
             if (random.Chance(0.7))
@@ -56,13 +64,13 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
             return;
         }
 
-        var ticket = ++_last;
-        _questions.Add(ticket, (from, question.Ticket, to));
         Loop.After(LineDelay(), () =>
         {
             if (!IsLineCut && !random.Chance(0.01))
             {
-                to.Post(new ReplicaInput.RemoteAsked(ticket, question.Question));
+                var isPosition = StandbyQuestion.Decode(question.Question.Span) is StandbyQuestion.Position;
+                _questions.Add(++_last, (from, question.Ticket, to, isPosition ? to.Home.History.Acknowledged : null));
+                to.Post(new ReplicaInput.RemoteAsked(_last, question.Question));
             }
         });
     }
@@ -70,12 +78,17 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
     /// <summary>Passes an answer to the other ensemble, sometimes late or twice.</summary>
     public void Answer(PairServer from, ReplicaEffect.AnswerRemote answer)
     {
-        if (!_questions.Remove(answer.Ticket, out var question) || question.To != from || IsLineCut)
+        if (!_questions.Remove(answer.Ticket, out var question) || question.To != from)
         {
             return;
         }
 
-        var copies = random.Chance(0.05) ? 2 : 1;
+        if (question.Acknowledged is { } acknowledged)
+        {
+            PairChecker.CheckPosition(from, StandbyAnswer.Decode(answer.Answer), acknowledged);
+        }
+
+        var copies = IsLineCut ? 0 : random.Chance(0.05) ? 2 : 1;
         for (var i = 0; i < copies; i++)
         {
             Loop.After(random.Chance(0.03) ? random.Between(0, 5 * EventLoop.Second) : LineDelay(), () => question.From.Post(new ReplicaInput.RemoteAnswered(question.Ticket, answer.Answer)));

@@ -7,16 +7,18 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
 /// <param name="lease">The lease of the pair in ms; 0 for none.</param>
-public sealed class PairOperator(PairSimulation world, SimRandom random, int lease)
+/// <param name="disaster">The disaster of this run.</param>
+public sealed class PairOperator(PairSimulation world, SimRandom random, int lease, PairDisaster disaster)
 {
     private const long Second = EventLoop.Second;
 
     private readonly List<Promotion> _promotions = [];
+    private readonly long _disasterAt = random.Between(8 * Second, 40 * Second);
     private bool _inDisaster;
     private long _busyUntil;
 
-    /// <summary>Whether a disaster of several steps will happen, as soon as both ensembles work.</summary>
-    public bool PlansDisaster { get; private set; } = random.Below(3) == 0;
+    /// <summary>Whether the disaster begins as soon as both ensembles work. Until then nothing else fails.</summary>
+    public bool IsDisasterDue => disaster != PairDisaster.None && Disasters == 0 && Loop.Now >= _disasterAt;
 
     /// <summary>Whether it begins further commands.</summary>
     public bool IsWorking { get; set; } = true;
@@ -59,22 +61,26 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
 
     private void Act()
     {
-        var active = world.Ensembles.FirstOrDefault(e => e.Leader is { IsAwake: true, Replica.Status.Serving: true });
-        if (PlansDisaster && active is not null && Loop.Now < world.EndsAt - (60 * Second) && IsReady(active))
+        var active = world.Ensembles.FirstOrDefault(e => e.Leader is { IsAwake: true, Status.Serving: true });
+        if (IsDisasterDue)
         {
-            PlansDisaster = false;
-            Disasters++;
-            switch (random.Below(lease == 0 ? 3 : 2))
+            if (disaster == PairDisaster.FalseStatement && active is { Servers.Count: 1, Leader: { } single })
             {
-                case 0:
-                    LoseBothInTurn(active);
-                    break;
-                case 1:
-                    RestoreBackup(active);
-                    break;
-                default:
-                    StateFalsely(active);
-                    break;
+                // If the promoted ensemble has one server, only its leader can reveal the promotion.
+                Switch(single);
+            }
+            else if (active is not null && IsReady(active))
+            {
+                Disasters++;
+                Action<PairEnsemble> begin = disaster switch
+                {
+                    PairDisaster.CutOff => CutOff,
+                    PairDisaster.FalseStatement => StateFalsely,
+                    PairDisaster.OlderBackup => RestoreBackup,
+                    PairDisaster.EarlyReturn => ReturnEarly,
+                    _ => LoseBothInTurn,
+                };
+                begin(active);
             }
 
             return;
@@ -94,20 +100,25 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     /// <summary>Whether both ensembles work, and the standby has everything.</summary>
     private bool IsReady(PairEnsemble active) => !world.Network.IsLineCut
         && world.Trees.All(t => t.All(e => e.IsHealthy))
-        && active.Leader?.Replica!.Status.Standby is { Record: { IsComplete: true, AwaitsReturn: false } }
-        && world.Trees.All(t => t[IndexOf(active.Other)].Leader?.Replica!.Status.Standby is { IsCaughtUp: true });
-
-    private int IndexOf(PairEnsemble ensemble) => world.Ensembles[0] == ensemble ? 0 : 1;
+        && active.Leader?.Status!.Standby is { Record: { IsComplete: true, AwaitsReturn: false } }
+        && world.Trees.All(t => t[world.IndexOf(active.Other)].Leader?.Status!.Standby is { IsCaughtUp: true });
 
     private void Switch(PairServer leader)
     {
         _busyUntil = Loop.Now + (8 * Second);
-        var isCalm = IsReady(leader.Home);
+        var isCalm = IsReady(leader.Home) && random.Below(4) == 0;
+        if (!isCalm)
+        {
+            world.Disturb();
+        }
+
         world.CalmUntil = isCalm ? Loop.Now + (9 * Second) : world.CalmUntil;
         var number = random.Between(1, long.MaxValue - 1);
         world.Trace.Write("op", $"switches from {leader.Name}");
+        world.Checker.Hold = new PairHold(leader.Home.Name, leader.Status!.CurrentEpoch, Loop.Now);
         leader.Command(new StandbyCommand.Switch(number), problem =>
         {
+            world.Checker.Hold = null;
             world.Trace.Write("op", $"the switch has ended: {problem ?? "done"}");
             Switches += problem is null ? 1 : 0;
             _busyUntil = 0;
@@ -116,11 +127,12 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
                 world.ExpectService(problem is null ? leader.Home.Other : leader.Home, problem is null ? "a switch" : "a failed switch");
             }
         });
-        world.Trees[1][IndexOf(leader.Home)].Leader?.Command(new StandbyCommand.Close(number), problem =>
+        world.Trees[1][world.IndexOf(leader.Home)].Leader?.Command(new StandbyCommand.Close(number), problem =>
         {
             if (problem is null)
             {
-                leader.Command(new StandbyCommand.SetTreesClosed(number, []), _ => { });
+                // The call from one tree's leader to the other may be slow.
+                Loop.After(random.Below(3) == 0 ? random.Between(0, 2 * Second) : 0, () => leader.Command(new StandbyCommand.SetTreesClosed(number, []), _ => { }));
             }
         });
     }
@@ -130,33 +142,50 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     /// <param name="dead">The other ensemble.</param>
     /// <param name="isFalse">Whether the statement is false.</param>
     /// <param name="needsWord">Whether it is stated although there is a lease, as after a loss of both.</param>
-    private void Promote(PairEnsemble standby, PairEnsemble dead, bool isFalse = false, bool needsWord = false)
+    /// <param name="stated">Is called after the statement, and returns the time until the servers receive the command.</param>
+    private void Promote(PairEnsemble standby, PairEnsemble dead, bool isFalse = false, bool needsWord = false, Func<long>? stated = null)
     {
         _busyUntil = Loop.Now + (8 * Second);
         var number = random.Between(1, long.MaxValue - 1);
-        foreach (var server in standby.Servers.Where(s => s.Running))
+        var ready = new List<PairServer>();
+        foreach (var server in standby.Servers)
         {
-            server.Command(new StandbyCommand.GiveTicket(number), _ => { });
+            server.Command(new StandbyCommand.GiveTicket(number), problem => ready.AddRange(problem is null ? [server] : []));
         }
 
         var isStated = lease == 0 || needsWord;
-        var until = standby.Leader?.Replica!.Status.Standby is { Record.IsActive: false } ? world.Trees.Min(t => t[IndexOf(standby)].Leader?.CompleteUntil ?? 0) : 0;
-        var copied = world.Trees.Max(t => t[IndexOf(standby)].Servers.Max(s => s.InconsistentUntil ?? 0));
+        var until = standby.Leader?.Status!.Standby is { Record.IsActive: false } ? world.Trees.Min(t => t[world.IndexOf(standby)].Leader?.CompleteUntil ?? 0) : 0;
+        var copied = world.Trees.Max(t => t[world.IndexOf(standby)].Servers.Max(s => s.InconsistentUntil ?? 0));
+
+        // Servers forget in a restart that a tree was copied as a whole. They forget the bound too, so an unknown bound is a warning. It excuses only trees that really may not fit together.
+        var histories = world.Trees.Select(t => t[world.IndexOf(standby)].History).ToList();
+        var isWarned = until < copied || (until == 0 && histories.Min(h => h.CompleteUntil) < histories.Max(h => h.InconsistentUntil));
         var wait = isStated ? 0 : lease * 5 / 4 * EventLoop.Millisecond * 106 / 100;
         Loop.After(wait + random.Between(10 * EventLoop.Millisecond, 2 * Second), () =>
         {
-            if ((isStated && !isFalse && dead.Servers.Any(s => !s.IsStopped)) || standby.Leader?.Replica!.Status.Standby is not { IsPermitted: false } status)
+            if ((isStated && !isFalse && dead.Servers.Any(s => !s.IsStopped)) || standby.Leader?.Status!.Standby is not { IsPermitted: false })
             {
                 return;
             }
 
             // The administrator's statement is true now. The stopped servers may start at any later time.
-            var generation = standby.Servers.Max(s => s.Replica?.Status.Standby?.NextGeneration ?? 0);
+            PairServer[] servers = [.. ready];
+            Loop.After(stated?.Invoke() ?? (!_inDisaster && random.Below(4) == 0 ? random.Between(0, 3 * Second) : 0), () => SendCommands(servers));
+        });
+
+        void SendCommands(PairServer[] servers)
+        {
+            var generation = standby.Servers.Max(s => s.Status?.Standby?.NextGeneration ?? 0);
             world.Trace.Write("op", $"promotes {standby.Name} to generation {generation}; complete until {until}; {(isStated ? "stated" : "after the leases")}");
             var promotion = new Promotion(dead.Name, generation, until, Loop.Now / EventLoop.Millisecond, isFalse);
             var accepted = 0;
-            var isHealthy = standby.IsHealthy && world.Trees[1][IndexOf(standby)].IsHealthy;
-            foreach (var server in standby.Servers.Where(s => s.Running))
+            var isCalm = standby.IsHealthy && world.Trees[1][world.IndexOf(standby)].IsHealthy && (_inDisaster || random.Chance(0.5));
+            if (!isCalm)
+            {
+                world.Disturb();
+            }
+
+            foreach (var server in servers)
             {
                 server.Command(new StandbyCommand.Promote(number, generation, isStated), problem =>
                 {
@@ -168,16 +197,40 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
                     {
                         _promotions.Add(promotion);
                         world.PromotedAt = Loop.Now;
-                        AcceptsInconsistency |= until < copied;
+                        AcceptsInconsistency |= isWarned;
                     }
 
-                    if (problem is null && accepted == standby.Servers.Count && isHealthy)
+                    if (problem is null && accepted == standby.Servers.Count && isCalm)
                     {
                         world.ExpectService(standby, "a promotion");
                     }
                 });
             }
-        });
+        }
+    }
+
+    /// <summary>The line fails while the active ensemble has clients. The operator promotes the standby after the leases, without a statement.</summary>
+    private void CutOff(PairEnsemble active)
+    {
+        Begin(22 * Second);
+        world.Network.IsLineCut = true;
+        Loop.After(Second / 10, () => Promote(active.Other, active));
+        Loop.After(random.Between(8 * Second, 15 * Second), () => world.Network.IsLineCut = false);
+        Loop.After(22 * Second, End);
+    }
+
+    /// <summary>The operator's statement is true, but the stopped ensemble starts before the standby receives the command. Only one of the two may succeed.</summary>
+    private void ReturnEarly(PairEnsemble active)
+    {
+        Begin(22 * Second);
+        StopAll(active);
+        Loop.After(Second / 2, () => Promote(active.Other, active, needsWord: true, stated: () =>
+        {
+            StartAll(active);
+            return random.Between(0, 3 * Second);
+        }));
+        Loop.After(4 * Second, () => StartAll(active));
+        Loop.After(22 * Second, End);
     }
 
     /// <summary>The active ensemble is lost, and the other one is promoted; then that one is lost, and the first one is promoted without having met it.</summary>
@@ -205,12 +258,12 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         var tree = world.Trees[1];
         Begin(40 * Second);
         StopAll(active);
-        var servers = tree[IndexOf(active)].Servers;
-        var standby = tree[IndexOf(active.Other)];
+        var servers = tree[world.IndexOf(active)].Servers;
+        var standby = tree[world.IndexOf(active.Other)];
         var oldest = servers.Max(s => s.BackupRange.Oldest);
         var last = servers.Min(s => s.BackupRange.Last);
-        var backup = new Zxid(last.Value - random.Between(1, 20));
-        var had = standby.Leader?.Replica!.Status.LastCommitted ?? Zxid.Zero;
+        var had = standby.Leader?.Status!.LastCommitted ?? Zxid.Zero;
+        var backup = new Zxid(Math.Min(last.Value, had.Value) - random.Between(1, 20));
         if (backup <= oldest || backup.Epoch != last.Epoch || backup.Counter == 0 || backup >= had)
         {
             Loop.After(Second, () => StartAll(active));
@@ -227,7 +280,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         Loop.After(Second, () => StartAll(active));
         Loop.After(9 * Second, () =>
         {
-            if (tree[IndexOf(active)].AcknowledgingLeader is { } leader)
+            if (tree[world.IndexOf(active)].AcknowledgingLeader is { } leader)
             {
                 throw new PropertyViolatedException("an older backup is not served", $"{leader.Name} serves after it was restored to {backup}, but the other ensemble has everything up to {had}");
             }
@@ -261,6 +314,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     {
         _inDisaster = true;
         world.CalmUntil = Loop.Now + duration;
+        world.EndsAt = Math.Max(world.EndsAt, world.CalmUntil + (15 * Second));
     }
 
     private void End()
@@ -284,6 +338,28 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             server.Start();
         }
     }
+}
+
+/// <summary>A failure of several steps, during which nothing else fails.</summary>
+public enum PairDisaster
+{
+    /// <summary>The run has only random faults.</summary>
+    None,
+
+    /// <summary>The line fails, and the standby is promoted after the leases.</summary>
+    CutOff,
+
+    /// <summary>The standby is promoted although the active ensemble serves.</summary>
+    FalseStatement,
+
+    /// <summary>One tree of the active ensemble is restored from an older backup.</summary>
+    OlderBackup,
+
+    /// <summary>The lost ensemble returns between the operator's statement and the promotion.</summary>
+    EarlyReturn,
+
+    /// <summary>Both ensembles are lost and promoted in turn.</summary>
+    BothLost,
 }
 
 /// <summary>A promotion that at least one server has accepted.</summary>

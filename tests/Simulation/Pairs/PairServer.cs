@@ -59,15 +59,21 @@ public sealed class PairEnsemble
     /// <summary>The options of its replicas.</summary>
     public ReplicaOptions Options { get; }
 
+    /// <summary>What it has committed and acknowledged.</summary>
+    public PairHistory History { get; } = new();
+
+    /// <summary>The greatest difference between the wall clocks of its servers so far, in ms. Only the root tree has it.</summary>
+    public long MaxClockDifference { get; set; }
+
     /// <summary>The established leader with the greatest epoch; null while there is none.</summary>
-    public PairServer? Leader => Servers.Where(s => s.Replica?.Status is { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast }).MaxBy(s => s.Replica!.Status.CurrentEpoch);
+    public PairServer? Leader => Servers.Where(s => s.Status is { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast }).MaxBy(s => s.Status!.CurrentEpoch);
 
     /// <summary>The leader that could acknowledge a write now, because a quorum follows it; null if there is none.</summary>
-    public PairServer? AcknowledgingLeader => Servers.FirstOrDefault(leader => leader.IsAwake && leader.Replica?.Status is { Role: ReplicaRole.Leading, Serving: true, Standby: null or { Mode: StandbyMode.Active } } status
-        && Configuration.IsQuorum([.. Servers.Where(s => s == leader || (s.IsAwake && s.Replica?.Status is { Phase: ZabPhase.Broadcast } other && other.Leader == leader.Id && other.CurrentEpoch == status.CurrentEpoch)).Select(s => s.Id)]));
+    public PairServer? AcknowledgingLeader => Servers.FirstOrDefault(leader => leader.IsAwake && leader.Status is { Role: ReplicaRole.Leading, Serving: true, Standby: null or { Mode: StandbyMode.Active } } status
+        && Configuration.IsQuorum([.. Servers.Where(s => s == leader || (s.IsAwake && s.Status is { Phase: ZabPhase.Broadcast } other && other.Leader == leader.Id && other.CurrentEpoch == status.CurrentEpoch)).Select(s => s.Id)]));
 
     /// <summary>Whether all its servers run without interruptions and follow a leader.</summary>
-    public bool IsHealthy => Servers.All(s => s.IsAwake && s.Replica?.Status.Phase == ZabPhase.Broadcast && Servers.All(p => p == s || s.CanReach(p)));
+    public bool IsHealthy => Servers.All(s => s.IsAwake && s.Status?.Phase == ZabPhase.Broadcast && Servers.All(p => p == s || s.CanReach(p)));
 
     /// <summary>Describes it for the record of the pair.</summary>
     public StandbyEnsemble Description => new(Name, [.. Servers.Select(s => new StandbyServer(s.Id, s.Name))]);
@@ -92,6 +98,7 @@ public sealed class PairServer : VirtualServer
     private long _suspendedSince = long.MaxValue;
     private long _suspendedUntil;
     private bool _startsOther;
+    private ReplicaStatus? _status;
 
     /// <summary>Creates a server that is not running.</summary>
     public PairServer(ServerId id, PairEnsemble ensemble, PairSimulation world, PairServer? root)
@@ -116,6 +123,9 @@ public sealed class PairServer : VirtualServer
     /// <summary>For the root tree: the server's replica of the other tree.</summary>
     public PairServer? OtherTree { get; private set; }
 
+    /// <summary>The status of its replica after the last step; null while it is down.</summary>
+    public ReplicaStatus? Status => Replica is null ? null : _status ??= Replica.Status;
+
     /// <summary>Whether it has taken a step since it was last suspended.</summary>
     public bool IsAwake { get; private set; }
 
@@ -123,10 +133,10 @@ public sealed class PairServer : VirtualServer
     public bool IsStopped => !Running || _world.Loop.Now - _suspendedSince > 11 * EventLoop.Second;
 
     /// <summary>The time, in ms of virtual time, before which it has everything that the active ensemble has acknowledged, according to its status; null if it does not know.</summary>
-    public long? CompleteUntil => Replica?.Status.Standby?.CompleteAt is { } at ? _clock.VirtualTimeOf(at) / EventLoop.Millisecond : null;
+    public long? CompleteUntil => Status?.Standby?.CompleteAt is { } at ? _clock.VirtualTimeOf(at) / EventLoop.Millisecond : null;
 
     /// <summary>The time, in ms of virtual time, before which its trees may not fit together.</summary>
-    public long? InconsistentUntil => TimeOf(Replica?.Status.Standby?.InconsistentUntil);
+    public long? InconsistentUntil => TimeOf(Status?.Standby?.InconsistentUntil);
 
     /// <summary>The switch for which the tree is closed, or null.</summary>
     public long? ClosedForSwitch => (Replica as Adapter)?.ClosedForSwitch;
@@ -143,10 +153,14 @@ public sealed class PairServer : VirtualServer
     /// <summary>Whether messages pass between it and another server of its ensemble.</summary>
     public bool CanReach(PairServer peer) => _world.Network.CanTalk(this, peer);
 
+    /// <summary>Whether its tree has a node with the acknowledged value.</summary>
+    public bool Has(AcknowledgedNode node) => State!.Tree.TryFind(Encoding.UTF8.GetBytes(node.Path), out var found) && Frames.Value(found.Data) == node.Value;
+
     /// <summary>Corrects the wall clock of its machine.</summary>
     public void SetClock(long skew)
     {
         _clock.WallSkew = skew;
+        _ensemble.MaxClockDifference = Math.Max(_ensemble.MaxClockDifference, _ensemble.Servers.Max(s => Math.Abs(s._clock.WallSkew - skew)));
         Post(new ReplicaInput.Tick());
         OtherTree?.Post(new ReplicaInput.Tick());
     }
@@ -218,7 +232,7 @@ public sealed class PairServer : VirtualServer
     /// <inheritdoc/>
     protected override IReplica MakeReplica()
     {
-        (_snapshotZxid, _keptLog) = (null, null);
+        (_snapshotZxid, _keptLog, _status) = (null, null, null);
         var history = DiskImageRecovery.Begin(_disk.Image, recent: 10);
         var state = new ReplicaState();
         DiskImageRecovery.Load(_disk.Image, state.BeginRestore, state.Replay);
@@ -243,7 +257,7 @@ public sealed class PairServer : VirtualServer
     /// <inheritdoc/>
     protected override void Stepped(IReadOnlyList<Effect> effects)
     {
-        IsAwake = true;
+        (IsAwake, _status) = (true, null);
         if (_startsOther)
         {
             // The root tree lists the others, so they start after its first step.
@@ -258,7 +272,7 @@ public sealed class PairServer : VirtualServer
             });
         }
 
-        _world.Stepped(this);
+        _world.Checker.Stepped(this);
     }
 
     /// <inheritdoc/>
@@ -374,7 +388,7 @@ public sealed class PairServer : VirtualServer
         }
 
         var other = _root ?? OtherTree;
-        var areConsistent = DependencyWait.AreConsistent([Replica?.Status.Standby, other?.Replica?.Status.Standby]);
+        var areConsistent = DependencyWait.AreConsistent([Status?.Standby, other?.Status?.Standby]);
         if (other?.Replica is Adapter tree && awaited.Dependencies.Select((d, i) => waits[i].IsOver(tree.Has(d), areConsistent, tree.Status.Standby, tree.Status.LastApplied, _clock.Now.Monotonic)).All(o => o))
         {
             Post(new ReplicaInput.TransactionsReached(awaited.Ticket, waits.Max(w => w.Result)));

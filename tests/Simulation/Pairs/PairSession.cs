@@ -45,8 +45,8 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     /// <summary>The greatest zxid that the client has seen.</summary>
     protected Zxid LastSeen { get; private set; }
 
-    /// <summary>The ensemble to which it is connected.</summary>
-    protected PairEnsemble? ConnectedTo => _connection?.Server.Home;
+    /// <summary>The server to which it is connected.</summary>
+    protected PairServer? ConnectedTo => _connection?.Server;
 
     /// <summary>Describes its state, for a failure.</summary>
     public string Describe() => $"session 0x{_session:x}, {(_connection is null ? "not connected" : $"{(_connection.IsOpen ? "connected" : "connecting")} to {_connection.Server.Name}")}, has seen {LastSeen}, awaits {(_pending is null ? "nothing" : _pending.Type)}, heard {(world.Loop.Now - HeardAt) / EventLoop.Millisecond} ms ago";
@@ -175,7 +175,9 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
             }
 
             Answered(request, header, ref reader);
-            Continue(random.Between(1, 100) * EventLoop.Millisecond);
+
+            // Fewer requests after the faults save time.
+            Continue(random.Between(1, world.IsFaulty ? 100 : 1_000) * EventLoop.Millisecond);
         }
     }
 

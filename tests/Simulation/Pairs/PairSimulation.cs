@@ -16,12 +16,14 @@ namespace GrainKeeper.Simulation.Pairs;
 public sealed class PairSimulation
 {
     private const long FaultyTime = 60 * EventLoop.Second;
-    private const long DisasterTime = 20 * EventLoop.Second;
     private const long HealingTime = 60 * EventLoop.Second;
     private const int Clients = 8;
 
     /// <summary>The time within which an ensemble without faults must serve after a promotion or a switch.</summary>
     private const long ServiceTime = 15 * EventLoop.Second;
+
+    private static readonly PairDisaster[] _disasters =
+        [PairDisaster.CutOff, PairDisaster.FalseStatement, PairDisaster.OlderBackup, PairDisaster.EarlyReturn, PairDisaster.BothLost, PairDisaster.None, PairDisaster.None, PairDisaster.None];
 
     private readonly Dictionary<long, Action<string?>> _commands = [];
     private readonly List<PairClient> _clients = [];
@@ -30,7 +32,6 @@ public sealed class PairSimulation
     private readonly HashSet<string> _saved = [];
     private readonly int _lease;
     private readonly PairOperator _operator;
-    private bool _isFaulty = true;
     private long _tickets;
     private long _connections;
 
@@ -40,9 +41,12 @@ public sealed class PairSimulation
         Trace = new Trace(Loop, listener);
         Network = new PairNetwork(Loop, Random.Fork(), this);
         var snapshots = Random.Pick([30, 200, 10_000]);
-        _lease = Random.Pick([0, 0, 2_000]);
+
+        // Consecutive seeds take turns, so a few of them contain all disasters.
+        var disaster = _disasters[(ulong)(seed - 1) % (ulong)_disasters.Length];
+        _lease = disaster switch { PairDisaster.CutOff => 2_000, PairDisaster.FalseStatement => 0, _ => Random.Pick([0, 0, 2_000]) };
         ClockDrift = Random.Pick([0, 0, 50_000]);
-        var standbys = Random.Pick([1, 3, 3]);
+        var standbys = seed % 3 == 2 ? 1 : 3;
         Ensembles = [new PairEnsemble("a", null, this, 3, snapshots), new PairEnsemble("b", null, this, standbys, snapshots)];
         Trees = [Ensembles, [new PairEnsemble("a", Ensembles[0], this, 3, snapshots), new PairEnsemble("b", Ensembles[1], this, standbys, snapshots)]];
         foreach (var tree in Trees)
@@ -50,7 +54,8 @@ public sealed class PairSimulation
             (tree[0].Other, tree[1].Other) = (tree[1], tree[0]);
         }
 
-        _operator = new PairOperator(this, Random.Fork(), _lease);
+        _operator = new PairOperator(this, Random.Fork(), _lease, disaster);
+        Checker = new PairChecker(this);
         Transfers = new PairTransfers(this, Random.Fork());
     }
 
@@ -65,6 +70,9 @@ public sealed class PairSimulation
 
     /// <summary>The network.</summary>
     public PairNetwork Network { get; }
+
+    /// <summary>Checks each step.</summary>
+    public PairChecker Checker { get; }
 
     /// <summary>The maximum error of the servers' monotonic clocks, in millionths.</summary>
     public int ClockDrift { get; }
@@ -85,7 +93,10 @@ public sealed class PairSimulation
     public long SplitUntil { get; set; }
 
     /// <summary>Virtual time after which nothing fails.</summary>
-    public long EndsAt { get; private set; }
+    public long EndsAt { get; set; }
+
+    /// <summary>Whether the time of faults has not ended yet.</summary>
+    public bool IsFaulty { get; private set; } = true;
 
     /// <summary>The number of acknowledged writes.</summary>
     public int Acknowledged => _clients.Sum(c => c.Acknowledged.Count);
@@ -146,20 +157,40 @@ public sealed class PairSimulation
     /// <summary>A replaced ensemble has saved a node that only it has.</summary>
     public void Saved(string path, long value) => _saved.Add($"{path} = {value}");
 
-    /// <summary>A server has taken a step.</summary>
-    public void Stepped(PairServer server)
+    /// <summary>Returns the index of an ensemble in <see cref="Ensembles"/>, and in each of <see cref="Trees"/>.</summary>
+    public int IndexOf(PairEnsemble ensemble) => Ensembles[0] == ensemble ? 0 : 1;
+
+    /// <summary>Causes a fault in one of the next moments, while a switch or a promotion is in progress.</summary>
+    public void Disturb() => Loop.After(Random.Between(0, 400 * EventLoop.Millisecond), () =>
     {
-        if (server.Replica?.Status is { Role: ReplicaRole.Leading, Serving: true, Standby: not null } && server.Home.Other.AcknowledgingLeader is { } other
-            && other.Replica!.Status.Standby is not null && server.Home.AcknowledgingLeader is { } leader && Loop.Now > SplitUntil)
+        if (!MayFail)
         {
-            throw new PropertyViolatedException("one ensemble acknowledges", $"{leader.Name} and {other.Name} serve: {leader.Replica!.Status.Standby} and {other.Replica!.Status.Standby}");
+            return;
         }
-    }
+
+        var tree = Random.Pick(Random.Pick(Trees));
+        var duration = Random.Between(100 * EventLoop.Millisecond, 7 * EventLoop.Second);
+        switch (Random.Below(6))
+        {
+            case 0 or 1:
+                Network.Stall(tree, duration);
+                break;
+            case 2:
+                tree.Leader?.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault")));
+                break;
+            case 3:
+                Restart((tree.Leader ?? Random.Pick(tree.Servers)).Process, duration);
+                break;
+            default:
+                FailNow(tree.Servers[0].Process.Home);
+                break;
+        }
+    });
 
     /// <summary>A server is about to do something after which a crash is interesting.</summary>
     public void AtStep(PairServer server)
     {
-        if (_isFaulty && Loop.Now > CalmUntil && Random.Chance(0.04))
+        if (MayFail && Random.Chance(0.04))
         {
             var process = server.Process;
             Loop.After(Random.Between(0, 5 * EventLoop.Millisecond), () => Restart(process, Random.Between(50 * EventLoop.Millisecond, 5 * EventLoop.Second)));
@@ -211,20 +242,27 @@ public sealed class PairSimulation
         {
             RunUntil(Loop.Now + (EventLoop.Second / 2));
         }
-        while (Loop.Now < 10 * EventLoop.Second && Trees.Any(t => t[1].Servers.Any(s => s.Replica?.Status.Serving != false)));
+        while (Loop.Now < 10 * EventLoop.Second && Trees.Any(t => t[1].Servers.Any(s => s.Status?.Serving != false)));
         AllSessions.ForEach(c => c.Start());
         Transfers.Work();
         RunUntil(Loop.Now + (5 * EventLoop.Second));
-        EndsAt = Loop.Now + FaultyTime + (_operator.PlansDisaster ? DisasterTime : 0);
+        EndsAt = Loop.Now + FaultyTime;
         Loop.After(Random.Between(0, 3 * EventLoop.Second), Fail);
         Loop.After(Random.Between(0, 3 * EventLoop.Second), _operator.Work);
-        RunUntil(EndsAt);
-        (_isFaulty, _operator.IsWorking) = (false, false);
+        while (Loop.Now < EndsAt)
+        {
+            // A disaster postpones the end.
+            RunUntil(EndsAt);
+        }
+
+        (IsFaulty, _operator.IsWorking) = (false, false);
         Heal();
         Judge();
         JudgeTransfers();
         EndPair();
     }
+
+    private bool MayFail => IsFaulty && Loop.Now > CalmUntil && !_operator.IsDisasterDue;
 
     private List<PairSession> AllSessions => [.. _clients, .. _watchers, .. _lockers];
 
@@ -244,7 +282,7 @@ public sealed class PairSimulation
             Pair = 7,
             Generation = 1,
             IsSecond = true,
-            Base = Ensembles.SelectMany(e => e.Servers).Max(s => s.Replica!.Status.AcceptedEpoch),
+            Base = Ensembles.SelectMany(e => e.Servers).Max(s => s.Status!.AcceptedEpoch),
             First = Ensembles[0].Description,
             Second = Ensembles[1].Description,
             Key = new byte[32],
@@ -272,7 +310,7 @@ public sealed class PairSimulation
         for (var i = 0; i < Ensembles.Count; i++)
         {
             var (root, leader) = (Ensembles[i].Leader, Trees[1][i].Leader);
-            root?.Command(new StandbyCommand.SetTreesCopied(leader?.Replica!.Status.Standby?.IsCaughtUp == true), _ => { });
+            root?.Command(new StandbyCommand.SetTreesCopied(leader?.Status!.Standby?.IsCaughtUp == true), _ => { });
             if (leader?.ClosedForSwitch is { } number)
             {
                 Reopen(root, leader, number);
@@ -292,12 +330,12 @@ public sealed class PairSimulation
 
     private void Fail()
     {
-        if (!_isFaulty)
+        if (!IsFaulty)
         {
             return;
         }
 
-        if (Loop.Now >= CalmUntil)
+        if (MayFail)
         {
             FailNow(Random.Pick(Ensembles));
         }
@@ -307,7 +345,7 @@ public sealed class PairSimulation
 
     private void FailNow(PairEnsemble ensemble)
     {
-        switch (Random.Below(8))
+        switch (Random.Below(10))
         {
             case 0:
                 Network.IsLineCut = true;
@@ -316,10 +354,14 @@ public sealed class PairSimulation
             case 1:
                 Network.Isolate(Random.Pick(ensemble.Servers), Random.Between(100 * EventLoop.Millisecond, 5 * EventLoop.Second));
                 break;
+            case 6 or 7 when Random.Pick(Trees)[IndexOf(ensemble)].Leader is { } leader:
+                Network.Isolate(leader.Process, Random.Between(EventLoop.Second, 5 * EventLoop.Second));
+                break;
             case 2:
+                var outage = Random.Between(EventLoop.Second, 8 * EventLoop.Second);
                 foreach (var server in ensemble.Servers)
                 {
-                    Restart(server, Random.Between(EventLoop.Second, 10 * EventLoop.Second));
+                    Restart(server, outage + Random.Between(0, 4 * EventLoop.Second));
                 }
 
                 break;
@@ -356,10 +398,10 @@ public sealed class PairSimulation
                 return;
             }
 
-            var index = Ensembles[0] == ensemble ? 0 : 1;
+            var index = IndexOf(ensemble);
             if (Trees.FirstOrDefault(t => t[index].AcknowledgingLeader is null) is { } tree)
             {
-                throw new PropertyViolatedException($"an ensemble serves after {after}", $"{string.Join(" | ", tree[index].Servers.Select(s => $"{s.Name}: {s.Replica?.Status.Role} {s.Replica?.Status.Phase} {s.Replica?.Status.Standby}"))}");
+                throw new PropertyViolatedException($"an ensemble serves after {after}", $"{string.Join(" | ", tree[index].Servers.Select(s => $"{s.Name}: {s.Status?.Role} {s.Status?.Phase} {s.Status?.Standby}"))}");
             }
         });
     }
@@ -407,15 +449,15 @@ public sealed class PairSimulation
             var active = tree.Where(e => e.AcknowledgingLeader is not null).ToList();
             if (active.Count != 1)
             {
-                return $"{active.Count} ensembles serve: {string.Join(" | ", tree.Select(e => $"{e.Name}: {e.Leader?.Replica!.Status.Standby}"))}";
+                return $"{active.Count} ensembles serve: {string.Join(" | ", tree.Select(e => $"{e.Name}: {e.Leader?.Status!.Standby}"))}";
             }
 
-            var last = active[0].Leader!.Replica!.Status.LastCommitted;
+            var last = active[0].Leader!.Status!.LastCommitted;
             foreach (var server in tree.SelectMany(e => e.Servers))
             {
-                if (server.Replica?.Status is not { Phase: ZabPhase.Broadcast } status || status.LastApplied != last)
+                if (server.Status is not { Phase: ZabPhase.Broadcast } status || status.LastApplied != last)
                 {
-                    return $"{server.Name} has not everything up to {last}: {server.Replica?.Status}";
+                    return $"{server.Name} has not everything up to {last}: {server.Status}";
                 }
             }
         }
@@ -449,14 +491,14 @@ public sealed class PairSimulation
     private void EndPair()
     {
         var deadline = Loop.Now + HealingTime;
-        while (Trees.SelectMany(t => t).SelectMany(e => e.Servers).FirstOrDefault(s => s.Replica?.Status is not { Serving: true, Standby: null }) is { } waiting)
+        while (Trees.SelectMany(t => t).SelectMany(e => e.Servers).FirstOrDefault(s => s.Status is not { Serving: true, Standby: null }) is { } waiting)
         {
             if (Loop.Now > deadline)
             {
                 throw new PropertyViolatedException("all servers serve after the end of the pair", $"{waiting.Name} does not: {waiting.Describe()}");
             }
 
-            foreach (var ensemble in Ensembles.Where(e => e.Leader?.Replica!.Status.Standby is not null))
+            foreach (var ensemble in Ensembles.Where(e => e.Leader?.Status!.Standby is not null))
             {
                 ensemble.Leader!.Command(new StandbyCommand.SetRecord(null), _ => { });
             }
