@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
 /// This server's consent to a promotion: first a ticket, which the administrator's tool gets before the statement that the active ensemble is stopped, then the promotion. Both are void when this server permits the other
-/// ensemble to serve, and after a restart.
+/// ensemble to serve, and after a restart or a suspension.
 /// </summary>
 internal sealed class PromotionTicket
 {
@@ -37,7 +37,7 @@ internal sealed class PromotionTicket
     {
         if (record is null || _number == 0 || _number != command.Number)
         {
-            return "the ticket of this server is no longer valid: the active ensemble was started, or this server was restarted. Repeat the command";
+            return "the ticket of this server is no longer valid: the active ensemble was started, or this server was restarted or suspended. Repeat the command";
         }
 
         if (command.Generation <= known || command.Generation != record.NextOwnGeneration(command.Generation - 1))

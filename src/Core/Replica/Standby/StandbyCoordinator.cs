@@ -113,7 +113,8 @@ internal sealed class StandbyCoordinator
                 return IsUncertain ? _certainAt : null;
             }
 
-            var next = _calls.NextDeadline;
+            // The root tree takes steps also without a leader, so that a long pause means a suspension.
+            var next = Math.Min(_calls.NextDeadline, _isRoot ? _now.Monotonic + PermissionInterval : long.MaxValue);
             if (Mode is StandbyMode.Active or StandbyMode.Closed && _now.Monotonic < ServesUntil)
             {
                 next = Math.Min(next, ServesUntil);
@@ -210,11 +211,12 @@ internal sealed class StandbyCoordinator
         }
 
         _calls.Tick(now.Monotonic);
-        if (_isRoot && _peer.Phase == ZabPhase.Broadcast && now.Monotonic - before > PermissionLifetime)
+        if (_isRoot && before != 0 && now.Monotonic - before > PermissionLifetime)
         {
-            // Messages in its queue may date from before a promotion of the other ensemble.
+            // As after a restart: its ticket and the messages in its queue may date from before a promotion of the other ensemble.
             _permittedAt = null;
-            Leave("this server was suspended");
+            _ticket.Void();
+            _stepDownReason = Suspended;
         }
     }
 
@@ -520,6 +522,7 @@ internal sealed class StandbyCoordinator
     }
 
     private const string Pending = "pending";
+    private const string Suspended = "this server was suspended";
 
     private int? CurrentPromotion => _ticket.GetPromotion(_now.Monotonic);
 
@@ -728,15 +731,14 @@ internal sealed class StandbyCoordinator
     {
         _nextAsk = _now.Monotonic + AskInterval;
         _permittedBy.Clear();
-        var ask = ++_asks;
         for (var i = 0; i < record.Remote.Servers.Count; i++)
         {
             var server = i;
-            _calls.Ask(server, new StandbyQuestion.Permission(record.Pair, record.Generation, _peer.LastLogged, record.LastPromotion), _now.Monotonic, answer => OnPermissionAnswered(answer, server, ask, record));
+            _calls.Ask(server, new StandbyQuestion.Permission(record.Pair, record.Generation, _peer.LastLogged, record.LastPromotion), _now.Monotonic, answer => OnPermissionAnswered(answer, server, record));
         }
     }
 
-    private void OnPermissionAnswered(StandbyAnswer? answer, int server, long ask, StandbyRecord record)
+    private void OnPermissionAnswered(StandbyAnswer? answer, int server, StandbyRecord record)
     {
         if (answer is StandbyAnswer.Refused refused)
         {
@@ -748,7 +750,7 @@ internal sealed class StandbyCoordinator
         var isPermitted = answer is StandbyAnswer.Permitted || (answer is null && !_isRoot && _peer.LastLogged == Zxid.Zero);
 
         // Late answers to earlier questions count too, because a server that has given its permission keeps to it. A new leadership ignores answers to questions of earlier ones.
-        if (isPermitted && ask > 0 && Record?.Generation == record.Generation && Generation == record.Generation
+        if (isPermitted && Record?.Generation == record.Generation && Generation == record.Generation
             && _permittedBy.Add(server) && _permittedBy.Count > record.Remote.Servers.Count / 2 && !HasPermission)
         {
             _problem = string.Empty;
@@ -986,13 +988,13 @@ internal sealed class StandbyCoordinator
     private void Refuse(long ticket, string reason) =>
         _effects.Add(new ReplicaEffect.AnswerRemote(ticket, new StandbyAnswer.Refused(Generation, _peer.Leader is { } leader && leader != _self ? leader : null, reason).Encode()));
 
-    /// <summary>Discards the state of the last leadership, with its questions. So a late permission is not valid for the next leadership.</summary>
+    /// <summary>Discards the state of the last leadership, with its questions. So a late permission is not valid for the next leadership. A suspension also ends the role that a queued message has just begun.</summary>
     private void EndLeadership()
     {
         _commands.End(_switch is { IsDecided: false } change ? change.Ticket : 0);
         _permittedBy.Clear();
         _calls.Forget();
         _source?.End(_effects);
-        (_switch, _source, _copier, _stepDownReason, _treesCopied, _wasServing, HasMissedRequests) = (null, null, null, null, false, false, false);
+        (_switch, _source, _copier, _stepDownReason, _treesCopied, _wasServing, HasMissedRequests) = (null, null, null, _stepDownReason == Suspended ? Suspended : null, false, false, false);
     }
 }

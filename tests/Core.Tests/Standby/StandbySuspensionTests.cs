@@ -1,0 +1,105 @@
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>An operator takes a suspended server for stopped, and may promote the other ensemble. So the server must continue as after a restart.</summary>
+public class StandbySuspensionTests
+{
+    /// <summary>Longer than a permission lasts, in ms.</summary>
+    private const int Pause = 11_000;
+
+    [Fact]
+    public void Suspension_ends_a_promotion()
+    {
+        var server = BeginPromotion();
+
+        server.Ensemble.Jump(Pause);
+        server.Step(new ReplicaInput.Tick());
+        Elect(server);
+
+        Assert.Equal((1, StandbyMode.Following, false), Describe(server));
+    }
+
+    [Fact]
+    public void Promotion_continues_after_a_long_election()
+    {
+        var server = BeginPromotion();
+
+        server.Ensemble.Advance(Pause);
+        Elect(server);
+
+        Assert.Equal((2, StandbyMode.Active, true), Describe(server));
+    }
+
+    [Fact]
+    public void Follower_that_is_suspended_during_synchronization_ignores_the_queued_permission()
+    {
+        var ensemble = new TestEnsemble(3);
+        var (leader, follower) = (ensemble.Leader, ensemble.Follower);
+        Pair(leader, isSecond: false);
+        ensemble.Kill(follower);
+        follower.Restart();
+        ensemble.Hold(leader, follower);
+        Elect(follower, leader);
+        while (!leader.Peer.Learners.Any(l => l.Server == follower.Id && l.IsSynchronized))
+        {
+            Assert.True(ensemble.DeliverOne(leader, follower));
+        }
+
+        Assert.Equal(ZabPhase.Synchronization, follower.Core.Status.Phase);
+        ensemble.Hold(follower, leader);
+        ensemble.Jump(Pause);
+        ensemble.Release(leader, follower);
+
+        Assert.Equal((1, StandbyMode.Active, false), Describe(follower));
+    }
+
+    private static (int Generation, StandbyMode Mode, bool IsPermitted) Describe(TestServer server) =>
+        (server.Core.Status.Standby!.Record.Generation, server.Core.Status.Standby.Mode, server.Core.Status.Standby.IsPermitted);
+
+    /// <summary>Returns a standby of one server that has accepted a promotion, and waits for the election.</summary>
+    private static TestServer BeginPromotion()
+    {
+        var server = new TestEnsemble(1).Leader;
+        Pair(server, isSecond: true);
+        Elect(server);
+        Command(server, new StandbyCommand.GiveTicket(9));
+        Command(server, new StandbyCommand.Promote(9, 2, IsStated: true));
+        Assert.Equal(ZabPhase.Election, server.Core.Status.Phase);
+        return server;
+    }
+
+    private static void Pair(TestServer leader, bool isSecond)
+    {
+        var servers = new StandbyEnsemble("us", [.. leader.Ensemble.Servers.Select(s => new StandbyServer(s.Id, $"us{s.Id}:2180"))]);
+        Command(leader, new StandbyCommand.SetRecord(new StandbyRecord
+        {
+            Pair = 7,
+            Generation = 1,
+            IsSecond = isSecond,
+            IsComplete = true,
+            Base = leader.Peer.AcceptedEpoch,
+            First = servers,
+            Second = servers,
+            Key = new byte[32],
+        }));
+    }
+
+    private static void Elect(TestServer server, TestServer? leader = null)
+    {
+        server.Step(new ReplicaInput.Zab(new ZabInput.Elected((leader ?? server).Id)));
+        server.Ensemble.Run();
+    }
+
+    private static void Command(TestServer server, StandbyCommand command)
+    {
+        server.Step(new ReplicaInput.StandbyCommanded(1, command));
+        server.Ensemble.Run();
+        Assert.Null(Assert.Single(server.StandbyEffects.OfType<ReplicaEffect.StandbyCommandCompleted>()).Problem);
+        server.StandbyEffects.Clear();
+    }
+}
