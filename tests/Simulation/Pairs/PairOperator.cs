@@ -1,5 +1,7 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;
 
@@ -13,8 +15,9 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private const long Second = EventLoop.Second;
 
     private readonly List<Promotion> _promotions = [];
-    private readonly long _disasterAt = random.Between(8 * Second, 40 * Second);
+    private readonly long _disasterAt = random.Between(8 * Second, 30 * Second);
     private bool _inDisaster;
+    private bool _hasSwitchedSlowly;
     private long _busyUntil;
 
     /// <summary>Whether the disaster begins as soon as both ensembles work. Until then nothing else fails.</summary>
@@ -69,6 +72,12 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
                 // If the promoted ensemble has one server, only its leader can reveal the promotion.
                 Switch(single);
             }
+            else if (active is not null && IsReady(active) && !_hasSwitchedSlowly)
+            {
+                // Nothing else fails now, so this switch reaches its decision.
+                _hasSwitchedSlowly = true;
+                SwitchSlowly(active);
+            }
             else if (active is not null && IsReady(active))
             {
                 Disasters++;
@@ -91,6 +100,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         {
             Promote(dead.Other, dead);
         }
+        else if (active is not null && IsReady(active) && random.Below(4) == 0)
+        {
+            SwitchSlowly(active);
+        }
         else if (active?.Leader is { } leader)
         {
             Switch(leader);
@@ -103,11 +116,25 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         && active.Leader?.Status!.Standby is { Record: { IsComplete: true, AwaitsReturn: false } }
         && world.Trees.All(t => t[world.IndexOf(active.Other)].Leader?.Status!.Standby is { IsCaughtUp: true });
 
-    private void Switch(PairServer leader)
+    /// <summary>Switches while the standby's root tree is behind. While the switch waits for it, the closed tree gets a new leader.</summary>
+    private void SwitchSlowly(PairEnsemble active)
+    {
+        _busyUntil = Loop.Now + Second;
+        world.Network.Stall(active.Other, random.Between(Second, 2 * Second));
+        Loop.After(Second / 4, () =>
+        {
+            if (active.Leader is { IsAwake: true } leader)
+            {
+                Switch(leader, isSlow: true);
+            }
+        });
+    }
+
+    private void Switch(PairServer leader, bool isSlow = false)
     {
         _busyUntil = Loop.Now + (8 * Second);
-        var isCalm = IsReady(leader.Home) && random.Below(4) == 0;
-        if (!isCalm)
+        var isCalm = !isSlow && IsReady(leader.Home) && random.Below(3) == 0;
+        if (!isCalm && !isSlow)
         {
             world.Disturb();
         }
@@ -127,10 +154,16 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
                 world.ExpectService(problem is null ? leader.Home.Other : leader.Home, problem is null ? "a switch" : "a failed switch");
             }
         });
-        world.Trees[1][world.IndexOf(leader.Home)].Leader?.Command(new StandbyCommand.Close(number), problem =>
+        var tree = world.Trees[1][world.IndexOf(leader.Home)];
+        tree.Leader?.Command(new StandbyCommand.Close(number), problem =>
         {
             if (problem is null)
             {
+                if (isSlow)
+                {
+                    tree.Leader?.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault")));
+                }
+
                 // The call from one tree's leader to the other may be slow.
                 Loop.After(random.Below(3) == 0 ? random.Between(0, 2 * Second) : 0, () => leader.Command(new StandbyCommand.SetTreesClosed(number, []), _ => { }));
             }
