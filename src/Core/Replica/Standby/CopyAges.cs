@@ -51,8 +51,9 @@ internal sealed class CopyAges
         var (complete, contact, copied, passed) = (reader.Fixed64("age"), reader.Fixed64("age"), reader.Fixed64("age"), reader.Fixed64("age"));
         if (IsNews(CompleteAt, complete))
         {
+            // The leader's clock may be 5 % slow, and this one 5 % fast, for the whole age.
             var age = Math.Max(complete, now.Wall - completeUntil);
-            CompleteAt = Latest(CompleteAt, now.Monotonic - age - Math.Min(age / 8, MaxAge / 8));
+            CompleteAt = Latest(CompleteAt, now.Monotonic - age - (age / 8));
         }
 
         ContactAt = IsNews(ContactAt, contact) ? Latest(ContactAt, now.Monotonic - contact) : ContactAt;
