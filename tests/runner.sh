@@ -6,7 +6,8 @@ export DOTNET_TieredPGO=0
 
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
-trap 'trap "" INT TERM; kill 0; exit 130' INT TERM
+# timeout runs each project in its own process group, and passes the signal on to that group.
+trap 'trap "" INT TERM; pkill -f "^timeout .* --results-directory $results"; kill 0; exit 130' INT TERM
 
 refuse() { # prints why the tests could not run, and exits
   printf '%s\n' "$@" "0 passed, 1 failed"
