@@ -215,6 +215,13 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
             return true;
         }
 
+        if (question.After.Epoch > peer.CurrentEpoch)
+        {
+            // The standby has copied from a later leader, so its history has not diverged.
+            Answer(ticket, new StandbyAnswer.Refused(0, null, $"the standby has transaction {question.After}, but this leader is in epoch {peer.CurrentEpoch}"));
+            return true;
+        }
+
         if (question.After > peer.LastLogged || log.FloorOf(question.After) != question.After)
         {
             AnswerDiverged(ticket, isUnknown: true);
