@@ -249,7 +249,15 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             var reason = all[incomplete].Refusal is { Length: > 0 } refusal ? refusal
                 : $"tree '{(incomplete == 0 ? TreeName.Root : trees[incomplete - 1].Name)}' has no complete copy, or all servers were started since the last contact";
             var stored = StoredBound.Read(_options.DataDirectory, root.Pair, root.Generation);
-            return root with { CompleteUntil = stored?.CompleteUntil ?? 0, LastContact = root.LastContact == 0 ? stored?.LastContact ?? 0 : root.LastContact, Incomplete = reason };
+            return root with
+            {
+                CompleteUntil = stored?.CompleteUntil ?? 0,
+                LastContact = root.LastContact == 0 ? stored?.LastContact ?? 0 : root.LastContact,
+                Incomplete = reason,
+
+                // After a restart, the servers no longer know whether a tree was copied as a whole.
+                Inconsistency = trees.Count == 0 ? string.Empty : "it is unknown whether one tree is newer than others: transactions over several trees may be half done",
+            };
         }
 
         var (complete, copied) = (all.Min(r => r.CompleteUntil), all.Max(r => r.CopiedAt));
