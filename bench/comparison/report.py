@@ -103,7 +103,7 @@ def curves_text(runs, notes, folder):
     found = [curve_lines(runs, curve, notes, folder) for curve in CURVES.values() if curve.name in runs]
     heads = ['curve', 'operation', 'first', 'last', 'steepest power', 'power of the work', 'linear']
     return ("## Curves\n\nProcessor time of GrainKeeper's servers per operation. It is linear or better if it never grows with a higher power of x than the work of an operation (+ 0.15).\n\n"
-            + table(heads, [line for lines, _ in found for line in lines]) + '\n' + '\n'.join(plot for _, plot in found if plot))
+            + environment_text(runs, CURVES) + '\n' + table(heads, [line for lines, _ in found for line in lines]) + '\n' + '\n'.join(plot for _, plot in found if plot))
 
 
 def troubles(runs):
@@ -116,14 +116,28 @@ def troubles(runs):
     return list(dict.fromkeys(found))
 
 
-def environment_text(runs):
-    first, last = runs.environments[0], runs.environments[-1]
-    versions = [f'GrainKeeper: commit {", ".join(dict.fromkeys(e["commit"] for e in runs.environments))}, .NET SDK {last["dotnet"]}']
+def environment_text(runs, rows):
+    """When and where the rows of a table were measured: one paragraph for each machine."""
+    lines = [line for line in runs.lines() if line['row'] in rows]
+    machines = {}
+    for environment in (e for e in runs.environments if any(line['run'] == e['run'] for line in lines)):
+        machines.setdefault((environment['cpu'], environment['cpus'], environment['kernel']), []).append(environment)
+    paragraphs = []
+    for environments in machines.values():
+        own = [line for line in lines if any(line['run'] == e['run'] for e in environments)]
+        names = f'Rows {", ".join(dict.fromkeys(line["row"] for line in own))}: ' if len(machines) > 1 else ''
+        paragraphs.append(names + machine_text(environments, own))
+    return '\n'.join(paragraphs)
+
+
+def machine_text(environments, lines):
+    first, last = environments[0], environments[-1]
+    versions = [f'GrainKeeper: commit {", ".join(dict.fromkeys(e["commit"] for e in environments))}, .NET SDK {last["dotnet"]}']
     versions += [f'ZooKeeper {last["zookeeper"]}, {last["java"]}'] if ZOOKEEPER not in last['missing'] else ['ZooKeeper was not measured']
     versions += [last['etcd']] if ETCD not in last['missing'] else ['etcd was not measured']
-    others = [line['figures']['other_cores'] for line in runs.lines() if 'other_cores' in line.get('figures', {})]
+    others = [line['figures']['other_cores'] for line in lines if 'other_cores' in line.get('figures', {})]
     busy = f' Other processes used {median(others):.2f} cores, at most {max(others):.2f}.' if others else ''
-    quick = '**From quick runs, which only show that everything works: these figures are no measurement.**\n\n' if any(e['quick'] for e in runs.environments) else ''
+    quick = '**From quick runs, which only show that everything works: these figures are no measurement.**\n\n' if any(e['quick'] for e in environments) else ''
     dates = first['date'] if first['date'] == last['date'] else f'{first["date"]} to {last["date"]}'
     flush = last['flush']
     return (f'{quick}Measured {dates}. {". ".join(versions)}.\n'
@@ -137,17 +151,18 @@ def write_report(runs, out, notes_path):
     notes = Notes(notes_path, out)
     for heading in sorted(notes.unused()):
         print(f'notes.md has a note for {heading!r}, which is no row', file=sys.stderr)
-    parts = ['# Results\n\nWritten by `bench/run`; `results.jsonl` has all runs with their commands and further figures. The names of rows link to notes.\n', environment_text(runs)]
+    parts = ['# Results\n\nWritten by `bench/run`; `results.jsonl` has all runs with their commands and further figures. The names of rows link to notes.\n']
     if any(name in runs for name in OPERATIONS):
         parts += [
             '## Operations on three servers\n\n'
             'Requests per second, and for watches the time in µs until the last watcher is notified of a change. The floor is a C program that only receives, forwards, flushes and replies. '
             '`16x32`: 16 sessions with 32 requests in flight each. Values have 128 B. Medians; ratios are of speed, of runs one right after the other, with the lowest and the highest. '
             'Bold: the goal, a share of the floor, is missed.\n',
+            environment_text(runs, OPERATIONS),
             operations_table(runs, OPERATIONS, notes),
             'p50, p99, and processor time of all servers per request, in µs:\n', latency_table(runs)]
     if any(name in runs for name in ROWS):
-        parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper. Bold: missed.\n', goals_table(runs, notes)]
+        parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper. Bold: missed.\n', environment_text(runs, ROWS), goals_table(runs, notes)]
     if any(name in runs for name in CURVES):
         parts.append(curves_text(runs, notes, out))
     failed = troubles(runs)
