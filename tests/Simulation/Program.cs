@@ -45,11 +45,10 @@ if (options.Seed is { } only)
 }
 
 var clock = Stopwatch.StartNew();
-var first = options.From ?? (options.Minutes is null ? 1 : DateTimeOffset.UtcNow.ToUnixTimeSeconds() * 1_000_000);
-var count = options.Minutes is null ? options.Seeds : long.MaxValue / 2;
+var first = options.First;
 var reported = 0L;
 var ran = 0L;
-var (failed, seen) = Runner.Run(first, count, options.Threads, options.Minutes is { } minutes ? TimeSpan.FromMinutes(minutes) : null, options.KeepGoing, options.Bare, options.Damage, options.Witness, result =>
+var (failed, seen) = Runner.Run(first, options.Count, options.Threads, options.Limit, options.KeepGoing, options.Bare, options.Damage, options.Witness, result =>
 {
     ran++;
     if (result.Failure is not null)

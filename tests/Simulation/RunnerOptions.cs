@@ -37,6 +37,15 @@ public sealed record RunnerOptions
     /// <summary>The duration, in minutes.</summary>
     public double? Minutes { get; private init; }
 
+    /// <summary>The first seed to run.</summary>
+    public long First => From ?? (Minutes is null ? 1 : DateTimeOffset.UtcNow.ToUnixTimeSeconds() * 1_000_000);
+
+    /// <summary>The number of seeds to run, unless <see cref="Limit"/> is reached first.</summary>
+    public long Count => Minutes is null ? Seeds : long.MaxValue / 2;
+
+    /// <summary>The time after which no further run starts; null for no limit.</summary>
+    public TimeSpan? Limit => Minutes is { } minutes ? TimeSpan.FromMinutes(minutes) : null;
+
     /// <summary>Whether to print the trace.</summary>
     public bool Trace { get; private init; }
 

@@ -17,7 +17,7 @@ public static class PairSimulationCommand
         }
 
         var clock = Stopwatch.StartNew();
-        var (failures, seen) = RunAll(options.From ?? 1, options.Seeds, options.Threads, options.KeepGoing);
+        var (failures, seen) = RunAll(options.First, options.Count, options.Threads, options.KeepGoing, options.Limit);
         foreach (var kind in failures.GroupBy(f => f.Failure.Split(':')[0]).Take(10))
         {
             var (seed, failure) = kind.First();
@@ -35,33 +35,25 @@ public static class PairSimulationCommand
     /// <param name="count">The number of seeds.</param>
     /// <param name="threads">The number of parallel runs.</param>
     /// <param name="keepGoing">Whether to continue after a failure.</param>
+    /// <param name="limit">The time after which no further run starts; null for no limit.</param>
     /// <returns>The failures by seed, and what happened in all runs.</returns>
-    public static (IReadOnlyList<(long Seed, string Failure)> Failures, PairStatistics Seen) RunAll(long first, long count, int threads, bool keepGoing)
+    public static (IReadOnlyList<(long Seed, string Failure)> Failures, PairStatistics Seen) RunAll(long first, long count, int threads, bool keepGoing, TimeSpan? limit = null)
     {
-        var gate = new Lock();
         var failures = new List<(long Seed, string Failure)>();
         var seen = new PairStatistics(0, 0, 0, 0, 0, 0, 0, 0);
-        var next = first - 1;
-        void Work()
-        {
-            while ((keepGoing || failures.Count == 0) && Interlocked.Increment(ref next) is var seed && seed < first + count)
-            {
-                var (run, failure) = PairSimulation.Run(seed);
-                lock (gate)
-                {
-                    seen = seen.Plus(PairStatistics.Of(run));
-                    if (failure is not null)
-                    {
-                        failures.Add((seed, failure is PropertyViolatedException ? failure.Message : failure.ToString()));
-                    }
-                }
-            }
-        }
-
-        var workers = Enumerable.Range(0, threads).Select(_ => new Thread(Work)).ToList();
-        workers.ForEach(w => w.Start());
-        workers.ForEach(w => w.Join());
+        Runner.RunSeeds(first, count, threads, seed => (Seed: seed, Result: PairSimulation.Run(seed)), Add, limit);
         return ([.. failures.OrderBy(f => f.Seed)], seen);
+
+        bool Add((long Seed, (PairSimulation Run, Exception? Failure) Result) done)
+        {
+            seen = seen.Plus(PairStatistics.Of(done.Result.Run));
+            if (done.Result.Failure is { } failure)
+            {
+                failures.Add((done.Seed, failure is PropertyViolatedException ? failure.Message : failure.ToString()));
+            }
+
+            return keepGoing || failures.Count == 0;
+        }
     }
 }
 
