@@ -7,6 +7,16 @@ namespace GrainKeeper.Simulation.Tests;
 /// <summary>Runs the simulator over pairs of ensembles. A failure names the seed and the command that repeats it.</summary>
 public sealed class PairTests(ITestOutputHelper output)
 {
+    [Theory]
+    [InlineData(431, "a tree was opened after a failed switch without the permission, in an epoch above that of the active ensemble")]
+    [InlineData(499, "a standby whose trees waited for each other did not find the next leader")]
+    [InlineData(2018, "after both ensembles were promoted, the active one stayed in an epoch below that of the other")]
+    public void Standby_follows_again_after_faults_that_once_stopped_it(long seed, string fault)
+    {
+        var failure = PairSimulation.Run(seed).Failure;
+        Assert.True(failure is null, $"{failure}\nthis seed had found: {fault}\nreplay: dotnet run -c Release --project tests/Simulation -- --pairs --seed {seed} --trace");
+    }
+
     [Fact]
     public void Pair_properties_hold_for_all_seeds_despite_faults()
     {

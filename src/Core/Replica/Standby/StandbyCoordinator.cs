@@ -621,6 +621,12 @@ internal sealed class StandbyCoordinator
         }
 
         var isPromoted = !_isRoot && record.LastPromotion > OwnGeneration;
+        if ((isPromoted || (_isRoot && record.LastPromotion > 0)) && _peer.CurrentEpoch < record.PromotionEpoch(record.LastPromotion))
+        {
+            Leave("another ensemble was replaced, and may have used greater epochs: a new one is needed");
+            return;
+        }
+
         if (!HasPermission && isPromoted)
         {
             // Whatever the other ensemble has, the promotion has replaced it.
@@ -633,12 +639,6 @@ internal sealed class StandbyCoordinator
                 AskForPermission(record);
             }
 
-            return;
-        }
-
-        if (isPromoted && _peer.CurrentEpoch < record.PromotionEpoch(record.LastPromotion))
-        {
-            Leave("another ensemble was replaced, and may have used greater epochs: a new one is needed");
             return;
         }
 
@@ -952,9 +952,9 @@ internal sealed class StandbyCoordinator
 
     private string? Reopen(long ticket, StandbyCommand.Reopen command)
     {
-        if (_isRoot || _state.Standby?.Switch != command.Number || !CanPropose)
+        if (_isRoot || _state.Standby?.Switch != command.Number || !CanPropose || _now.Monotonic >= _root.ServesUntil)
         {
-            return "the tree is not closed for this switch";
+            return "the tree is not closed for this switch, or this ensemble may not write";
         }
 
         _switch = null;

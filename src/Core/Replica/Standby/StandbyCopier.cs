@@ -138,7 +138,8 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         if (_positions.Count < MaxPositions && now.Monotonic >= _nextPosition)
         {
             _nextPosition = now.Monotonic + PositionInterval;
-            calls.Ask(_server, new StandbyQuestion.Position(record.Pair, generation), now.Monotonic, answer => OnPosition(answer, now));
+            var server = _server;
+            calls.Ask(server, new StandbyQuestion.Position(record.Pair, generation), now.Monotonic, answer => OnPosition(answer, server, now));
         }
 
         if (now.Monotonic >= _notBefore && peer.CanPropose)
@@ -206,12 +207,17 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         }
     }
 
-    private void OnPosition(StandbyAnswer? answer, Now askedAt)
+    private void OnPosition(StandbyAnswer? answer, int server, Now askedAt)
     {
         if (answer is StandbyAnswer.Reached(var zxid))
         {
             ContactAt = _now.Monotonic;
             _positions.Enqueue((zxid, askedAt));
+        }
+        else if (_awaitTicket != 0 && server == _server)
+        {
+            // While a transaction waits for another tree, no further ones may be requested. The wait ends only with contact, so this question must find a new leader.
+            ChooseServer(answer);
         }
     }
 
@@ -251,20 +257,27 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     {
         _fetcher.Reset();
         _notBefore = _now.Monotonic + RetryDelay;
-        var servers = _record!.Remote.Servers;
-        var leader = -1;
         if (answer is StandbyAnswer.Refused refused)
         {
             Problem = refused.Reason;
             HigherGeneration = refused.Generation > _generation ? refused.Generation : HigherGeneration;
-            for (var i = 0; i < servers.Count && refused.Leader is not null; i++)
-            {
-                leader = servers[i].Id == refused.Leader ? i : leader;
-            }
         }
         else
         {
-            Problem = $"{servers[_server].Address} does not answer";
+            Problem = $"{_record!.Remote.Servers[_server].Address} does not answer";
+        }
+
+        ChooseServer(answer);
+    }
+
+    /// <summary>Directs further questions to the leader that a refusal names, or else to the next server.</summary>
+    private void ChooseServer(StandbyAnswer? answer)
+    {
+        var servers = _record!.Remote.Servers;
+        var leader = -1;
+        for (var i = 0; i < servers.Count && answer is StandbyAnswer.Refused { Leader: { } named }; i++)
+        {
+            leader = servers[i].Id == named ? i : leader;
         }
 
         _server = leader >= 0 ? leader : (_server + 1) % servers.Count;
