@@ -324,6 +324,12 @@ internal static class StandbyCommands
             }
 
             await own.RefreshAsync(token);
+            if (leader.Inconsistency.Length == 0 && own.Leader is { Inconsistency: { Length: > 0 } arisen })
+            {
+                // The last part of a copy may have arrived in the meantime.
+                throw new GrainKeeperException(ErrorCode.SystemError, $"{arisen}. Nothing has changed: repeat the command to promote {leader.Name} nevertheless");
+            }
+
             var generation = own.Servers.Max(s => s.Report?.NextGeneration ?? 0);
             foreach (var server in ready.OrderBy(s => s == leader.Server))
             {

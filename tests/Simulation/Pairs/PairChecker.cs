@@ -1,5 +1,6 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
@@ -11,6 +12,8 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <param name="world">The simulation.</param>
 public sealed class PairChecker(PairSimulation world)
 {
+    private readonly Dictionary<PairServer, (ReplicaState State, int Restores)?> _leaders = [];
+
     /// <summary>The switch in progress, or null.</summary>
     public PairHold? Hold { get; set; }
 
@@ -41,6 +44,13 @@ public sealed class PairChecker(PairSimulation world)
     public void Stepped(PairServer server)
     {
         var (status, history) = (server.Status!, server.Home.History);
+        if (_leaders.GetValueOrDefault(server) is { } before && before.State == server.State && before.State.Restores > before.Restores)
+        {
+            // A leader's state is replaced only by a copy of the whole tree. If that copy begins a generation, the server forgets its time in the same step.
+            history.InconsistentUntil = Math.Max(history.InconsistentUntil, world.Loop.Now / EventLoop.Millisecond);
+        }
+
+        _leaders[server] = status.Role == ReplicaRole.Leading ? (server.State!, server.State!.Restores) : null;
         if (status.Standby is null)
         {
             return;
@@ -75,7 +85,9 @@ public sealed class PairChecker(PairSimulation world)
         foreach (var tree in world.Trees)
         {
             var former = tree[world.IndexOf(root)];
-            if (former.History.Acknowledged > former.Other.History.Committed)
+
+            // A tree can serve after a later promotion before a step of the root tree shows that promotion.
+            if (former.History.Acknowledged > former.Other.History.Committed && !(former.History.Record?.LastPromotion > record.Generation))
             {
                 throw new PropertyViolatedException(
                     "a switch loses nothing",

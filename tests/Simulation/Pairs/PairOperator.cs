@@ -188,11 +188,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
 
         var isStated = lease == 0 || needsWord;
         var until = standby.Leader?.Status!.Standby is { Record.IsActive: false } ? world.Trees.Min(t => t[world.IndexOf(standby)].Leader?.CompleteUntil ?? 0) : 0;
-        var copied = world.Trees.Max(t => t[world.IndexOf(standby)].Servers.Max(s => s.InconsistentUntil ?? 0));
-
-        // Servers forget in a restart that a tree was copied as a whole. They forget the bound too, so an unknown bound is a warning. It excuses only trees that really may not fit together.
-        var histories = world.Trees.Select(t => t[world.IndexOf(standby)].History).ToList();
-        var isWarned = until < copied || (until == 0 && histories.Min(h => h.CompleteUntil) < histories.Max(h => h.InconsistentUntil));
+        var isWarned = IsWarned();
         var wait = isStated ? 0 : lease * 5 / 4 * EventLoop.Millisecond * 106 / 100;
         Loop.After(wait + random.Between(10 * EventLoop.Millisecond, 2 * Second), () =>
         {
@@ -201,10 +197,20 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
                 return;
             }
 
+            // Like gk, it checks the trees again after the statement.
+            isWarned |= IsWarned();
+
             // The administrator's statement is true now. The stopped servers may start at any later time.
             PairServer[] servers = [.. ready];
             Loop.After(stated?.Invoke() ?? (!_inDisaster && random.Below(4) == 0 ? random.Between(0, 3 * Second) : 0), () => SendCommands(servers));
         });
+
+        bool IsWarned()
+        {
+            // Servers forget in a restart that a tree was copied as a whole. They forget the bound too, so an unknown bound is a warning. It excuses only trees that really may not fit together.
+            var trees = world.Trees.Select(t => t[world.IndexOf(standby)]).ToList();
+            return until < trees.Max(t => t.Servers.Max(s => s.InconsistentUntil ?? 0)) || (until == 0 && trees.Min(t => t.History.CompleteUntil) < trees.Max(t => t.History.InconsistentUntil));
+        }
 
         void SendCommands(PairServer[] servers)
         {

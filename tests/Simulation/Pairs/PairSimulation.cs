@@ -224,6 +224,11 @@ public sealed class PairSimulation
         }
 
         RunUntil(2 * EventLoop.Second);
+        while (Loop.Now < 10 * EventLoop.Second && Ensembles.Any(e => e.Leader is null))
+        {
+            RunUntil(Loop.Now + (EventLoop.Second / 2));
+        }
+
         for (var i = 0; i < Clients; i++)
         {
             _clients.Add(new PairClient(i, i % Trees.Count, this, Random.Fork()));
