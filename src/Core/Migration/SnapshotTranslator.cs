@@ -228,7 +228,8 @@ internal sealed class SnapshotTranslator
             _owners.Add(owner.Value);
         }
 
-        // ZooKeeper writes the ACLs before the nodes. If a node was created or changed in between, its ACL is missing (ZOOKEEPER-4846). The transaction that follows the snapshot supplies it.
+        // ZooKeeper writes the ACLs before the nodes. If a node was created or changed in between, its ACL may be missing (ZOOKEEPER-4846).
+        // The transaction that made this change follows the snapshot and supplies the ACL.
         _tree.Add(path, owner.Kind, owner.Value, data, isNull, _acls.GetValueOrDefault(acl) ?? new AclList([]), stat);
     }
 

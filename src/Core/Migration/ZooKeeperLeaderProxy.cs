@@ -15,7 +15,7 @@ namespace GrainKeeper.Core.Migration;
 /// <para>The replica promises ZooKeeper's epochs and logs ZooKeeper's transactions under their original zxids. On each new connection, the proxy synchronizes with both sides at the same time:</para>
 /// <list type="number">
 /// <item>ZooKeeper's leader sends its epoch. Only then does the proxy become the replica's leader. The replica promises the epoch and reports its last zxid, which the proxy forwards to ZooKeeper.</item>
-/// <item>The proxy translates DIFF, TRUNC and SNAP as they arrive. A snapshot is fuzzy up to the last transaction before NEWLEADER, because ZooKeeper's leader queues NEWLEADER when the snapshot is complete.</item>
+/// <item>The proxy translates DIFF, TRUNC and SNAP as they arrive. A snapshot is fuzzy up to the last commit before NEWLEADER, because ZooKeeper's leader queues NEWLEADER when the snapshot is complete.</item>
 /// <item>
 /// After UPTODATE the whole history is committed, and the replica applies it. An observer commits each later transaction when it
 /// arrives (INFORM). A follower acknowledges it once it is on the replica's disk, and commits it on COMMIT.
@@ -266,7 +266,7 @@ public sealed class ZooKeeperLeaderProxy
         // If a copy is needed, join as an observer: ZooKeeper's leader waits only a short time for a follower to write a snapshot to disk.
         _isFollower = _votes && !_needsCopy;
 
-        // With accepted epoch 0 and configuration version 0, this learner cannot influence ZooKeeper's ensemble.
+        // Report accepted epoch 0 and configuration version 0, because these values never influence ZooKeeper's ensemble.
         SendToSource(_isFollower ? QuorumPacketType.FollowerInfo : QuorumPacketType.ObserverInfo, 0, data, effects);
     }
 
@@ -478,7 +478,10 @@ public sealed class ZooKeeperLeaderProxy
         ReportSource(zxid);
     }
 
-    /// <summary>Records ZooKeeper's latest zxid in the status. Ignores counter 0, which a leader reports before its first transaction, and zxids after the switch, which are never committed.</summary>
+    /// <summary>
+    /// Records ZooKeeper's latest zxid in the status. Ignores counter 0, which a leader reports before its first transaction.
+    /// Records at most the zxid of a proposed switch, because ZooKeeper commits nothing after a complete switch.
+    /// </summary>
     private void ReportSource(Zxid zxid)
     {
         if (zxid.Counter > 0)
@@ -694,8 +697,8 @@ public sealed class ZooKeeperLeaderProxy
         }
         else if (_lastEpoch is null)
         {
-            // Start from the current epoch, not the promised one: after a crash the replica may have promised the raised epoch without entering it. A higher promise is
-            // impossible, and must never raise the epoch. All servers raise their epochs by the same amount, so that the longest history wins the election.
+            // Start from the current epoch, not the promised one: after a crash the replica may have promised the raised epoch without entering it. It cannot have promised
+            // a higher one. The promise must not affect the result, because all servers must raise their epochs by the same amount, so that the longest history wins the election.
             _lastEpoch = new Epoch(offset + position.CurrentEpoch.Value - _options.SourceEpoch);
             Abandon("its epoch is known", effects);
         }
