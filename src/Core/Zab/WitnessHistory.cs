@@ -12,8 +12,9 @@ namespace GrainKeeper.Core.Zab;
 /// </para>
 /// <para>
 /// The witness's promise counts only when this server has the witness's whole history on disk. This server continues without the witness if the other servers that promise the epoch
-/// form a quorum, because then the log with which it was elected contains all committed transactions. It does the same if the witness disconnects or no longer has the transactions.
-/// However, the witness is required if this server has truncated its log, or if another server of that quorum has a more recent history than that log.
+/// form a quorum, because then the log with which it was elected contains all committed transactions. It also continues if the witness no longer has the transactions,
+/// or if the witness disconnects and the remaining servers form a quorum. In all three cases it still needs the witness if it has truncated its log, if it must reload its
+/// state, or if another server that has promised the epoch has a more recent history than this server had at its election.
 /// </para>
 /// </remarks>
 internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
