@@ -118,7 +118,7 @@ internal static class MigrateBackCommand
 
     /// <summary>
     /// Waits until every session has reconnected and so has received its new password. ZooKeeper would end a session with the old password. A session whose client does not reconnect expires
-    /// within the longest timeout. The wait therefore ends after twice that time: all remaining sessions then have the new password, even if newer sessions are disconnected.
+    /// within the longest timeout. The wait therefore lasts at most twice that time: all remaining sessions then have the new password, even if newer sessions are disconnected.
     /// </summary>
     private static async Task WaitForClientsAsync(CommandContext context, ParseResult parsed, TimeSpan longest, CancellationToken token)
     {

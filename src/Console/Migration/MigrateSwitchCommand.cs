@@ -67,7 +67,7 @@ internal static class MigrateSwitchCommand
 
     /// <summary>
     /// Finds a ZooKeeper server that accepts a new session. A new session needs a commit, so it proves that ZooKeeper works without the new
-    /// servers. Returns null if a new server answers, because the new servers may have taken over the old addresses.
+    /// servers. Returns null if no server accepts a session, or if the one that does is a new server that has taken over an old address.
     /// </summary>
     private static async Task<(ServerEndpoint Server, Zxid Last)?> FindServingAsync(MigrationProgress progress, CancellationToken token)
     {
