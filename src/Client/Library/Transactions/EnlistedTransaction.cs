@@ -34,7 +34,7 @@ internal enum EnlistedTransactionState
 
     /// <summary>
     /// This session may not read the record, or this version does not know the record's
-    /// format. The transaction must be neither committed nor rolled back.
+    /// format. This process must neither commit nor roll back the transaction.
     /// </summary>
     Unknown,
 }

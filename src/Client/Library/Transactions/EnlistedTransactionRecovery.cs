@@ -93,8 +93,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     /// <summary>Runs one recovery round: finishes all transactions that can be finished now.</summary>
     /// <param name="database">The database.</param>
     /// <param name="known">
-    /// The transactions that had ended and had a record at the previous call; initially empty. The method replaces them with the current set, even if it
-    /// fails later. It changes only the records of these transactions, because running programs delete their records themselves.
+    /// The transactions that had ended and had a record at the previous call; initially empty. The method changes only the records of these transactions,
+    /// because running programs delete their records themselves. It replaces the contents with the transactions that have ended now, even if it fails later.
     /// </param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     public async Task RecoverAsync(IRecoverableDatabase database, HashSet<string> known, CancellationToken cancellationToken)
