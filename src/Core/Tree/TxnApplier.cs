@@ -79,7 +79,7 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         }
 
         // Equal numbers and hashes show that the operations delete each node of the subtree once, and no other node. This replaces the checks of the single deletions.
-        // Otherwise the operations are applied one by one, and those checks find an error.
+        // If the numbers or hashes differ, the operations are applied one by one, and those checks find the error.
         var content = _store.Measure(index);
         if (content.Nodes != count || content.Hashes != hashes)
         {

@@ -7,7 +7,8 @@ namespace GrainKeeper.Core.Zab;
 /// <summary>
 /// Phase 2 on the leader: brings each learner to the leader's history. If the leader has the last transaction of the learner's log, the learner gets the
 /// missing ones (DIFF). If the leader has only earlier transactions of the same epoch, the learner first truncates its log after them (TRUNC). If the
-/// leader has none of that epoch, the last common transaction is unknown, and the learner gets the whole state (SNAP).
+/// leader has none of that epoch, the last common transaction is unknown, and the learner gets the whole state (SNAP). It also gets the state if the
+/// leader's log does not reach back far enough, if it cannot truncate its own log that far, or if the missing transactions are too large.
 /// </summary>
 internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, ProposalBroadcast broadcast)
 {

@@ -291,7 +291,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     {
         if (!_proposals.IsHeld)
         {
-            // Before the round begins: after a read is answered, its client's waiting frames may continue with writes, which then belong to the round.
+            // Confirm reads before the round begins: after a read is answered, its client's waiting frames may continue with writes, which then belong to the round.
             // While proposals are held, no read is confirmed, because after a switch the other ensemble may have newer data.
             _confirmations.Flush(effects);
         }
