@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Tests;
@@ -28,7 +29,7 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         var (reported, children) = (new List<WatchEvent>(), new List<WatchEvent>());
         await watcher.AddWatchAsync("/w", WatchMode.PersistentRecursive, reported.Add);
         await watcher.AddWatchAsync("/w", WatchMode.Persistent, children.Add);
-        var reading = ReadAsync(slow.WatchAsync("/w", WatchMode.PersistentRecursive, capacity: 40, fromZxid: began), 900);
+        var reading = ReadAndResumeAsync(from => slow.WatchAsync("/w", WatchMode.PersistentRecursive, capacity: 40, fromZxid: from), began, 900);
 
         var expected = new List<(WatchEventType, string, long)>();
         for (var i = 0; i < 300; i++)
@@ -57,7 +58,38 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         Assert.Equal(2, reported.Count(e => e.Zxid == middle.Zxid));
         await using var late = await _replica.ConnectAsync();
         var rest = reported.SkipWhile(e => e != middle).Skip(1).ToList();
-        Assert.Equal(rest, await ReadAsync(late.WatchAsync("/w", WatchMode.PersistentRecursive, capacity: 1 + random.Next(20), fromZxid: middle.Position), rest.Count).WaitAsync(Limit));
+        Assert.Equal(rest, await ReadAsync(late.WatchAsync("/w", WatchMode.PersistentRecursive, capacity: 1 + random.Next(20), fromZxid: middle.Position), rest.Count, []).WaitAsync(Limit));
+    }
+
+    [Fact]
+    public async Task Past_events_leave_half_of_the_capacity_to_new_events()
+    {
+        await using var watcher = await _replica.ConnectAsync();
+        await using var writer = await _replica.ConnectAsync(LoopbackReplica.Options("writer:9"));
+        await using var events = watcher.WatchAsync("/", WatchMode.PersistentRecursive, capacity: 10, fromZxid: writer.LastZxid).GetAsyncEnumerator();
+        var paths = Enumerable.Range(0, 16).Select(i => $"/n{i}").ToList();
+        await writer.CreateAsync(paths[0]);
+        Assert.True(await events.MoveNextAsync().AsTask().WaitAsync(Limit));
+
+        // Ten events are missed, and five more occur before the reader continues.
+        _replica.SwitchOff(1, 2, 3);
+        await Task.WhenAll(paths[1..11].Select(path => writer.CreateAsync(path)));
+        _replica.SwitchOn(1, 2, 3);
+        await Eventually.Is(() => watcher.LastZxid == writer.LastZxid, "the new connection");
+        for (var i = 11; i < paths.Count; i++)
+        {
+            await watcher.SyncAsync();
+            await writer.CreateAsync(paths[i]);
+        }
+
+        await watcher.SyncAsync();
+        var read = new List<string> { events.Current.Path };
+        while (read.Count < paths.Count && await events.MoveNextAsync().AsTask().WaitAsync(Limit))
+        {
+            read.Add(events.Current.Path);
+        }
+
+        Assert.Equal(paths, read);
     }
 
     [Fact]
@@ -89,6 +121,7 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         await using var writer = await _replica.ConnectAsync(LoopbackReplica.Options("writer:9"));
         await using var events = watcher.WatchAsync("/", WatchMode.PersistentRecursive).GetAsyncEnumerator();
         var first = events.MoveNextAsync();
+        await Eventually.Is(() => _replica.Status.Watches == 1, "the watch");
         await writer.CreateAsync("/first");
         Assert.True(await first.AsTask().WaitAsync(Limit));
         _replica.SwitchOff(1, 2, 3);
@@ -149,9 +182,25 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         Assert.Equal(0, _replica.Status.Watches);
     }
 
-    private static async Task<List<WatchEvent>> ReadAsync(IAsyncEnumerable<WatchEvent> events, int count)
+    /// <summary>Reads as the manual advises: a reader that was too slow for new events resumes from its last position.</summary>
+    private static async Task<List<WatchEvent>> ReadAndResumeAsync(Func<WatchPosition, IAsyncEnumerable<WatchEvent>> watch, WatchPosition from, int count)
     {
         var read = new List<WatchEvent>();
+        while (true)
+        {
+            try
+            {
+                return await ReadAsync(watch(from), count, read);
+            }
+            catch (ThrottledException) when (read.Count > 0 && read[^1].Position != from)
+            {
+                from = read[^1].Position;
+            }
+        }
+    }
+
+    private static async Task<List<WatchEvent>> ReadAsync(IAsyncEnumerable<WatchEvent> events, int count, List<WatchEvent> read)
+    {
         await foreach (var change in events)
         {
             read.Add(change);

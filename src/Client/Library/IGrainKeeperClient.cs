@@ -217,7 +217,7 @@ public interface IGrainKeeperClient : IAsyncDisposable
     /// <summary>Watches a node for as long as the caller reads the events; they are queued in order until then. Each event is delivered once, in the order of the transactions, as by <see cref="AddWatchAsync"/>.</summary>
     /// <param name="path">The node's path; it need not exist.</param>
     /// <param name="mode">The events that the watch covers.</param>
-    /// <param name="capacity">The maximum number of queued events, 1 to 1,000,000. When more events occur, reading fails: read faster, or raise the capacity. Past events never exceed it.</param>
+    /// <param name="capacity">The maximum number of queued events, 1 to 1,000,000. When more events occur, reading fails: read faster, or raise the capacity. Past events use at most half of it.</param>
     /// <param name="fromZxid">The start position: the watch delivers all events after it, past ones included, for example after <see cref="WatchEvent.Position"/> of the last event that was processed before the program
     /// restarted. By default it delivers events from now on.</param>
     /// <param name="cancellationToken">Ends the stream.</param>

@@ -370,10 +370,13 @@ internal sealed class WatchStream : IDisposable
         }
     }
 
-    /// <summary>Waits until the buffer has space for <see cref="MaxPastEvents"/> events.</summary>
+    /// <summary>
+    /// Waits until <see cref="MaxPastEvents"/> more events fill at most half of the buffer. Any page may be the last one, and new events
+    /// then arrive without a request.
+    /// </summary>
     internal async Task WaitForCapacityAsync()
     {
-        while (!_ended && _events.Reader.Count + MaxPastEvents > _capacity)
+        while (!_ended && _events.Reader.Count + MaxPastEvents > Math.Max(1, _capacity / 2))
         {
             await _read.WaitAsync().ConfigureAwait(false);
         }
