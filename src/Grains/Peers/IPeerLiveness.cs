@@ -29,6 +29,14 @@ public interface IPeerLiveness
     /// each one belongs to one period of being up.
     /// </summary>
     CancellationToken DownToken(ServerId peer);
+
+    /// <summary>
+    /// Reports a grain call to a peer that has completed, or for which the caller has stopped waiting. If calls remain unanswered while the
+    /// peer is up, Orleans' connections to it are replaced.
+    /// </summary>
+    void ReportCall(ServerId peer, Task grainCall)
+    {
+    }
 }
 
 /// <summary>A peer came up or went down.</summary>

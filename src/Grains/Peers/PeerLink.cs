@@ -381,7 +381,14 @@ internal sealed partial class PeerLink : IAsyncDisposable
         // Nothing awaits an answer that arrives after the deadline.
         call.Ignore();
         using var either = CancellationTokenSource.CreateLinkedTokenSource(down, _closing.Token);
-        return await call.WaitAsync(TimeSpan.FromMilliseconds(_options.CallTimeout), either.Token);
+        try
+        {
+            return await call.WaitAsync(TimeSpan.FromMilliseconds(_options.CallTimeout), either.Token);
+        }
+        finally
+        {
+            _liveness.ReportCall(Peer, call);
+        }
     }
 
     private bool IsCurrent(PeerBatch batch)

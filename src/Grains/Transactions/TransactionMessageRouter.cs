@@ -191,9 +191,10 @@ internal sealed class TransactionMessageRouter(
                 return;
             }
 
+            Task<PeerBatchOutcome>? answer = null;
             try
             {
-                var answer = grain.DeliverCommitBatch(batch);
+                answer = grain.DeliverCommitBatch(batch);
                 answer.Ignore();
                 var outcome = await answer.WaitAsync(TimeSpan.FromMilliseconds(router._options.Transactions.CallTimeout), token);
                 if (outcome == PeerBatchOutcome.Refused)
@@ -205,6 +206,8 @@ internal sealed class TransactionMessageRouter(
             {
                 router._logger.LogDebug("{Count} messages of transactions to {Grain} may be lost: {Problem}", batch.Count, name, e.Message);
             }
+
+            router._liveness.ReportCall(server, answer ?? Task.CompletedTask);
         }
     }
 }

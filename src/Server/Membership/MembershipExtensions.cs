@@ -44,7 +44,7 @@ public static class MembershipExtensions
         services.AddKeyedSingleton<TimeProvider>(TimeProviderNames.Messaging, CoalescingTimeProvider.Instance);
         services.AddKeyedSingleton<TimeProvider>(TimeProviderNames.SystemTimers, CoalescingTimeProvider.Instance);
         services.AddSingleton<IPeerRegistry>(s => new PeerRegistry(
-            s.GetService<EnsembleMembershipTable>(), s.GetRequiredService<IClusterMembershipService>(), s.GetRequiredService<ServerSiloMap>()));
+            s.GetService<EnsembleMembershipTable>(), s.GetRequiredService<IClusterMembershipService>(), s.GetRequiredService<ServerSiloMap>(), s));
         services.AddSingleton(s => new PeerTransport(configuration.Self, s.GetService<GrainKeeperServerOptions>()?.Peers ?? new PeerLinkOptions(), s.GetRequiredService<ILogger<PeerTransport>>()));
         services.AddSingleton(s => new PeerTracker(
             configuration.Self, ensemble, s.GetRequiredService<IPeerRegistry>(), s.GetRequiredService<PeerTransport>(), s.GetRequiredService<ILogger<PeerTracker>>()));

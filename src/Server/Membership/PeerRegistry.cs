@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Placement;
 
@@ -10,8 +11,10 @@ namespace GrainKeeper.Silo.Membership;
 /// <param name="table">The static table, or null with an external store.</param>
 /// <param name="membership">Orleans' membership.</param>
 /// <param name="map">Maps servers to their silos.</param>
-internal sealed class PeerRegistry(EnsembleMembershipTable? table, IClusterMembershipService membership, ServerSiloMap map) : IPeerRegistry
+/// <param name="services">The silo's services.</param>
+internal sealed class PeerRegistry(EnsembleMembershipTable? table, IClusterMembershipService membership, ServerSiloMap map, IServiceProvider services) : IPeerRegistry
 {
+    private const string ConnectionManager = "Orleans.Runtime.Messaging.ConnectionManager, Orleans.Core";
     private static readonly TimeSpan Retry = TimeSpan.FromMilliseconds(50);
 
     public void SetActive(ServerId server, SiloAddress silo) => table?.SetActive(server, silo);
@@ -27,6 +30,12 @@ internal sealed class PeerRegistry(EnsembleMembershipTable? table, IClusterMembe
             }
         }
     }
+
+    public void CloseConnections(SiloAddress silo) => CloseAsync(services.GetRequiredService(Type.GetType(ConnectionManager, throwOnError: true)!), silo).Ignore();
+
+    // Orleans has no public method for this.
+    [UnsafeAccessor(UnsafeAccessorKind.Method)]
+    private static extern Task CloseAsync([UnsafeAccessorType(ConnectionManager)] object manager, SiloAddress silo);
 }
 
 /// <summary>Makes connected peers known to Orleans.</summary>
@@ -38,4 +47,7 @@ internal interface IPeerRegistry
     /// <summary>Waits until Orleans routes calls for the server to this silo.</summary>
     /// <exception cref="OperationCanceledException">The peer went down during the wait.</exception>
     Task WaitUntilRoutedAsync(ServerId server, SiloAddress silo, CancellationToken cancellationToken);
+
+    /// <summary>Closes Orleans' connections to a silo, without waiting. The next call opens a new one.</summary>
+    void CloseConnections(SiloAddress silo);
 }

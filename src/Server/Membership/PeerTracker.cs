@@ -92,6 +92,27 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         }
     }
 
+    /// <inheritdoc/>
+    /// <remarks>
+    /// Grain calls do not use the hello connections, and Orleans never closes a connection that has stalled. The kernel does not detect it
+    /// either if a proxy still acknowledges the data. Without this check, a server would then take no part in elections.
+    /// </remarks>
+    public void ReportCall(ServerId peer, Task grainCall)
+    {
+        Period? period;
+        lock (_lock)
+        {
+            period = _peers.GetValueOrDefault(peer)?.Period;
+        }
+
+        if (period is not null && period.Calls.IsStalledAfter(grainCall, Environment.TickCount64))
+        {
+            LogStalled(peer, HelloProtocol.SilenceLimit.TotalSeconds);
+            TcpMssClamp.Enable();
+            _table.CloseConnections(period.Silo);
+        }
+    }
+
     /// <summary>Reports that this server's own silo is active. Peers can come up from now on.</summary>
     public void SetSelfActive()
     {
@@ -357,6 +378,9 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     [LoggerMessage(LogLevel.Warning, "Server {Peer} (generation {Generation}) is down: {Reason}.")]
     private partial void LogDown(ServerId peer, int generation, string reason);
 
+    [LoggerMessage(LogLevel.Warning, "Server {Peer} is connected, but has answered no grain call for {Seconds} s. Reconnecting.")]
+    private partial void LogStalled(ServerId peer, double seconds);
+
     [LoggerMessage(LogLevel.Critical, "A handler of peer events blocks: {Count} events are waiting, and further ones are lost.")]
     private partial void LogStuck(int count);
 
@@ -374,6 +398,8 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         public CancellationToken Down => Source.Token;
 
         public bool Announced { get; set; }
+
+        public GrainCallStallDetector Calls { get; } = new();
     }
 
     private sealed class Peer(ServerId id)
@@ -406,6 +432,32 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
             _last = silo;
         }
     }
+}
+
+/// <summary>Detects that a peer has answered no grain call for <see cref="HelloProtocol.SilenceLimit"/>. Thread-safe.</summary>
+internal sealed class GrainCallStallDetector
+{
+    private const long Never = long.MinValue;
+    private long _firstTimeout = Never;
+
+    /// <summary>Records a call that has completed or timed out. A late answer counts too, because it shows that the connection works.</summary>
+    /// <param name="call">The call.</param>
+    /// <param name="now">The monotonic time in ms.</param>
+    /// <returns>Whether the calls have stalled. The limit then starts again.</returns>
+    public bool IsStalledAfter(Task call, long now)
+    {
+        if (call.IsCompleted)
+        {
+            Reset();
+            return false;
+        }
+
+        var first = Interlocked.CompareExchange(ref _firstTimeout, now, Never);
+        _ = call.ContinueWith(_ => Reset(), CancellationToken.None, TaskContinuationOptions.OnlyOnRanToCompletion | TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
+        return first != Never && now - first >= HelloProtocol.SilenceLimit.TotalMilliseconds && Interlocked.CompareExchange(ref _firstTimeout, now, first) == first;
+    }
+
+    private void Reset() => Volatile.Write(ref _firstTimeout, Never);
 }
 
 /// <summary>A hello connection that has completed the handshake. Its flags are protected by the lock of <see cref="PeerTracker"/>.</summary>

@@ -121,13 +121,4 @@ public sealed class HelloSessionTests
 
     private static EnsembleDirectory Ensemble(MemberRole third) =>
         new([], new QuorumConfiguration(Zxid.Zero, [.. new[] { MemberRole.Participant, MemberRole.Participant, third }.Select((role, i) => new Member(new ServerId(i + 1), role, 1, null))]), directory: null);
-
-    private sealed class NullPeerRegistry : IPeerRegistry
-    {
-        public void SetActive(ServerId server, SiloAddress silo)
-        {
-        }
-
-        public Task WaitUntilRoutedAsync(ServerId server, SiloAddress silo, CancellationToken cancellationToken) => Task.CompletedTask;
-    }
 }

@@ -92,13 +92,4 @@ public sealed class PeerCertificateNameTests : IAsyncLifetime, IDisposable
 
         return PeerCertificates.Load(new PeerTlsOptions(file, null, _directory.Below("ca.pem"), null, VerifyHostNames: true));
     }
-
-    private sealed class NullPeerRegistry : IPeerRegistry
-    {
-        public void SetActive(ServerId server, SiloAddress silo)
-        {
-        }
-
-        public Task WaitUntilRoutedAsync(ServerId server, SiloAddress silo, CancellationToken cancellationToken) => Task.CompletedTask;
-    }
 }

@@ -119,13 +119,4 @@ internal sealed class PeerTransportHarness : IAsyncDisposable
         public Task ExpectReceivedAsync(params long[] expected) =>
             Eventually.Is(() => Received.SequenceEqual(expected), () => $"received {string.Join(' ', Received)} instead of {string.Join(' ', expected)}");
     }
-
-    private sealed class NullPeerRegistry : IPeerRegistry
-    {
-        public void SetActive(ServerId server, SiloAddress silo)
-        {
-        }
-
-        public Task WaitUntilRoutedAsync(ServerId server, SiloAddress silo, CancellationToken cancellationToken) => Task.CompletedTask;
-    }
 }

@@ -53,6 +53,9 @@ internal sealed class ServerNetwork : IAsyncDisposable
     /// <summary>Silently drops larger packets from a server. All later data on the same connection then waits forever. A connection is not affected if its ends have negotiated smaller packets.</summary>
     public void Narrow(int server) => Change(() => _narrow.Add(server));
 
+    /// <summary>Stops forwarding on Orleans' existing connections forever, like a proxy that hangs. Hello connections and new connections are not affected.</summary>
+    public void StallGrainCalls() => Change(() => _links.ForEach(link => link.IsStalled = !link.IsHello));
+
     public void Heal() => Change(() =>
     {
         _narrow.Clear();
@@ -112,7 +115,7 @@ internal sealed class ServerNetwork : IAsyncDisposable
             Join(link);
             try
             {
-                await Task.WhenAny(PumpAsync(near, far, dialer, server, sender: dialer), PumpAsync(far, near, dialer, server, sender: server));
+                await Task.WhenAny(PumpAsync(link, near, far, sender: dialer), PumpAsync(link, far, near, sender: server));
             }
             finally
             {
@@ -126,7 +129,7 @@ internal sealed class ServerNetwork : IAsyncDisposable
         }
     }
 
-    private async Task PumpAsync(Socket from, Socket to, int? dialer, int server, int? sender)
+    private async Task PumpAsync(Link link, Socket from, Socket to, int? sender)
     {
         var buffer = new byte[64 * 1024];
         var isNarrow = SegmentOf(from) <= NarrowPacket || SegmentOf(to) <= NarrowPacket;
@@ -134,10 +137,14 @@ internal sealed class ServerNetwork : IAsyncDisposable
         do
         {
             count = await from.ReceiveAsync(buffer, _stop.Token);
+            if (buffer.AsSpan(0, count).StartsWith("GKHL"u8))
+            {
+                link.IsHello = true;
+            }
 
             // A partitioned network does not transmit the end of a connection either.
-            await UntilOpenAsync(dialer, server);
-            if (count > NarrowPacket && !isNarrow && IsLost(sender))
+            await UntilOpenAsync(link.Dialer, link.Server);
+            if (link.IsStalled || (count > NarrowPacket && !isNarrow && IsLost(sender)))
             {
                 await Task.Delay(Timeout.Infinite, _stop.Token);
             }
@@ -246,5 +253,9 @@ internal sealed class ServerNetwork : IAsyncDisposable
         public int Server => server;
 
         public bool IsDeaf { get; set; }
+
+        public bool IsHello { get; set; }
+
+        public bool IsStalled { get; set; }
     }
 }
