@@ -182,12 +182,9 @@ public sealed class GatewayClientTests : IAsyncLifetime
     [Fact]
     public async Task Console_keeps_an_ephemeral_node_until_it_is_interrupted()
     {
-        using var interrupt = new CancellationTokenSource();
-        var holding = GkAsync(["create", "-e", "/e"], token: interrupt.Token);
         await using var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
-        await Eventually.Is(async () => await client.ExistsAsync("/e") is not null, "the console's node");
-        await interrupt.CancelAsync();
-        Assert.Equal(0, (await holding).Code);
+        var code = await Gk.InterruptAsync(_silo.Address(["create", "-e", "/e"]), "gk: /e exists until Ctrl-C", async () => Assert.NotNull(await client.ExistsAsync("/e")));
+        Assert.Equal(0, code);
         Assert.Null(await client.ExistsAsync("/e"));
     }
 

@@ -63,10 +63,10 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
     internal Func<byte[], bool>? OnProcessed { get; set; }
 
     /// <summary>The number of frames received and processed so far, including requests for a session, but not pings.</summary>
-    internal int Requests => Volatile.Read(ref _requests);
+    internal int Requests => ReadCount(ref _requests);
 
     /// <summary>The number of pings received.</summary>
-    internal int Pings => Volatile.Read(ref _pings);
+    internal int Pings => ReadCount(ref _pings);
 
     /// <summary>The replica's status.</summary>
     internal ReplicaStatus Status
@@ -217,6 +217,15 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
             {
                 Post(new ReplicaInput.ConnectionClosed(id));
             }
+        }
+    }
+
+    // A reply can reach the client before its request is counted, but not before the lock is released.
+    private int ReadCount(ref int count)
+    {
+        lock (_lock)
+        {
+            return count;
         }
     }
 

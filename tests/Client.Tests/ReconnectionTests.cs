@@ -34,6 +34,7 @@ public sealed class ReconnectionTests : IAsyncLifetime
         var closed = client.DisposeAsync().AsTask();
         SynchronizationContext.SetSynchronizationContext(before);
         await closed;
+        await Eventually.Is(() => states.Contains(ClientState.Closed), "the last change of state");
         Assert.Equal([ClientState.Connected, ClientState.Closed], states);
     }
 

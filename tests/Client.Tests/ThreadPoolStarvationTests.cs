@@ -3,6 +3,7 @@ using GrainKeeper.Contracts.Threads;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>Tests a client in a program that blocks the thread-pool threads that the client needs.</summary>
+[Collection(nameof(ThreadPoolStarvationTests))]
 public sealed class ThreadPoolStarvationTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(15);
@@ -37,3 +38,7 @@ public sealed class ThreadPoolStarvationTests
         ended.Signal();
     }
 }
+
+/// <summary>Runs alone, because a blocked thread pool would delay all other tests.</summary>
+[CollectionDefinition(nameof(ThreadPoolStarvationTests), DisableParallelization = true)]
+public sealed class ThreadPoolStarvationDefinition;

@@ -30,6 +30,7 @@ public sealed class UnresponsiveNetworkTests
         Assert.InRange(Environment.TickCount64 - began, (long)TcpLiveness.LossTimeout.TotalMilliseconds - 1_000, (long)SessionTimeout.TotalMilliseconds / 3);
         Assert.Equal("after", await client.GetTextAsync("/node"));
         Assert.Equal(session, client.SessionId);
+        await client.DrainCallbacksAsync();
         Assert.Equal([ClientState.Connected, ClientState.Connecting, ClientState.Connected], states);
     }
 

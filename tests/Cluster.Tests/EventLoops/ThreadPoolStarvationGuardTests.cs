@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Silo.Hosting;
@@ -6,7 +7,8 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.EventLoops;
 
-/// <summary>Tests the detection of code that blocks the thread pool's threads, on which the server runs.</summary>
+/// <summary>Tests the detection of code that blocks the thread pool's threads, on which the server runs. Runs alone, because it blocks them too.</summary>
+[Collection(ProcessMetricsCollection.Name)]
 public sealed class ThreadPoolStarvationGuardTests : IDisposable
 {
     private const int Processors = 4;

@@ -62,7 +62,7 @@ public sealed class MembershipTests
 
         // The failure is detected by the closed connections, not by a timeout.
         await Eventually.Is(() => cluster[1].Changes.Any(c => !c.Up), () => cluster[1].Log.ToString());
-        Assert.DoesNotContain("nothing was received", Assert.Single(cluster[1].Changes, c => !c.Up).Change.Reason, StringComparison.Ordinal);
+        Assert.DoesNotContain("has sent nothing", Assert.Single(cluster[1].Changes, c => !c.Up).Change.Reason, StringComparison.Ordinal);
         Assert.True(cluster[1].Liveness.DownToken(peer).IsCancellationRequested);
     }
 

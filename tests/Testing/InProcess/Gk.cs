@@ -27,6 +27,20 @@ public static class Gk
         return (code, Encoding.UTF8.GetString(output.ToArray()), error.ToString());
     }
 
+    /// <summary>Runs a command line, and interrupts it after it has written a remark and the test has done its checks.</summary>
+    /// <returns>The exit code.</returns>
+    public static async Task<int> InterruptAsync(string[] args, string remark, Func<Task> check)
+    {
+        using var output = new MemoryStream();
+        using var interrupt = new CancellationTokenSource();
+        await using var error = new RemarkWriter(remark);
+        var running = GkConsole.RunAsync(args, new Terminal(() => new MemoryStream(), output, error, Interactive: false) { LongWait = _never }, interrupt.Token);
+        await Eventually.Is(() => error.HasRemark, remark);
+        await check();
+        await interrupt.CancelAsync();
+        return await running;
+    }
+
     /// <summary>Runs a command line at a terminal, and gives the same answer to every question.</summary>
     public static async Task<(int Code, string Output, string Error)> AnswerAsync(string answer, string[] args)
     {
@@ -48,4 +62,15 @@ public static class Gk
 
     /// <summary>Runs a command line against a server.</summary>
     public static Task<(int Code, string Output, string Error)> RunAsync(TestSilo silo, string[] args, string input = "") => RunAsync(silo.Address(args), input);
+
+    private sealed class RemarkWriter(string remark) : StringWriter
+    {
+        public bool HasRemark { get; private set; }
+
+        public override Task WriteLineAsync(string? value)
+        {
+            HasRemark |= value == remark;
+            return base.WriteLineAsync(value);
+        }
+    }
 }
