@@ -91,4 +91,7 @@ public readonly struct NodeRef
 
     /// <summary>The children, in no particular order.</summary>
     public NodeList Children => NodeList.Children(_store, _index);
+
+    /// <inheritdoc cref="ChildListCache.Find"/>
+    internal ReadOnlySpan<byte> FindEncodedChildren() => _store.ChildLists.Find(_index);
 }

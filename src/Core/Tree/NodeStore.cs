@@ -18,6 +18,7 @@ internal sealed partial class NodeStore
     private readonly AutoDeletedNodes _specials = new();
     private readonly NodeExtensionTable _changed = new();
     private SortedChildrenCache? _orders;
+    private ChildListCache? _lists;
     private long _dataBytes;
 
     /// <summary>Creates a store that contains a root with an open ACL.</summary>
@@ -50,6 +51,9 @@ internal sealed partial class NodeStore
 
     /// <summary>The sorted children of those nodes for which they were requested.</summary>
     public SortedChildrenCache SortedChildren => _orders ??= new SortedChildrenCache(this);
+
+    /// <summary>The encoded children of those nodes that are listed repeatedly.</summary>
+    public ChildListCache ChildLists => _lists ??= new ChildListCache(this);
 
     public static ReadOnlySpan<byte> ParentPath(ReadOnlySpan<byte> path)
     {
@@ -260,6 +264,7 @@ internal sealed partial class NodeStore
         siblings.FirstChild = child;
         siblings.NumChildren++;
         _orders?.Added(parent, child);
+        _lists?.Forget(parent);
     }
 
     /// <summary>Removes a node that has no children.</summary>
@@ -375,6 +380,7 @@ internal sealed partial class NodeStore
         }
 
         siblings.NumChildren--;
+        _lists?.Forget(node.Parent);
     }
 }
 

@@ -176,23 +176,32 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
             return ErrorCode.Throttled;
         }
 
-        var hides = SystemPaths.HidesChild(request.Path);
-        var children = node.Children;
-        writer.WriteInt(hides ? children.Count - 1 : children.Count);
-        foreach (var child in children)
-        {
-            if (!hides || !SystemPaths.IsHidden(child.Name))
-            {
-                writer.WriteBuffer(child.Name);
-            }
-        }
-
+        WriteChildren(node, SystemPaths.HidesChild(request.Path), writer);
         if (withStat)
         {
             StatOf(node, request.Path).Write(writer);
         }
 
         return ErrorCode.Ok;
+    }
+
+    private static void WriteChildren(NodeRef node, bool hidesChild, JuteWriter writer)
+    {
+        var children = node.Children;
+        writer.WriteInt(hidesChild ? children.Count - 1 : children.Count);
+        if (!hidesChild && node.FindEncodedChildren() is { IsEmpty: false } encoded)
+        {
+            writer.WriteRaw(encoded);
+            return;
+        }
+
+        foreach (var child in children)
+        {
+            if (!hidesChild || !SystemPaths.IsHidden(child.Name))
+            {
+                writer.WriteBuffer(child.Name);
+            }
+        }
     }
 
     /// <summary>The stat of a node as clients see it: hidden children are not counted.</summary>
