@@ -130,6 +130,7 @@ internal sealed class HashIndex
     }
 
     /// <summary>Adds many buckets at once, and moves each item only once: it stays in its bucket, or belongs to a new one.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void Rebuild(int buckets)
     {
         var before = _bucketCount;
@@ -149,6 +150,7 @@ internal sealed class HashIndex
     }
 
     /// <summary>Adds a bucket, and moves its items there from the one bucket that contained them so far.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void Split()
     {
         var added = _bucketCount++;
