@@ -29,7 +29,7 @@ public sealed class SnapshotChunkWriterTests : IDisposable
             storage.Execute(new ZabEffect.WriteAcceptedEpoch(new Epoch(1), 1));
             using var done = new BlockingCollection<int>();
             var failures = new ConcurrentQueue<Exception>();
-            var job = new SnapshotChunkWriter(storage, () => done.Add(0), failures.Enqueue);
+            var job = new SnapshotChunkWriter(storage, () => done.Add(0), failures.Enqueue, TimeProvider.System);
             for (var round = 0; round < 3; round++)
             {
                 var last = (uint)round + 28;
@@ -74,7 +74,7 @@ public sealed class SnapshotChunkWriterTests : IDisposable
 
         using var done = new BlockingCollection<int>();
         var failures = new ConcurrentQueue<Exception>();
-        var job = new SnapshotChunkWriter(storage, () => done.Add(0), failures.Enqueue);
+        var job = new SnapshotChunkWriter(storage, () => done.Add(0), failures.Enqueue, TimeProvider.System);
         foreach (var (slice, i) in state.Slices(10).Select((s, i) => (s, i)))
         {
             job.Write(new ReplicaEffect.SnapshotChunk(StorageHarness.Z(1, 30), slice, Last: i == 2));
@@ -93,5 +93,45 @@ public sealed class SnapshotChunkWriterTests : IDisposable
         Assert.Empty(failures);
     }
 
+    [Fact]
+    public async Task Pause_after_a_chunk_is_proportional_to_its_duration_and_limited()
+    {
+        await using var storage = ReplicaStorage.Open(Options, new FakeState(), _recordingStorageListener);
+        using var done = new BlockingCollection<int>();
+        var failures = new ConcurrentQueue<Exception>();
+        var time = new SteppingTimeProvider();
+        var job = new SnapshotChunkWriter(storage, () => done.Add(0), failures.Enqueue, time);
+
+        foreach (var (milliseconds, mayPause) in new[] { (2, true), (3, false), (1, true), (1_000, true) })
+        {
+            time.Step = milliseconds;
+            job.Write(new ReplicaEffect.SnapshotChunk(Zxid.Zero, new byte[10], Last: false) { MayPause = mayPause });
+            Assert.True(done.TryTake(out _, TimeSpan.FromSeconds(30)));
+        }
+
+        Assert.Equal([48, 24, 200], time.Pauses.Select(p => p.TotalMilliseconds));
+        Assert.Empty(failures);
+    }
+
     private string SnapshotOf(uint counter) => Path.Combine(_directory.Path, $"snapshot.{StorageHarness.Z(1, counter).Value:x16}");
+
+    /// <summary>Advances with each reading, and records pauses instead of waiting.</summary>
+    private sealed class SteppingTimeProvider : TimeProvider
+    {
+        private long _now;
+
+        public int Step { get; set; }
+
+        public List<TimeSpan> Pauses { get; } = [];
+
+        public override long TimestampFrequency => 1_000;
+
+        public override long GetTimestamp() => _now += Step;
+
+        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
+        {
+            Pauses.Add(dueTime);
+            return base.CreateTimer(callback, state, TimeSpan.Zero, period);
+        }
+    }
 }

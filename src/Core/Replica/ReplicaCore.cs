@@ -484,7 +484,7 @@ public sealed class ReplicaCore : IZabApplication
             case ReplicaInput.BeginSnapshot:
                 if (_peer.Phase == ZabPhase.Broadcast)
                 {
-                    _snapshots.Begin(_now.Monotonic, effects);
+                    _snapshots.Begin(_now.Monotonic, effects, isUrgent: true);
                 }
 
                 break;

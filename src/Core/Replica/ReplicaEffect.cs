@@ -30,7 +30,11 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Zxid">The zxid after which the log must be replayed.</param>
     /// <param name="Data">The bytes. They are valid until the answer.</param>
     /// <param name="Last">Whether this is the final part: then make the snapshot durable, and purge older snapshots and logs that are no longer needed.</param>
-    public sealed record SnapshotChunk(Zxid Zxid, ReadOnlyMemory<byte> Data, bool Last) : ReplicaEffect;
+    public sealed record SnapshotChunk(Zxid Zxid, ReadOnlyMemory<byte> Data, bool Last) : ReplicaEffect
+    {
+        /// <summary>Whether the host should wait before it answers, so that the snapshot leaves most of the processor and the disk to clients.</summary>
+        public bool MayPause { get; init; }
+    }
 
     /// <summary>
     /// The present trees of the ensemble besides the root tree: all children of <c>/zookeeper/trees</c>. Only the root tree's replica reports them: in its first step, after each transaction that creates or deletes such a child,

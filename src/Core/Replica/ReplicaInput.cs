@@ -143,7 +143,7 @@ public abstract record ReplicaInput
     /// <summary>Delete empty containers and expired TTL nodes now, if this server leads, not only at the end of the interval.</summary>
     public sealed record CollectNodes : ReplicaInput;
 
-    /// <summary>Begin a snapshot, unless one is in progress. The answer is a <see cref="ReplicaEffect.SnapshotChunk"/>.</summary>
+    /// <summary>Begin a snapshot, unless one is in progress, and complete it without pauses. The answer is a <see cref="ReplicaEffect.SnapshotChunk"/>.</summary>
     public sealed record BeginSnapshot : ReplicaInput;
 
     /// <summary>The last chunk is written: continue with the next one. After the final chunk: the snapshot is durable, or has failed.</summary>

@@ -148,8 +148,8 @@ public sealed record ReplicaOptions
     /// </summary>
     public int? SnapshotEvery { get; init; }
 
-    /// <summary>The approximate number of bytes of a snapshot that are copied between two requests. The more, the longer writes wait. 64 B to 64 MiB; default 1 MiB.</summary>
-    public int SnapshotSliceBytes { get; init; } = 1024 * 1024;
+    /// <summary>The approximate number of bytes of a snapshot that are copied between two requests. The more, the longer writes wait. 64 B to 64 MiB; default 256 KiB.</summary>
+    public int SnapshotSliceBytes { get; init; } = 256 * 1024;
 
     /// <summary>The approximate size of the parts in which a standby ensemble asks for transactions. Default 128 KiB.</summary>
     public int StandbyRangeBytes { get; init; } = 128 * 1024;

@@ -34,6 +34,9 @@ public sealed class TreeStateReader
     /// <summary>The last transaction that is certainly in the snapshot.</summary>
     public Zxid Zxid { get; }
 
+    /// <summary>Returns the size of a tree in the unit in which <see cref="ReadNext"/> measures slices.</summary>
+    internal static long SizeOf(DataTree tree) => tree.DataBytes + (tree.Count * (long)TypicalOverhead);
+
     /// <summary>Writes the next slice.</summary>
     /// <param name="output">Receives the slice.</param>
     /// <param name="targetBytes">The approximate length. The last node may exceed it.</param>

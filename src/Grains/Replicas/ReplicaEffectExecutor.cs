@@ -50,7 +50,8 @@ internal sealed class ReplicaEffectExecutor(
     private readonly SnapshotChunkWriter _snapshot = new(
         storage,
         () => queue.Add(new ReplicaEvent.GenerationInput(new ReplicaInput.ContinueSnapshot(), generation)),
-        error => queue.Add(new ReplicaEvent.BackgroundFailure(error, generation)));
+        error => queue.Add(new ReplicaEvent.BackgroundFailure(error, generation)),
+        TimeProvider.System);
 
     private readonly ILogger _audit = context.Loggers.CreateLogger(ReplicaHost.AuditCategory);
     private ZabPhase _phase = ZabPhase.Election;

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Storage;
@@ -9,10 +8,18 @@ namespace GrainKeeper.Grains.Replicas;
 /// <param name="storage">The replica's storage.</param>
 /// <param name="done">Called when a chunk is written, the last one durably, and another one may follow.</param>
 /// <param name="failed">Receives a failure.</param>
-internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action done, Action<Exception> failed)
+/// <param name="time">Measures the chunks and the pauses between them.</param>
+internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action done, Action<Exception> failed, TimeProvider time)
 {
+    /// <summary>A pause is this many times as long as copying and writing its chunk, so a snapshot works for 4 % of the time.</summary>
+    private const int PauseFactor = 24;
+
+    /// <summary>Limits the pause after a chunk that was delayed by something else.</summary>
+    private static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(200);
+
     private SnapshotWriter? _writer;
     private long _began;
+    private long _chunkBegan;
     private bool _abandoned;
 
     /// <summary>Starts to write a chunk. The core provides the next one, of this snapshot or another, only after this one is written.</summary>
@@ -21,7 +28,7 @@ internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action done, A
         if (_writer is null)
         {
             _writer = storage.BeginSnapshot(chunk.Zxid);
-            _began = Stopwatch.GetTimestamp();
+            _began = _chunkBegan = time.GetTimestamp();
         }
 
         _ = WriteAsync(_writer, chunk);
@@ -35,6 +42,13 @@ internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action done, A
             _abandoned = _abandoned || !await writer.AppendAsync(chunk.Data);
             if (!chunk.Last)
             {
+                if (chunk.MayPause && !_abandoned)
+                {
+                    var pause = PauseFactor * time.GetElapsedTime(_chunkBegan);
+                    await Task.Delay(pause < MaxPause ? pause : MaxPause, time);
+                }
+
+                _chunkBegan = time.GetTimestamp();
                 done();
                 return;
             }
@@ -42,7 +56,7 @@ internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action done, A
             _writer = null;
             if (!_abandoned && await writer.CompleteAsync())
             {
-                GrainKeeperMetrics.SnapshotWritten(Stopwatch.GetElapsedTime(_began));
+                GrainKeeperMetrics.SnapshotWritten(time.GetElapsedTime(_began));
             }
 
             _abandoned = false;

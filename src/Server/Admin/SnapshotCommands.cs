@@ -115,14 +115,23 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
     private async Task<SnapshotCommandResult> TakeOnDiskAsync(HttpContext context)
     {
         var begun = DateTime.UtcNow;
+        var applied = states.GetLatestSample(HealthProbe.Root)?.Status.LastApplied.Value ?? 0;
         trees.BeginSnapshot(HealthProbe.Root);
         for (var end = Environment.TickCount64 + DiskSnapshotTimeout; Environment.TickCount64 < end; await Task.Delay(50, context.RequestAborted))
         {
-            if (ServerCommands.NewestSnapshot(configuration) is var (zxid, file) && file.LastWriteTimeUtc >= begun)
+            if (ServerCommands.NewestSnapshot(configuration) is not var (zxid, file) || file.LastWriteTimeUtc < begun)
+            {
+                continue;
+            }
+
+            if (zxid >= applied)
             {
                 WriteHeaders(context, zxid, file.Length);
                 return new SnapshotCommandResult(StatusCodes.Status200OK, null);
             }
+
+            // That snapshot was already in progress, and may have begun minutes before the request.
+            trees.BeginSnapshot(HealthProbe.Root);
         }
 
         return new SnapshotCommandResult(StatusCodes.Status500InternalServerError, $"no snapshot was written within {DiskSnapshotTimeout / 1_000} s: check the server's log and its disk");

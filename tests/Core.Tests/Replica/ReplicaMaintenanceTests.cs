@@ -144,8 +144,8 @@ public class ReplicaMaintenanceTests
             server.Step(new ReplicaInput.ContinueSnapshot());
         }
 
-        Assert.InRange(server.Chunks.Count, 4, 8);
-        Assert.All(server.Chunks, c => Assert.InRange(c.Data.Length, 1, 1_200_000));
+        Assert.InRange(server.Chunks.Count, 16, 20);
+        Assert.All(server.Chunks, c => Assert.InRange(c.Data.Length, 1, 300_000));
         Assert.All(server.Chunks, c => Assert.Equal(zxid, c.Zxid));
         var restored = new ReplicaState();
         var writer = restored.BeginRestore();

@@ -30,6 +30,9 @@ internal sealed class FakeServer : IReplicaConnections, ITreeStatusSource, ITree
 
     public string? Damage { get; set; }
 
+    /// <summary>Called for each request of a snapshot.</summary>
+    public Action? SnapshotRequested { get; set; }
+
     public bool Loaded { get; set; } = true;
 
     public HashSet<int> Up { get; } = [1, 2, 3];
@@ -55,10 +58,7 @@ internal sealed class FakeServer : IReplicaConnections, ITreeStatusSource, ITree
 
     public Task<ReplicaState?> CopyAsync(string tree, CancellationToken cancellationToken) => Task.FromResult<ReplicaState?>(null);
 
-    public void BeginSnapshot(string tree)
-    {
-        // The fake server has no disk.
-    }
+    public void BeginSnapshot(string tree) => SnapshotRequested?.Invoke();
 
     public IReplicaConnection? OpenInternal(string tree, IConnectionSink sink) => null;
 

@@ -2,7 +2,9 @@ using System.Net;
 using System.Text;
 using System.Text.Json;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Endpoint.Tests.Hosting;
+using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Admin;
 using Microsoft.Extensions.DependencyInjection;
 
@@ -76,6 +78,29 @@ public sealed class SnapshotTests
 
         // Sequence numbers are not reused.
         Assert.Equal("/queue/n0000000003", Encoding.UTF8.GetString((await client.CreateAsync("/queue/n", [], Sequential)).Body[4..]));
+    }
+
+    [Fact]
+    public async Task Snapshot_on_disk_is_not_one_that_began_before_the_last_writes()
+    {
+        using var directory = new TemporaryDirectory();
+        var configuration = AdminServerHarness.Configuration with { LogDirectory = directory.Path };
+        var tree = Directory.CreateDirectory(configuration.StorageOf("root").Directory).FullName;
+        await using var port = await AdminServerHarness.OpenAsync(configuration);
+        port.Server.Latest = new TreeSample(port.Server.Status!, new ReplicaReport(), default, null);
+
+        // The server has applied transaction 5. The first request completes a snapshot that began at transaction 4.
+        var zxid = 3;
+        port.Server.SnapshotRequested = () =>
+        {
+            var file = Path.Combine(tree, $"snapshot.{++zxid:x16}");
+            File.WriteAllBytes(file, []);
+            File.SetLastWriteTimeUtc(file, DateTime.UtcNow.AddHours(zxid));
+        };
+        port.Client.DefaultRequestHeaders.Add("Authorization", "digest super:password");
+        using var taken = await port.Client.GetAsync(new Uri("commands/snapshot?streaming=false", UriKind.Relative));
+
+        Assert.Equal((HttpStatusCode.OK, "0x5", 5), (taken.StatusCode, taken.Headers.GetValues("last_zxid").Single(), zxid));
     }
 
     private static async Task DeleteAsync(WireClient client, string path) => await client.AskAsync(OpCode.Delete, w =>

@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
@@ -28,25 +29,46 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     /// <summary>The size of the log in bytes at which a snapshot does not wait for <see cref="Interval"/>. Small transactions do not reach it in that time, and a small disk has room for it.</summary>
     private const long MaxLogOfInterval = MinReplayCost;
 
+    /// <summary>The first bytes of a snapshot are written without pauses. They take only milliseconds, and small trees have no more.</summary>
+    private const int UnpacedBytes = 4 * 1024 * 1024;
+
     private IStateReader? _reader;
     private ArrayBufferWriter<byte>? _slice;
     private int _applied;
     private int _due = Draw(every, random);
     private long _intervalEnds = long.MinValue;
+    private long _copiedBytes;
+    private bool _isUrgent;
+
+    /// <summary>The replay cost at which a snapshot is due at the latest by default.</summary>
+    private long MaxReplayCost => Math.Max(MinReplayCost, state.ReadingCost);
+
+    /// <summary>
+    /// Whether the snapshot may pause. It must be complete when the log has grown by half of <see cref="MaxReplayCost"/>, which limits the
+    /// disk space and the time for a restart under any load.
+    /// </summary>
+    private bool IsAheadOfLog => (double)_copiedBytes / TreeStateReader.SizeOf(state.Tree) > 2.0 * state.ReplayCost / MaxReplayCost;
 
     /// <summary>Whether a snapshot is due.</summary>
     /// <param name="now">Monotonic ms.</param>
     public bool IsDue(long now) => _slice is null
-        && (every is null ? state.ReplayCost >= Part(Math.Max(MinReplayCost, state.ReadingCost)) && MayFollow(now) : _applied >= _due);
+        && (every is null ? state.ReplayCost >= Part(MaxReplayCost) && MayFollow(now) : _applied >= _due);
 
     /// <summary>Records that a transaction is applied.</summary>
     public void CountApplied() => _applied++;
 
     /// <summary>Begins a snapshot, unless one is in progress. A snapshot is in progress until its last slice is durable.</summary>
-    public void Begin(long now, List<Effect> effects)
+    /// <param name="now">Monotonic ms.</param>
+    /// <param name="effects">Receives the first slice.</param>
+    /// <param name="isUrgent">Whether the operator or a full disk waits for it. Then it does not pause, even if it is already in progress.</param>
+    public void Begin(long now, List<Effect> effects, bool isUrgent = false)
     {
+        _isUrgent |= isUrgent;
         if (_slice is null)
         {
+            // A server that is restarted more often than a paced snapshot takes would otherwise never complete one.
+            _isUrgent = isUrgent || (every is null && state.ReplayCost > 1.5 * MaxReplayCost);
+            _copiedBytes = 0;
             _reader = state.OpenState();
             _slice = RetryingAllocator.Allocate(() => new ArrayBufferWriter<byte>(sliceBytes + (sliceBytes / 16)));
             state.SnapshotBegun();
@@ -75,7 +97,8 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
             _reader = null;
         }
 
-        effects.Add(new ReplicaEffect.SnapshotChunk(zxid, _slice.WrittenMemory, !more));
+        _copiedBytes += Math.Max(sliceBytes, _slice.WrittenCount);
+        effects.Add(new ReplicaEffect.SnapshotChunk(zxid, _slice.WrittenMemory, !more) { MayPause = more && !_isUrgent && _copiedBytes > UnpacedBytes && IsAheadOfLog });
     }
 
     private bool MayFollow(long now) => now >= _intervalEnds || state.IsWitness || state.ReplayBytes >= Part(MaxLogOfInterval);
