@@ -7,7 +7,7 @@ import time
 from .block import Block
 from .client import Session, SessionExpired
 from .ensemble import OURS, Ensemble, server_facts
-from .generator import call, load_keys, run_load
+from .generator import load_keys, run_load
 from .process import StepFailed
 
 WRITERS, RATE = 8, 50  # sessions, and writes/s of each
@@ -127,26 +127,6 @@ class FailoverBlock(Block):
         return {
             'longest_gap_ms': gaps[len(gaps) // 2] if kill else gaps[-1], 'gaps_ms': gaps, **{k: sum(f[k] for f in failures) for k in ('acked', 'lost_acked', 'expired')},
         }, f'{WRITERS} sessions with {RATE} creates/s each, {self._how.name} of the leader after 3 of {seconds} s'
-
-
-class ReconnectBlock(Block):
-    """The leader dies, and all sessions reconnect to the other servers."""
-    rows = ('reconnect',)
-
-    def run(self, setting, recorder):
-        with Ensemble(setting, recorder.side, 3) as ensemble:
-            recorder.version = ensemble.version
-            recorder.measure('reconnect', lambda: self._measure(setting, ensemble))
-
-    @staticmethod
-    def _measure(setting, ensemble):
-        leader = ensemble.pids[find_leader(ensemble)]
-        # Many systems allow a process 20,000 open files. After three times the timeout, a second wave of lost sessions would have followed the first.
-        found, command = call(setting, ensemble, ['--op', 'reconnect', '--clients', setting.scale(18_000, 300), '--timeout', TIMEOUT_MS,
-                                                  '--hold', setting.scale(3 * TIMEOUT_MS // 1000, 4), '--kill', leader], 300)
-        if found['missing']:
-            raise StepFailed(f'{found["missing"]} sessions are still not connected')
-        return {k: found[k] for k in ('back_ms', 'expired', 'attempts', 'p50_us', 'p99_us')}, command.replace(str(leader), 'PID')
 
 
 class Witness(threading.Thread):

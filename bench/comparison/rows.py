@@ -27,6 +27,7 @@ METRICS = {
     'elections': Metric('elections', 1, ''),
     'back_ms': Metric('time until all are connected again', 1e-3, 's'),
     'expired': Metric('expired sessions', 1, ''),
+    'slower_percent': Metric('fewer writes than without', 1, '%'),
     'longer_max_ms': Metric('longest write, longer than without by', 1, 'ms'),
 }
 
@@ -94,8 +95,12 @@ ROWS = {row.name: row for row in (
     Row('memory', '1,000,000 nodes of 128 B, 1 server', (Goal('rss_mb', 0.5, ZOOKEEPER), Goal('live_bytes_per_node', 350)), 'Memory'),
     Row('restart', 'the same', (Goal('first_read_ms', 0.35, ZOOKEEPER),), 'Restart'),
     *(Row(f'snapshot-{clients}x1', f'the same, set {clients}x1 during snapshots', (Goal('longer_max_ms', 20, take='max'),), 'Snapshots') for clients in (1, 16)),
+    Row('restart-10m', '10,000,000 nodes of 128 B, 1 server', (Goal('first_read_ms', 4_000),), 'Restart', (OURS,)),
+    Row('snapshot-10m', 'the same, set 16x1 during a snapshot', (Goal('slower_percent', 5),), 'Snapshots', (OURS,)),
+    Row('restart-30m', '30,000,000 nodes of 128 B, 1 server', (Goal('first_read_ms', 12_000),), 'Restart', (OURS,)),
     Row('leader-kill', 'SIGKILL of the leader, 3 servers', (Goal('longest_gap_ms', 250), Goal('lost_acked', 0, take='sum')), 'Failures of the leader'),
-    Row('reconnect', 'the same, 18,000 sessions reconnect', (Goal('back_ms', 1, ZOOKEEPER), Goal('expired', 0, take='sum')), 'Failures of the leader'),
+    Row('reconnect', '50,000 sessions, then SIGKILL of the leader',
+        (Goal('sessions_s', 3, ZOOKEEPER), Goal('bytes_per_session', 8_000), Goal('back_ms', 1, ZOOKEEPER), Goal('expired', 0, take='sum')), 'Sessions'),
     Row('leader-hang', 'SIGSTOP of the leader, 3 servers', (Goal('longest_gap_ms', 1_200, take='max'), Goal('lost_acked', 0, take='sum')), 'Failures of the leader'),
     Row('steady', '10 minutes of full load, 3 servers', (Goal('elections', 0, take='sum'),), 'Failures of the leader', (OURS,)),
 )}

@@ -6,7 +6,6 @@
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <sys/epoll.h>
 #include <sys/resource.h>
@@ -22,15 +21,14 @@ static const char usage[] =
   "  ephemeral seq              creates such nodes; ephemeral ones are deleted at once\n"
   "  watch                      all clients watch a node; measures when the last one is notified of a change\n"
   "  sessions                   connects the clients, and pings for --hold seconds\n"
-  "  reconnect                  connects the clients, kills a server, and reconnects them for --hold seconds\n"
+  "  reconnect                  connects the clients, waits until one loses its server, and reconnects them for --hold seconds\n"
   "--hosts HOST:PORT,…  [127.0.0.1:2181]   --etcd              they speak etcd's protocol: load create set get mixed watch\n"
   "--clients N          [1]                --pipeline N        [1] requests in flight of each client\n"
   "--keys N             [1000] nodes       --per-directory N   [100] of them in each directory\n"
   "--prefix /NAME       [/load]            --size BYTES        [128] of values\n"
   "--warmup S           [1]                --seconds S         [3] that are measured\n"
   "--threads N          [1]                --timeout MS        [30000] of sessions\n"
-  "--pids PID,…         the servers, whose processor time and memory are measured\n"
-  "--kill PID           the server that reconnect kills\n";
+  "--pids PID,…         the servers, whose processor time and memory are measured\n";
 
 enum { AT_ONCE = 64, EVENTS = 256, PATH_SIZE = 256, ERRORS = 256, PATIENCE = 10 };
 
@@ -95,7 +93,7 @@ struct worker {
 };
 static struct worker *workers;
 static pthread_barrier_t gate;
-static int connections, notifications, victim, attempts, expirations;
+static int connections, notifications, attempts, expirations;
 
 // Like ZooKeeper's Java client, a session waits up to a second before it connects again.
 static bool lose(struct session *session) {
@@ -321,6 +319,17 @@ static void begin_connection(struct session *session, struct worker *worker) {
   epoll_ctl(worker->epoll, EPOLL_CTL_ADD, session->fd, &event);
 }
 
+// Pings each of the first sessions that is connected three times within its timeout, at different times.
+static void keep_alive(int count) {
+  static uint64_t last;
+  uint64_t time = now(), period = session_timeout * 300000ull;
+  for (uint64_t turn = (last ? last : time) / (period / clients); turn < time / (period / clients); turn++) {
+    struct session *session = &sessions[turn % clients];
+    if ((int)(turn % clients) < count && session->state == CONNECTED) { protocol->ping(session); flush(session); }
+  }
+  last = time;
+}
+
 static void connect_all(struct worker *worker, int count) {
   sessions = calloc(count, sizeof *sessions);
   for (int begun = 0; connections < count;) {
@@ -328,7 +337,8 @@ static void connect_all(struct worker *worker, int count) {
       sessions[begun].number = begun;
       begin_connection(&sessions[begun], worker);
     }
-    poll_sessions(worker, 1000);
+    poll_sessions(worker, 100);
+    if (operation >= SESSIONS) keep_alive(begun);
   }
 }
 
@@ -494,13 +504,11 @@ static void measure_sessions(void) {
   struct usage before = usage_now();
   connect_all(&worker, clients);
   struct usage after = usage_now(), settled = after, end = after;
-  uint64_t begin = now(), pinged = begin;
+  uint64_t begin = now();
   while (now() < begin + hold * 1e9) {
     poll_sessions(&worker, 50);
     if (now() < begin + hold * 1e9 * 2 / 3) settled = usage_now();
-    if (now() - pinged < session_timeout * 300000ull) continue;
-    pinged = now();
-    for (int i = 0; i < clients; i++) { protocol->ping(&sessions[i]); flush(&sessions[i]); }
+    keep_alive(clients);
   }
   if (hold > 0) end = usage_now();
   print_result(&worker.times, clients, NULL, &before, &after);
@@ -517,19 +525,20 @@ static void measure_reconnection(void) {
   connect_all(&worker, clients);
   worker.times = (struct times){ 0 };
   attempts = 0;
-  if (kill(victim, SIGKILL)) fail("--kill %d: %s", victim, strerror(errno));
-  uint64_t begin = now(), back = begin, pinged = begin, time = begin;
-  for (bool lost = false; time < begin + hold * 1e9; time = now()) {
-    poll_sessions(&worker, 5);
-    bool pings = time - pinged > session_timeout * 300000ull;
-    if (pings) pinged = time;
-    for (int i = 0; i < clients; i++) {
-      struct session *session = &sessions[i];
-      if (session->state == LOST && session->began <= time) begin_connection(session, &worker);
-      if (session->state == CONNECTED && pings) { protocol->ping(session); flush(session); }
-    }
-    lost |= connections < clients;
-    if (lost && connections < clients) back = now();
+  while (connections == clients) {
+    poll_sessions(&worker, 50);
+    keep_alive(clients);
+  }
+  uint64_t begin = now(), back = begin, scanned = 0;
+  for (uint64_t time = begin; time < begin + hold * 1e9; time = now()) {
+    poll_sessions(&worker, 10);
+    keep_alive(clients);
+    if (connections == clients) continue;
+    back = now();
+    if (time - scanned < 10000000) continue;
+    scanned = time;
+    for (int i = 0; i < clients; i++)
+      if (sessions[i].state == LOST && sessions[i].began <= time) begin_connection(&sessions[i], &worker);
   }
   printf("{\"ops\":%d,\"back_ms\":%.0f,\"missing\":%d,\"expired\":%d,\"attempts\":%d,\"p50_us\":%.0f,\"p99_us\":%.0f}\n", clients, (back - begin) / 1e6, clients - connections,
     expirations, attempts, percentile(&worker.times, .5), percentile(&worker.times, .99));
@@ -555,11 +564,11 @@ static void add_servers(char *list) {
 }
 
 static void read_arguments(int count, char **arguments) {
-  enum { HOSTS, ETCD, OP, CLIENTS, PIPELINE, SIZE, KEYS, PER_DIRECTORY, PREFIX, WARMUP, SECONDS, HOLD, THREADS, TIMEOUT, PIDS, KILL };
+  enum { HOSTS, ETCD, OP, CLIENTS, PIPELINE, SIZE, KEYS, PER_DIRECTORY, PREFIX, WARMUP, SECONDS, HOLD, THREADS, TIMEOUT, PIDS };
   static const struct option options[] = {
     { "hosts", 1, 0, HOSTS }, { "etcd", 0, 0, ETCD }, { "op", 1, 0, OP }, { "clients", 1, 0, CLIENTS }, { "pipeline", 1, 0, PIPELINE }, { "size", 1, 0, SIZE },
     { "keys", 1, 0, KEYS }, { "per-directory", 1, 0, PER_DIRECTORY }, { "prefix", 1, 0, PREFIX }, { "warmup", 1, 0, WARMUP }, { "seconds", 1, 0, SECONDS },
-    { "hold", 1, 0, HOLD }, { "threads", 1, 0, THREADS }, { "timeout", 1, 0, TIMEOUT }, { "pids", 1, 0, PIDS }, { "kill", 1, 0, KILL }, { 0, 0, 0, 0 } };
+    { "hold", 1, 0, HOLD }, { "threads", 1, 0, THREADS }, { "timeout", 1, 0, TIMEOUT }, { "pids", 1, 0, PIDS }, { 0, 0, 0, 0 } };
   value.length = 128;
   for (int option; (option = getopt_long(count, arguments, "", options, NULL)) != -1;) switch (option) {
     case HOSTS: add_hosts(optarg); break;
@@ -580,12 +589,10 @@ static void read_arguments(int count, char **arguments) {
     case THREADS: threads = atoi(optarg); break;
     case TIMEOUT: session_timeout = atoi(optarg); break;
     case PIDS: add_servers(optarg); break;
-    case KILL: victim = atoi(optarg); break;
     default: operation = OPERATIONS;
   }
   bool valid = operation < OPERATIONS && clients > 0 && pipeline > 0 && pipeline <= 1024 && threads > 0 && keys > 0 && per_directory > 0
-    && value.length >= 0 && value.length <= 1 << 20 && strlen(prefix) < 100 && session_timeout > 0
-    && (operation == RECONNECT) == (victim > 1);
+    && value.length >= 0 && value.length <= 1 << 20 && strlen(prefix) < 100 && session_timeout > 0;
   bool unknown_to_etcd = operation > GETS && operation != MIXED && operation != WATCHES;
   if (!valid || optind < count || (protocol == &etcd && unknown_to_etcd)) {
     fputs(usage, stderr);

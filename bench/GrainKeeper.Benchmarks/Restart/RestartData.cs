@@ -1,5 +1,6 @@
 using System.Buffers;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;
@@ -10,7 +11,7 @@ namespace GrainKeeper.Benchmarks.Restart;
 internal static class RestartData
 {
     private const int BatchSize = 1_000;
-    private const int SliceBytes = 1024 * 1024;
+    private static readonly int SliceBytes = new ReplicaOptions().SnapshotSliceBytes;
 
     public static async Task BuildAsync(StorageOptions options, int nodes, int bytes, int tail)
     {

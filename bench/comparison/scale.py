@@ -1,0 +1,134 @@
+"""Large trees and many clients."""
+import os
+import re
+import resource
+import shutil
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+
+from .block import Block, in_turn
+from .capacity import NO_SNAPSHOTS
+from .ensemble import OURS, Ensemble
+from .failures import TIMEOUT_MS, find_leader
+from .generator import call, load_keys, run_load
+from .process import StepFailed, run
+from .summary import median
+
+SPARE_FILES = 2_000  # of a process, for other things than connections
+
+
+class ManySessionsBlock(Block):
+    """50,000 sessions connect. Then the leader dies, and all of them reconnect."""
+    rows = ('reconnect',)
+
+    def run(self, setting, recorder):
+        sessions = setting.scale(50_000, 300)
+        per_process = resource.getrlimit(resource.RLIMIT_NOFILE)[1] - SPARE_FILES
+        # Many systems allow a process 20,000 open files. Two servers cannot hold all connections then, so three must remain.
+        with Ensemble(setting, recorder.side, 3 if sessions <= 2 * per_process else 4) as ensemble:
+            recorder.version = ensemble.version
+            recorder.measure('reconnect', lambda: self._measure(setting, ensemble, sessions, generators=-(-sessions // per_process)))
+
+    @staticmethod
+    def _measure(setting, ensemble, sessions, generators):
+        each = -(-sessions // generators)
+        leader = ensemble.pids[find_leader(ensemble)]
+        time.sleep(setting.scale(10, 0.5))  # The runtimes still compile what the start used, and grow by megabytes.
+        before, began = sum(ensemble.rss_kb()), time.monotonic()
+        # After three times the timeout, a second wave of lost sessions would have followed the first.
+        arguments = ['--op', 'reconnect', '--clients', each, '--timeout', TIMEOUT_MS, '--hold', setting.scale(3 * TIMEOUT_MS // 1000, 4)]
+        with ThreadPoolExecutor(generators) as pool:
+            running = [pool.submit(call, setting, ensemble, arguments, 240) for _ in range(generators)]
+            while not any(r.done() for r in running) and connections(ensemble) < each * generators:
+                time.sleep(0.2)
+            connecting = time.monotonic() - began
+            time.sleep(setting.scale(5, 1))
+            held = sum(ensemble.rss_kb())
+            os.kill(leader, signal.SIGKILL)
+            parts, commands = zip(*(r.result() for r in running))
+        if missing := sum(part['missing'] for part in parts):
+            raise StepFailed(f'{missing} sessions are still not connected')
+        return {
+            'sessions_s': each * generators / connecting, 'bytes_per_session': (held - before) * 1024 / each / generators, 'servers': ensemble.servers,
+            'back_ms': max(part['back_ms'] for part in parts), **{k: sum(part[k] for part in parts) for k in ('expired', 'attempts')},
+        }, f'{generators} × {commands[0]}, then SIGKILL of the leader'
+
+
+def connections(ensemble):
+    """The number of connections that all servers have, without those of this query."""
+    counts = (re.search(r'^Connections: (\d+)', ensemble.ask(server), re.MULTILINE) for server in range(1, ensemble.servers + 1))
+    return sum(int(count[1]) - 1 for count in counts if count)
+
+
+class LargeTreeBlock(Block):
+    """One server with a large tree: its restart, and its clients during a snapshot. ZooKeeper is not measured: its heap would need 5 GB for 10,000,000 nodes."""
+    sides = (OURS,)
+
+    def __init__(self, millions, has_snapshot_row):
+        self._millions = millions
+        self.rows = (f'restart-{millions}m', f'snapshot-{millions}m')[:2 if has_snapshot_row else 1]
+
+    def rounds(self, setting):
+        return 1
+
+    def run(self, setting, recorder):
+        nodes = self._millions * setting.scale(1_000_000, 50_000)
+        # The benchmark holds a copy of the tree too.
+        if nodes * 600 > os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE'):
+            raise StepFailed(f'{nodes:,} nodes need {nodes * 600 >> 30} GiB of memory')
+        directory = os.path.join(setting.directory, f'tree-{nodes}')
+        try:
+            arguments = ['restart', '--nodes', nodes, '--runs', setting.scale(3, 1) if recorder.needs(self.rows[0]) else 1]
+            out = run(['dotnet', setting.benchmarks, *arguments, '--dir', directory], 1_800)
+            recorder.measure(self.rows[0], lambda: (restart_figures(out), 'bench ' + ' '.join(map(str, arguments))))
+            for row in self.rows[1:]:
+                recorder.measure(row, lambda: snapshot_cost(setting, os.path.join(directory, 'data')))
+        finally:
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+def restart_figures(out):
+    found = re.search(r'median: ([\d.]+) s .*, (\d+) MB resident', out)
+    if not found:
+        raise StepFailed(f'the restart benchmark printed no median: {out[-200:]}')
+    return {'first_read_ms': 1000 * float(found[1]), 'rss_mb': int(found[2])}
+
+
+def snapshot_cost(setting, data):
+    """Loads two servers with the same tree in turn. One writes a snapshot all the time, the other none. The one without load is suspended."""
+    with ExitStack() as stack:
+        servers = []
+        for number, line in enumerate((NO_SNAPSHOTS, 'snapCount=1000')):
+            server = Ensemble(setting, OURS, 1, lines=(line,))
+            server.base += number
+            server.env['ADMINBASE'] = str(server.base + 80)
+            stack.callback(server.close)
+            shutil.copytree(data, server.data())
+            os.sync()
+            server.start()
+            load_keys(setting, server)
+            run_load(setting, server, 'set', 16, 1, warmup=0, seconds=setting.scale(15, 1))
+            os.kill(server.pids[0], signal.SIGSTOP)
+            servers.append(server)
+        rounds = []
+        for number in range(setting.scale(40, 2)):
+            found = {}
+            for server in in_turn(servers, number):
+                with resumed(server):
+                    found[server], command = run_load(setting, server, 'set', 16, 1, warmup=0.3, seconds=0.7)
+            rounds.append([found[server] for server in servers])
+    return {
+        'slower_percent': max(0, 100 * (1 - median([during['ops_s'] / without['ops_s'] for without, during in rounds]))),
+        **{f'{name}_{k}': median([pair[i][k] for pair in rounds]) for i, name in enumerate(('without', 'with')) for k in ('ops_s', 'p99_us')},
+    }, f'{len(rounds)} × {command}'
+
+
+@contextmanager
+def resumed(server):
+    os.kill(server.pids[0], signal.SIGCONT)
+    try:
+        yield
+    finally:
+        os.kill(server.pids[0], signal.SIGSTOP)
