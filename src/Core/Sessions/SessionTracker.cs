@@ -18,6 +18,9 @@ public sealed class SessionTracker(int tick)
     /// <summary>The number of sessions, including those that are being closed.</summary>
     public int Count => _sessions.Count;
 
+    /// <summary>The number of sessions of earlier leaders that their clients have attached again.</summary>
+    internal int ReattachedCount { get; private set; }
+
     /// <summary>The monotonic time in ms at which <see cref="CollectExpired"/> is due, or null.</summary>
     public long? NextDeadline => _dueBuckets.TryPeek(out _, out var due) ? due : null;
 
@@ -119,6 +122,7 @@ public sealed class SessionTracker(int tick)
             return false;
         }
 
+        ReattachedCount += entry.Owner is null ? 1 : 0;
         SetOwner(entry, server);
         entry.Expires = Math.Max(entry.Expires, ExpiryOf(now, entry.Timeout));
         timeout = entry.Timeout;

@@ -70,16 +70,37 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
 /// <param name="sessions">The sessions.</param>
 /// <param name="forgiveness">Milliseconds for which no session expires after the host ran late.</param>
 /// <param name="requests">Processes the ends of sessions.</param>
-internal sealed class SessionExpiry(SessionTracker sessions, int forgiveness, IInternalRequestProcessor requests)
+/// <param name="since">Monotonic ms at which this leadership began.</param>
+internal sealed class SessionExpiry(SessionTracker sessions, int forgiveness, IInternalRequestProcessor requests, long since)
 {
+    /// <summary>Expiry is postponed each time that this number of clients has reconnected after an election.</summary>
+    private const int ReconnectBatch = 100;
+
+    /// <summary>The time after an election in ms, after which reconnecting clients no longer postpone expiry.</summary>
+    private const int MaxReconnectTime = 60_000;
+
     private readonly List<long> _expired = [];
     private long _notBefore;
+    private int _batches;
 
     /// <summary>Monotonic ms at which <see cref="Tick"/> is due.</summary>
     public long NextDeadline => sessions.NextDeadline is { } expiry ? Math.Max(expiry, _notBefore) : long.MaxValue;
 
     /// <summary>Expires no session for a while: the host ran late, and messages of active clients may wait in its queue.</summary>
     public void Postpone(long now) => _notBefore = now + forgiveness;
+
+    /// <summary>
+    /// Call it after a session was attached. While many clients reconnect after an election, the others may be waiting to be accepted. To
+    /// expire their sessions would release their locks, and cause even more load when they all create new ones.
+    /// </summary>
+    public void OnAttached(long now)
+    {
+        if (sessions.ReattachedCount / ReconnectBatch > _batches && now - since < MaxReconnectTime)
+        {
+            _batches++;
+            Postpone(now);
+        }
+    }
 
     /// <summary>Ends the sessions that have expired.</summary>
     public void Tick(long now)

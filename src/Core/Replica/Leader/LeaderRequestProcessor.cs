@@ -68,7 +68,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         var sure = new RequestPreparer(_changes, new RequestPreparerOptions(true, true, false, false, false, int.MaxValue), _membership, new DataCapacityTracker(), seed);
         _resourceManager = new TreeResourceManager(options.Tree, state, _proposals, _preparer, sure, effects, seed);
         _waiters = new LockWaitQueue(options, state, _resourceManager, _changes, ForwardedRequests, _proposals);
-        _expiry = new SessionExpiry(_sessions, options.TickTime, this);
+        _expiry = new SessionExpiry(_sessions, options.TickTime, this, _since);
         _collector = new ExpiredNodeCollector(options, state, this, now.Monotonic);
         TransactionLogWriter = new TransactionLogWriter(options, state, _proposals, _resourceManager, effects);
 
@@ -217,6 +217,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _revalidations += origin == _peer.Self ? 0 : 1;
         if (_sessions.TryAttach(sessionId, origin, _proposals.Now.Monotonic, out var timeout) && _state.Sessions.TryGetTimeout(sessionId, out var committed))
         {
+            _expiry.OnAttached(_proposals.Now.Monotonic);
             // The tracker may have a newer timeout that is never committed.
             timeout = committed;
         }
