@@ -6,6 +6,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Http.Features;
@@ -30,6 +31,7 @@ internal sealed partial class ZooKeeperConnectionHandler(
 
     private readonly HandshakeLimiter _handshakeLimiter = new(options.MaxHandshakes, options.HandshakeTimeout);
     private readonly ConnectionLimiter _gateway = new(MostAtGateway, maxPerAddress: 0);
+    private readonly WarningRateLimiter _warnings = new();
 
     public override Task OnConnectedAsync(ConnectionContext connection) => ServeAsync(connection, limiter);
 
@@ -87,7 +89,11 @@ internal sealed partial class ZooKeeperConnectionHandler(
         if (refusal is not null)
         {
             statistics.AddRejected();
-            LogRefused(address, refusal);
+            if (_warnings.ShouldWarn(refusal))
+            {
+                LogRefused(address, refusal);
+            }
+
             return;
         }
 
