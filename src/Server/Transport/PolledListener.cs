@@ -14,6 +14,12 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
     /// <summary>The maximum number of connections to accept before existing connections are served again.</summary>
     private const int MostAtOnce = 16;
 
+    /// <summary>With more waiting work items in the thread pool, the server is behind with the connections that it already has.</summary>
+    private const int MaxPendingWork = 256;
+
+    /// <summary>The pause after <see cref="MostAtOnce"/> connections while the server is behind.</summary>
+    private static readonly TimeSpan BusyPause = TimeSpan.FromMilliseconds(50);
+
     /// <summary>The time that clients have to disconnect. It equals the time that they have to read their last responses.</summary>
     private static readonly TimeSpan DisconnectTimeout = TimeSpan.FromSeconds(2);
 
@@ -68,12 +74,13 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
     {
         try
         {
-            for (var i = 0; i < MostAtOnce && (i == 0 || _listening.Socket.Poll(0, SelectMode.SelectRead)); i++)
+            var accepted = 0;
+            for (; accepted < MostAtOnce && (accepted == 0 || _listening.Socket.Poll(0, SelectMode.SelectRead)); accepted++)
             {
                 var connection = _listening.Open(_listening.Socket.Accept(), out var isFull);
                 if (isFull)
                 {
-                    PauseAccepting();
+                    PauseAccepting(ListeningSocket.Pause);
                     return;
                 }
 
@@ -81,6 +88,13 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
                 {
                     _ = ServeAsync(connection);
                 }
+            }
+
+            // When all clients reconnect after an election, they wait in the kernel at no cost. To accept them faster than they are served
+            // would delay the election, and exceed the limit of handshakes, so that refusals and retries would take all processor time.
+            if (accepted == MostAtOnce && ThreadPool.PendingWorkItemCount > MaxPendingWork)
+            {
+                PauseAccepting(BusyPause);
             }
         }
         catch (ObjectDisposedException)
@@ -90,7 +104,7 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
         catch (SocketException e) when (ListeningSocket.IsFull(e))
         {
             _listening.LogUnavailable(e.Message);
-            PauseAccepting();
+            PauseAccepting(ListeningSocket.Pause);
         }
         catch (SocketException)
         {
@@ -170,22 +184,19 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
         catch (IOException e)
         {
             _listening.LogUnavailable(e.Message);
-            PauseAccepting();
+            PauseAccepting(ListeningSocket.Pause);
         }
     }
 
-    /// <summary>
-    /// Pauses, because nothing can be accepted until other connections are closed, and an immediate retry would only take processor time
-    /// from them.
-    /// </summary>
-    private void PauseAccepting()
+    /// <summary>Pauses, because other connections must be closed or served first, and accepting would only take processor time from them.</summary>
+    private void PauseAccepting(TimeSpan pause)
     {
         lock (_gate)
         {
             if (!_closed)
             {
                 _poller.Unwatch(_descriptor);
-                _pause.Change((long)ListeningSocket.Pause.TotalMilliseconds);
+                _pause.Change((long)pause.TotalMilliseconds);
             }
         }
     }
