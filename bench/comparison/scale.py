@@ -40,7 +40,7 @@ class ManySessionsBlock(Block):
         # After three times the timeout, a second wave of lost sessions would have followed the first.
         arguments = ['--op', 'reconnect', '--clients', each, '--timeout', TIMEOUT_MS, '--hold', setting.scale(3 * TIMEOUT_MS // 1000, 4)]
         with ThreadPoolExecutor(generators) as pool:
-            running = [pool.submit(call, setting, ensemble, arguments, 240) for _ in range(generators)]
+            running = [pool.submit(call, setting, ensemble, arguments, 150) for _ in range(generators)]
             while not any(r.done() for r in running) and connections(ensemble) < each * generators:
                 time.sleep(0.2)
             connecting = time.monotonic() - began

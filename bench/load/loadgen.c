@@ -304,6 +304,12 @@ static void begin_connection(struct session *session, struct worker *worker) {
   session->fd = socket(host->ai_family, SOCK_STREAM | SOCK_NONBLOCK, 0);
   if (session->fd < 0) fail("socket: %s", strerror(errno));
   setsockopt(session->fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
+  if (clients > 1000 && ntohl(((struct sockaddr_in *)host->ai_addr)->sin_addr.s_addr) >> 24 == 127) {
+    // With one source address, the kernel's search for a free port would take most of the processor time.
+    setsockopt(session->fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &(int){ 1 }, sizeof(int));
+    struct sockaddr_in source = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK + session->number % 64) };
+    if (bind(session->fd, (struct sockaddr *)&source, sizeof source)) fail("session %d: %s", session->number, strerror(errno));
+  }
   session->worker = worker;
   session->state = CONNECTING;
   session->began = now();
