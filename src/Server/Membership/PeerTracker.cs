@@ -109,7 +109,15 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         {
             LogStalled(peer, HelloProtocol.SilenceLimit.TotalSeconds);
             TcpMssClamp.Enable();
-            _table.CloseConnections(period.Silo);
+            try
+            {
+                _table.CloseConnections(period.Silo);
+            }
+            catch (Exception e)
+            {
+                // The silo is stopping, or another version of Orleans lacks the method. The caller's link must continue in any case.
+                LogNotClosed(peer, e.Message);
+            }
         }
     }
 
@@ -381,6 +389,9 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     [LoggerMessage(LogLevel.Warning, "Server {Peer} is connected, but has answered no grain call for {Seconds} s. Reconnecting.")]
     private partial void LogStalled(ServerId peer, double seconds);
 
+    [LoggerMessage(LogLevel.Warning, "The connections to server {Peer} cannot be replaced: {Problem}")]
+    private partial void LogNotClosed(ServerId peer, string problem);
+
     [LoggerMessage(LogLevel.Critical, "A handler of peer events blocks: {Count} events are waiting, and further ones are lost.")]
     private partial void LogStuck(int count);
 
@@ -437,8 +448,11 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 /// <summary>Detects that a peer has answered no grain call for <see cref="HelloProtocol.SilenceLimit"/>. Thread-safe.</summary>
 internal sealed class GrainCallStallDetector
 {
-    private const long Never = long.MinValue;
-    private long _firstTimeout = Never;
+    /// <summary>Timeouts that are more than this many ms apart are unrelated.</summary>
+    private const long MaxGap = 30_000;
+
+    private readonly Lock _lock = new();
+    private (long First, long Last)? _timeouts;
 
     /// <summary>Records a call that has completed or timed out. A late answer counts too, because it shows that the connection works.</summary>
     /// <param name="call">The call.</param>
@@ -452,12 +466,25 @@ internal sealed class GrainCallStallDetector
             return false;
         }
 
-        var first = Interlocked.CompareExchange(ref _firstTimeout, now, Never);
+        bool isStalled;
+        lock (_lock)
+        {
+            var first = _timeouts is { } known && now - known.Last <= MaxGap ? known.First : now;
+            isStalled = now - first >= HelloProtocol.SilenceLimit.TotalMilliseconds;
+            _timeouts = (isStalled ? now : first, now);
+        }
+
         _ = call.ContinueWith(_ => Reset(), CancellationToken.None, TaskContinuationOptions.OnlyOnRanToCompletion | TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
-        return first != Never && now - first >= HelloProtocol.SilenceLimit.TotalMilliseconds && Interlocked.CompareExchange(ref _firstTimeout, now, first) == first;
+        return isStalled;
     }
 
-    private void Reset() => Volatile.Write(ref _firstTimeout, Never);
+    private void Reset()
+    {
+        lock (_lock)
+        {
+            _timeouts = null;
+        }
+    }
 }
 
 /// <summary>A hello connection that has completed the handshake. Its flags are protected by the lock of <see cref="PeerTracker"/>.</summary>

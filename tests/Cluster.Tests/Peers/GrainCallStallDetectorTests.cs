@@ -20,7 +20,14 @@ public sealed class GrainCallStallDetectorTests
     {
         Assert.False(_detector.IsStalledAfter(_unanswered, 0));
         Assert.False(_detector.IsStalledAfter(Task.CompletedTask, 1_000));
-        Assert.False(_detector.IsStalledAfter(_unanswered, 60_000));
+        Assert.False(_detector.IsStalledAfter(_unanswered, 7_000));
+    }
+
+    [Fact]
+    public void Single_timeouts_that_are_far_apart_are_no_stall()
+    {
+        Assert.False(_detector.IsStalledAfter(_unanswered, 0));
+        Assert.False(_detector.IsStalledAfter(_unanswered, 30_001));
     }
 
     [Fact]
