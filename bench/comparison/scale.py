@@ -4,6 +4,7 @@ import re
 import resource
 import shutil
 import signal
+import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -78,34 +79,34 @@ class LargeTreeBlock(Block):
         # The benchmark holds a copy of the tree too.
         if nodes * 600 > os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE'):
             raise StepFailed(f'{nodes:,} nodes need {nodes * 600 >> 30} GiB of memory')
-        directory = os.path.join(setting.directory, f'tree-{nodes}')
-        try:
-            arguments = ['restart', '--nodes', nodes, '--runs', setting.scale(3, 1) if recorder.needs(self.rows[0]) else 1]
-            out = run(['dotnet', setting.benchmarks, *arguments, '--dir', directory], 1_800)
-            recorder.measure(self.rows[0], lambda: (restart_figures(out), 'bench ' + ' '.join(map(str, arguments))))
-            for row in self.rows[1:]:
-                recorder.measure(row, lambda: snapshot_cost(setting, os.path.join(directory, 'data')))
-        finally:
-            shutil.rmtree(directory, ignore_errors=True)
+        recorder.measure(self.rows[0], lambda: restart_time(setting, nodes))
+        for row in self.rows[1:]:
+            recorder.measure(row, lambda: snapshot_cost(setting, nodes))
 
 
-def restart_figures(out):
+def restart_time(setting, nodes):
+    arguments = ['restart', '--nodes', nodes, '--runs', setting.scale(3, 1)]
+    with tempfile.TemporaryDirectory(dir=setting.directory) as directory:
+        out = run(['dotnet', setting.benchmarks, *arguments, '--dir', directory], 1_800)
     found = re.search(r'median: ([\d.]+) s .*, (\d+) MB resident', out)
     if not found:
         raise StepFailed(f'the restart benchmark printed no median: {out[-200:]}')
-    return {'first_read_ms': 1000 * float(found[1]), 'rss_mb': int(found[2])}
+    return {'first_read_ms': 1000 * float(found[1]), 'rss_mb': int(found[2])}, 'bench ' + ' '.join(map(str, arguments))
 
 
-def snapshot_cost(setting, data):
-    """Loads two servers with the same tree in turn. One writes a snapshot all the time, the other none. The one without load is suspended."""
+def snapshot_cost(setting, nodes):
+    """Loads two servers with the same tree in turn. Their log is so long that a snapshot is due, but only one writes it. The one without load is suspended."""
     with ExitStack() as stack:
+        directory = stack.enter_context(tempfile.TemporaryDirectory(dir=setting.directory))
+        run(['dotnet', setting.benchmarks, 'restart', '--nodes', nodes, '--tail', nodes, '--runs', 0, '--dir', directory], 1_800)
         servers = []
-        for number, line in enumerate((NO_SNAPSHOTS, 'snapCount=1000')):
-            server = Ensemble(setting, OURS, 1, lines=(line,))
+        for number, lines in enumerate(([NO_SNAPSHOTS], [])):
+            server = Ensemble(setting, OURS, 1, lines=lines)
             server.base += number
             server.env['ADMINBASE'] = str(server.base + 80)
             stack.callback(server.close)
-            shutil.copytree(data, server.data())
+            os.makedirs(os.path.dirname(server.data()))
+            (shutil.move if servers else shutil.copytree)(os.path.join(directory, 'data'), server.data())
             os.sync()
             server.start()
             load_keys(setting, server)
@@ -119,6 +120,8 @@ def snapshot_cost(setting, data):
                 with resumed(server):
                     found[server], command = run_load(setting, server, 'set', 16, 1, warmup=0.3, seconds=0.7)
             rounds.append([found[server] for server in servers])
+        if not setting.quick and not os.path.exists(os.path.join(servers[1].data(), 'trees', 'root', 'snapshot.tmp')):
+            raise StepFailed('no snapshot was in progress at the end')
     return {
         'slower_percent': max(0, 100 * (1 - median([during['ops_s'] / without['ops_s'] for without, during in rounds]))),
         **{f'{name}_{k}': median([pair[i][k] for pair in rounds]) for i, name in enumerate(('without', 'with')) for k in ('ops_s', 'p99_us')},

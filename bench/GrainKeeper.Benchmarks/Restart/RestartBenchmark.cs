@@ -25,6 +25,11 @@ internal static class RestartBenchmark
             await RestartData.BuildAsync(storage, options.Nodes, options.Bytes, options.Tail);
         }
 
+        if (options.Runs == 0)
+        {
+            return 0;
+        }
+
         GC.Collect();
         output.WriteLine("run | first read s | processor s | resident MB | peak MB | resident 10 s later MB");
         var runs = new List<ServerRun>();
