@@ -29,7 +29,7 @@ public sealed class SnapshotChunkWriterTests : IDisposable
             storage.Execute(new ZabEffect.WriteAcceptedEpoch(new Epoch(1), 1));
             using var done = new BlockingCollection<int>();
             var failures = new ConcurrentQueue<Exception>();
-            var job = new SnapshotChunkWriter(storage, () => done.Add(0), failures.Enqueue, TimeProvider.System);
+            var job = new SnapshotChunkWriter(storage, isAbandoned => done.Add(isAbandoned ? 1 : 0), failures.Enqueue, () => false, TimeProvider.System);
             for (var round = 0; round < 3; round++)
             {
                 var last = (uint)round + 28;
@@ -74,11 +74,12 @@ public sealed class SnapshotChunkWriterTests : IDisposable
 
         using var done = new BlockingCollection<int>();
         var failures = new ConcurrentQueue<Exception>();
-        var job = new SnapshotChunkWriter(storage, () => done.Add(0), failures.Enqueue, TimeProvider.System);
+        var job = new SnapshotChunkWriter(storage, isAbandoned => done.Add(isAbandoned ? 1 : 0), failures.Enqueue, () => false, TimeProvider.System);
         foreach (var (slice, i) in state.Slices(10).Select((s, i) => (s, i)))
         {
             job.Write(new ReplicaEffect.SnapshotChunk(StorageHarness.Z(1, 30), slice, Last: i == 2));
-            Assert.True(done.TryTake(out _, TimeSpan.FromSeconds(30)));
+            Assert.True(done.TryTake(out var abandoned, TimeSpan.FromSeconds(30)));
+            Assert.Equal(i == 0 ? 0 : 1, abandoned);
             if (i == 0)
             {
                 storage.Execute(new ZabEffect.TruncateLog(StorageHarness.Z(1, 30), 3));
@@ -100,11 +101,12 @@ public sealed class SnapshotChunkWriterTests : IDisposable
         using var done = new BlockingCollection<int>();
         var failures = new ConcurrentQueue<Exception>();
         var time = new SteppingTimeProvider();
-        var job = new SnapshotChunkWriter(storage, () => done.Add(0), failures.Enqueue, time);
+        var isDiskShort = false;
+        var job = new SnapshotChunkWriter(storage, _ => done.Add(0), failures.Enqueue, () => isDiskShort, time);
 
-        foreach (var (milliseconds, mayPause) in new[] { (2, true), (3, false), (1, true), (1_000, true) })
+        foreach (var (milliseconds, mayPause, isShort) in new[] { (2, true, false), (3, false, false), (4, true, true), (1, true, false), (1_000, true, false) })
         {
-            time.Step = milliseconds;
+            (time.Step, isDiskShort) = (milliseconds, isShort);
             job.Write(new ReplicaEffect.SnapshotChunk(Zxid.Zero, new byte[10], Last: false) { MayPause = mayPause });
             Assert.True(done.TryTake(out _, TimeSpan.FromSeconds(30)));
         }

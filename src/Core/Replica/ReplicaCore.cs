@@ -488,8 +488,8 @@ public sealed class ReplicaCore : IZabApplication
                 }
 
                 break;
-            case ReplicaInput.ContinueSnapshot:
-                _snapshots.Continue(effects);
+            case ReplicaInput.ContinueSnapshot continued:
+                _snapshots.Continue(effects, continued.IsAbandoned);
                 break;
             case ReplicaInput.ShutDown:
                 ShutDown(effects);

@@ -147,7 +147,11 @@ public abstract record ReplicaInput
     public sealed record BeginSnapshot : ReplicaInput;
 
     /// <summary>The last chunk is written: continue with the next one. After the final chunk: the snapshot is durable, or has failed.</summary>
-    public sealed record ContinueSnapshot : ReplicaInput;
+    public sealed record ContinueSnapshot : ReplicaInput
+    {
+        /// <summary>Whether storage has abandoned the snapshot, for example because the log was truncated.</summary>
+        public bool IsAbandoned { get; init; }
+    }
 
     /// <summary>Prepare for a shutdown: close all connections and leave the present role.</summary>
     public sealed record ShutDown : ReplicaInput;

@@ -37,6 +37,9 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
     public DataCapacity(ServerLimits limits)
         : this(MemoryCapacity.OfProcess, new DiskCapacity(limits)) => IsWitness = limits.IsWitness;
 
+    /// <summary>Whether the disk is nearly full. Thread-safe.</summary>
+    internal bool IsDiskShort => disk.IsShort;
+
     private DiskCapacity Disk => disk;
 
     private long SignificantChange => memory.SignificantChange;

@@ -49,8 +49,9 @@ internal sealed class ReplicaEffectExecutor(
 
     private readonly SnapshotChunkWriter _snapshot = new(
         storage,
-        () => queue.Add(new ReplicaEvent.GenerationInput(new ReplicaInput.ContinueSnapshot(), generation)),
+        isAbandoned => queue.Add(new ReplicaEvent.GenerationInput(new ReplicaInput.ContinueSnapshot { IsAbandoned = isAbandoned }, generation)),
         error => queue.Add(new ReplicaEvent.BackgroundFailure(error, generation)),
+        () => context.Capacity.IsDiskShort,
         TimeProvider.System);
 
     private readonly ILogger _audit = context.Loggers.CreateLogger(ReplicaHost.AuditCategory);

@@ -6,10 +6,11 @@ namespace GrainKeeper.Grains.Replicas;
 
 /// <summary>Writes the chunks of the replica's own snapshot, one at a time, concurrently with the event loop.</summary>
 /// <param name="storage">The replica's storage.</param>
-/// <param name="done">Called when a chunk is written, the last one durably, and another one may follow.</param>
+/// <param name="done">Called when a chunk is written, the last one durably, and another one may follow. Receives whether the snapshot is abandoned.</param>
 /// <param name="failed">Receives a failure.</param>
+/// <param name="isDiskShort">Whether the disk is nearly full. Then the snapshot does not pause, because the log would take its space.</param>
 /// <param name="time">Measures the chunks and the pauses between them.</param>
-internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action done, Action<Exception> failed, TimeProvider time)
+internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action<bool> done, Action<Exception> failed, Func<bool> isDiskShort, TimeProvider time)
 {
     /// <summary>A pause is this many times as long as copying and writing its chunk, so a snapshot works for 4 % of the time.</summary>
     private const int PauseFactor = 24;
@@ -42,25 +43,26 @@ internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action done, A
             _abandoned = _abandoned || !await writer.AppendAsync(chunk.Data);
             if (!chunk.Last)
             {
-                if (chunk.MayPause && !_abandoned)
+                if (chunk.MayPause && !_abandoned && !isDiskShort())
                 {
                     var pause = PauseFactor * time.GetElapsedTime(_chunkBegan);
                     await Task.Delay(pause < MaxPause ? pause : MaxPause, time);
                 }
 
                 _chunkBegan = time.GetTimestamp();
-                done();
+                done(_abandoned);
                 return;
             }
 
             _writer = null;
-            if (!_abandoned && await writer.CompleteAsync())
+            var isComplete = !_abandoned && await writer.CompleteAsync();
+            if (isComplete)
             {
                 GrainKeeperMetrics.SnapshotWritten(time.GetElapsedTime(_began));
             }
 
             _abandoned = false;
-            done();
+            done(!isComplete);
         }
         catch (Exception error)
         {

@@ -116,6 +116,7 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
     {
         var begun = DateTime.UtcNow;
         var applied = states.GetLatestSample(HealthProbe.Root)?.Status.LastApplied.Value ?? 0;
+        var isRepeated = false;
         trees.BeginSnapshot(HealthProbe.Root);
         for (var end = Environment.TickCount64 + DiskSnapshotTimeout; Environment.TickCount64 < end; await Task.Delay(50, context.RequestAborted))
         {
@@ -130,7 +131,9 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
                 return new SnapshotCommandResult(StatusCodes.Status200OK, null);
             }
 
-            // That snapshot was already in progress, and may have begun minutes before the request.
+            // That snapshot was already in progress, and may have begun minutes before the request. The next one gets the full time.
+            end = isRepeated ? end : Environment.TickCount64 + DiskSnapshotTimeout;
+            isRepeated = true;
             trees.BeginSnapshot(HealthProbe.Root);
         }
 

@@ -12,8 +12,8 @@ public class SnapshotPacingTests
     private const int Mebibyte = 1 << 20;
 
     private readonly ReplicaState _state = new();
-    private readonly SnapshotScheduler _scheduler;
     private readonly List<Effect> _effects = [];
+    private SnapshotScheduler _scheduler;
     private Zxid _zxid = Zxid.Of(new Epoch(1), 0);
 
     public SnapshotPacingTests()
@@ -67,13 +67,36 @@ public class SnapshotPacingTests
         Assert.Equal(".................", Complete(_ => { }));
     }
 
+    [Fact]
+    public void Snapshot_keeps_pace_with_a_configured_number_of_transactions()
+    {
+        _scheduler = new SnapshotScheduler(_state, every: 3, Mebibyte, new Random(1));
+        _scheduler.Begin(0, _effects);
+        _scheduler.CountApplied();
+
+        // One of the one and a half transactions that may follow: two thirds must be copied.
+        Assert.Equal("..........pppppp.", Complete(_ => { }));
+    }
+
+    [Fact]
+    public void Abandoned_snapshot_is_repeated_once_without_pauses()
+    {
+        _scheduler.Begin(0, _effects);
+        Complete(_ => { }, isAbandoned: true);
+        Assert.True(_scheduler.IsDue(0));
+
+        _scheduler.Begin(0, _effects);
+        Assert.Equal(".................", Complete(_ => { }, isAbandoned: true));
+        Assert.False(_scheduler.IsDue(0));
+    }
+
     /// <summary>Completes the snapshot, and returns a character for each slice: <c>p</c> if it allows a pause.</summary>
-    private string Complete(Action<int> afterSlice)
+    private string Complete(Action<int> afterSlice, bool isAbandoned = false)
     {
         for (var slice = 1; slice <= _effects.Count; slice++)
         {
             afterSlice(slice);
-            _scheduler.Continue(_effects);
+            _scheduler.Continue(_effects, isAbandoned);
         }
 
         var pauses = string.Concat(_effects.Cast<ReplicaEffect.SnapshotChunk>().Select(c => c.MayPause ? 'p' : '.'));

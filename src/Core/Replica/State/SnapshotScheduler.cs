@@ -39,20 +39,22 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     private long _intervalEnds = long.MinValue;
     private long _copiedBytes;
     private bool _isUrgent;
+    private bool _isRepeated;
+    private int _restores;
 
     /// <summary>The replay cost at which a snapshot is due at the latest by default.</summary>
     private long MaxReplayCost => Math.Max(MinReplayCost, state.ReadingCost);
 
     /// <summary>
-    /// Whether the snapshot may pause. It must be complete when the log has grown by half of <see cref="MaxReplayCost"/>, which limits the
-    /// disk space and the time for a restart under any load.
+    /// Whether the snapshot may pause. It must be complete after half of the longest interval between snapshots, which limits the disk
+    /// space and the time for a restart under any load.
     /// </summary>
-    private bool IsAheadOfLog => (double)_copiedBytes / TreeStateReader.SizeOf(state.Tree) > 2.0 * state.ReplayCost / MaxReplayCost;
+    private bool IsAheadOfLog => (double)_copiedBytes / TreeStateReader.SizeOf(state.Tree) > (every is { } count ? 2.0 * _applied / count : 2.0 * state.ReplayCost / MaxReplayCost);
 
     /// <summary>Whether a snapshot is due.</summary>
     /// <param name="now">Monotonic ms.</param>
     public bool IsDue(long now) => _slice is null
-        && (every is null ? state.ReplayCost >= Part(MaxReplayCost) && MayFollow(now) : _applied >= _due);
+        && (_isRepeated || (every is null ? state.ReplayCost >= Part(MaxReplayCost) && MayFollow(now) : _applied >= _due));
 
     /// <summary>Records that a transaction is applied.</summary>
     public void CountApplied() => _applied++;
@@ -67,8 +69,8 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
         if (_slice is null)
         {
             // A server that is restarted more often than a paced snapshot takes would otherwise never complete one.
-            _isUrgent = isUrgent || (every is null && state.ReplayCost > 1.5 * MaxReplayCost);
-            _copiedBytes = 0;
+            _isUrgent = isUrgent || _isRepeated || (state.ReplayCost > 1.5 * MaxReplayCost && every is null);
+            (_copiedBytes, _isRepeated, _restores) = (0, false, state.Restores);
             _reader = state.OpenState();
             _slice = RetryingAllocator.Allocate(() => new ArrayBufferWriter<byte>(sliceBytes + (sliceBytes / 16)));
             state.SnapshotBegun();
@@ -80,10 +82,14 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     }
 
     /// <summary>Copies the next slice. Call it when the previous one is written. After the last slice the snapshot is durable, and the next one may begin.</summary>
-    public void Continue(List<Effect> effects)
+    /// <param name="effects">Receives the slice.</param>
+    /// <param name="isAbandoned">Whether storage has abandoned the snapshot.</param>
+    public void Continue(List<Effect> effects, bool isAbandoned = false)
     {
         if (_slice is null || _reader is null)
         {
+            // A snapshot with pauses takes so long that elections may truncate the log during each one. It is repeated once, without pauses.
+            _isRepeated |= isAbandoned && !_isUrgent && _copiedBytes > UnpacedBytes && _restores == state.Restores;
             _slice = null;
             return;
         }
