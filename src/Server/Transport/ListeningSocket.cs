@@ -15,7 +15,9 @@ internal sealed partial class ListeningSocket : IDisposable
     /// <summary>The time for which no connections are accepted after the limit was reached.</summary>
     public static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(100);
 
-    private const int Backlog = 4_096;
+    /// <summary>In a longer queue, clients that all reconnect at once would give up before they are accepted, and cause work without a result.</summary>
+    private const int Backlog = 512;
+
     private const long WarningInterval = 60_000;
 
     private readonly bool _keepAlive;
