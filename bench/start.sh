@@ -67,8 +67,8 @@ floor)
 *) echo "SERVER=$side: grainkeeper, zookeeper, etcd or floor is expected" >&2; exit 2 ;;
 esac
 
-runs() { # whether a process has not ended; one that nobody has asked about its end yet answers to kill -0, but has no command line any more
-  kill -0 "$1" 2>/dev/null && { [ ! -e "/proc/$1/cmdline" ] || grep -q . "/proc/$1/cmdline"; }
+runs() { # whether a process has not ended; one that nobody has asked about its end yet answers to kill -0, but is a zombie
+  kill -0 "$1" 2>/dev/null && ! grep -qs '^State:.Z' "/proc/$1/status"
 }
 
 in_use() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }

@@ -38,9 +38,10 @@ class ManySessionsBlock(Block):
         leader = ensemble.pids[find_leader(ensemble)]
         time.sleep(setting.scale(10, 0.5))  # The runtimes still compile what the start used, and grow by megabytes.
         before, began = sum(ensemble.rss_kb()), time.monotonic()
-        # After three times the timeout, a second wave of lost sessions would have followed the first.
-        arguments = ['--op', 'reconnect', '--clients', each, '--timeout', TIMEOUT_MS, '--hold', setting.scale(3 * TIMEOUT_MS // 1000, 4)]
-        with ThreadPoolExecutor(generators) as pool:
+        # After five times the timeout, a second wave of lost sessions would have followed the first.
+        arguments = ['--op', 'reconnect', '--clients', each, '--timeout', TIMEOUT_MS, '--hold', setting.scale(5 * TIMEOUT_MS // 1000, 4)]
+        with ThreadPoolExecutor(generators) as pool, ExitStack() as stack:
+            stack.callback(ensemble.kill)  # After an interruption the generators end only without servers.
             running = [pool.submit(call, setting, ensemble, arguments, 150) for _ in range(generators)]
             while not any(r.done() for r in running) and connections(ensemble) < each * generators:
                 time.sleep(0.2)

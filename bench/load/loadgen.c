@@ -93,11 +93,12 @@ struct worker {
 };
 static struct worker *workers;
 static pthread_barrier_t gate;
+static bool reconnects;
 static int connections, notifications, attempts, expirations;
 
 // Like ZooKeeper's Java client, a session waits up to a second before it connects again.
 static bool lose(struct session *session) {
-  if (operation != RECONNECT) return false;
+  if (!reconnects) return false;
   close(session->fd);
   connections -= session->state == CONNECTED;
   session->state = LOST;
@@ -133,7 +134,7 @@ static void receive(struct session *session) {
   consume(&session->in, protocol->decode(session, session->in.bytes, session->in.length));
 }
 
-static void poll_sessions(struct worker *worker, int milliseconds) {
+static int poll_sessions(struct worker *worker, int milliseconds) {
   struct epoll_event events[EVENTS];
   int count = epoll_wait(worker->epoll, events, EVENTS, milliseconds);
   for (int i = 0; i < count; i++) {
@@ -141,6 +142,7 @@ static void poll_sessions(struct worker *worker, int milliseconds) {
     if (events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) receive(session);
     if (session->state == CLOSED) close(session->fd); else if (session->state != LOST) flush(session);
   }
+  return count;
 }
 
 void connected(struct session *session) {
@@ -531,20 +533,27 @@ static void measure_reconnection(void) {
   connect_all(&worker, clients);
   worker.times = (struct times){ 0 };
   attempts = 0;
+  reconnects = true;
   while (connections == clients) {
     poll_sessions(&worker, 50);
     keep_alive(clients);
   }
   uint64_t begin = now(), back = begin, scanned = 0;
   for (uint64_t time = begin; time < begin + hold * 1e9; time = now()) {
-    poll_sessions(&worker, 10);
+    bool is_behind = poll_sessions(&worker, 10) == EVENTS;
     keep_alive(clients);
     if (connections == clients) continue;
     back = now();
-    if (time - scanned < 10000000) continue;
+    if (is_behind || time - scanned < 10000000) continue;
     scanned = time;
-    for (int i = 0; i < clients; i++)
-      if (sessions[i].state == LOST && sessions[i].began <= time) begin_connection(&sessions[i], &worker);
+    // Only a few at a time, so that replies are not read late.
+    static int turn;
+    for (int looked = 0, before = attempts; looked < clients && attempts - before < AT_ONCE; looked++, turn = (turn + 1) % clients) {
+      struct session *session = &sessions[turn];
+      // Like ZooKeeper's Java client, a session gives each server a share of its timeout.
+      if (session->state == CONNECTING && session->began + session_timeout * 1000000ull / host_count < time) lose(session);
+      if (session->state == LOST && session->began <= time) begin_connection(session, &worker);
+    }
   }
   printf("{\"ops\":%d,\"back_ms\":%.0f,\"missing\":%d,\"expired\":%d,\"attempts\":%d,\"p50_us\":%.0f,\"p99_us\":%.0f}\n", clients, (back - begin) / 1e6, clients - connections,
     expirations, attempts, percentile(&worker.times, .5), percentile(&worker.times, .99));
