@@ -1,5 +1,4 @@
 using System.Globalization;
-using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Tests;
@@ -29,7 +28,8 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         var (reported, children) = (new List<WatchEvent>(), new List<WatchEvent>());
         await watcher.AddWatchAsync("/w", WatchMode.PersistentRecursive, reported.Add);
         await watcher.AddWatchAsync("/w", WatchMode.Persistent, children.Add);
-        var reading = ReadAndResumeAsync(from => slow.WatchAsync("/w", WatchMode.PersistentRecursive, capacity: 40, fromZxid: from), began, 900);
+        var streamed = new List<WatchEvent>();
+        var reading = ReadAsync(slow.WatchAsync("/w", WatchMode.PersistentRecursive, capacity: 40, fromZxid: began), 900, streamed);
 
         var expected = new List<(WatchEventType, string, long)>();
         for (var i = 0; i < 300; i++)
@@ -39,6 +39,8 @@ public sealed class WatchResumptionTests : IAsyncLifetime
                 _replica.BreakAll(port => port != 9);
             }
 
+            // New events may use half of the stream's capacity. While no watch is set, any number of events can be missed.
+            await Eventually.Is(() => _replica.Status.Watches == 0 || expected.Count + 3 - streamed.Count <= 20 || reading.IsCompleted, "space in the stream");
             var path = $"/w/{i}";
             var created = await writer.MultiAsync([new TreeOperation.Create(path, new byte[1]), new TreeOperation.SetData(path, new byte[2])]);
             var zxid = created.Results[0].Stat!.Value.Czxid;
@@ -180,23 +182,6 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         await Assert.ThrowsAsync<ArgumentOutOfRangeException>(() => client.AddWatchAsync("/", WatchMode.Persistent, _ => { }, fromZxid: -5));
         await Assert.ThrowsAsync<ArgumentOutOfRangeException>(() => client.AddWatchAsync("/", WatchMode.Persistent, _ => { }, fromZxid: new WatchPosition(5, -1)));
         Assert.Equal(0, _replica.Status.Watches);
-    }
-
-    /// <summary>Reads as the manual advises: a reader that was too slow for new events resumes from its last position.</summary>
-    private static async Task<List<WatchEvent>> ReadAndResumeAsync(Func<WatchPosition, IAsyncEnumerable<WatchEvent>> watch, WatchPosition from, int count)
-    {
-        var read = new List<WatchEvent>();
-        while (true)
-        {
-            try
-            {
-                return await ReadAsync(watch(from), count, read);
-            }
-            catch (ThrottledException) when (read.Count > 0 && read[^1].Position != from)
-            {
-                from = read[^1].Position;
-            }
-        }
     }
 
     private static async Task<List<WatchEvent>> ReadAsync(IAsyncEnumerable<WatchEvent> events, int count, List<WatchEvent> read)

@@ -117,11 +117,8 @@ public sealed class TlsTests : IDisposable
         await plain.ClosedAsync();
 
         var options = new GrainKeeperClientOptions { Servers = ConnectString.Parse($"localhost:{server.GatewayPort}"), ClusterId = "endpoint", AttemptTimeout = TimeSpan.FromSeconds(1), ConnectTimeout = TimeSpan.FromSeconds(2) };
-
-        // The message has only the last failure, which on a busy machine may be a timeout.
-        var message = string.Empty;
-        await Eventually.Is(
-            async () => (message = (await Assert.ThrowsAsync<ConnectionLossException>(() => GrainKeeperClient.ConnectAsync(options))).Message).Contains("it is a port with TLS", StringComparison.Ordinal), () => message);
+        var refused = await Assert.ThrowsAsync<ConnectionLossException>(() => GrainKeeperClient.ConnectAsync(options));
+        Assert.Contains("it is a port with TLS", refused.Message, StringComparison.Ordinal);
 
         var (own, authority) = (_directory.Below("alice.pem"), _directory.Below("trust.pem"));
         await File.WriteAllTextAsync(own, _authority.IssuePem("CN=alice"));

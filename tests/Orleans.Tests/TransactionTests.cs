@@ -1,6 +1,5 @@
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Runtime.Placement;
-using Orleans.Transactions;
 
 namespace GrainKeeper.Orleans.Tests;
 
@@ -44,11 +43,11 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         for (var wallet = 0; wallet < Wallets; wallet++)
         {
             PlaceOnAnother(membership, Random.Shared);
-            Assert.Equal(100, await UntilCommittedAsync(() => grains.GetGrain<IWalletGrain>(wallet).AddAsync(100)));
+            Assert.Equal(100, await grains.GetGrain<IWalletGrain>(wallet).AddAsync(100));
         }
 
         await Assert.ThrowsAnyAsync<Exception>(() => teller.TransferAsync(0, 1, 101));
-        Assert.Equal(Total, await UntilCommittedAsync(() => teller.TotalAsync(Wallets)));
+        Assert.Equal(Total, await teller.TotalAsync(Wallets));
 
         var load = Task.WhenAll(Enumerable.Range(0, 4).Select(async seed =>
         {
@@ -128,11 +127,11 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         var membership = survivor.Services.GetRequiredService<IClusterMembershipService>();
         var grains = survivor.Services.GetRequiredService<IGrainFactory>();
         var (manager, other, teller) = (grains.GetGrain<IWalletGrain>(0), grains.GetGrain<IWalletGrain>(1), grains.GetGrain<ITellerGrain>(0));
-        Assert.Equal(100, await UntilCommittedAsync(() => other.AddAsync(100)));
+        Assert.Equal(100, await other.AddAsync(100));
         var process = await _cluster.StartProcessAsync("suspended", sessionSeconds: 30, pausesCommit: true);
         await Eventually.Is(() => SiloCluster.ActiveSilos(survivor) == 2, "both silos, as the survivor sees them");
         PlaceOnAnother(membership, Random.Shared);
-        Assert.Equal(100, await UntilCommittedAsync(() => manager.AddAsync(100)));
+        Assert.Equal(100, await manager.AddAsync(100));
         RequestContext.Clear();
 
         var transfer = teller.TransferAsync(from: 1, to: 0, 10);
@@ -173,22 +172,6 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         if (others.Length > 0)
         {
             RequestContext.Set(IPlacementDirector.PlacementHintKey, others[random.Next(others.Length)]);
-        }
-    }
-
-    /// <summary>Repeats a transaction that Orleans has aborted, as it does when a busy machine exceeds the short timeouts of these tests.</summary>
-    private static async Task<int> UntilCommittedAsync(Func<Task<int>> run)
-    {
-        for (var attempt = 1; ; attempt++)
-        {
-            try
-            {
-                return await run();
-            }
-            catch (OrleansTransactionAbortedException) when (attempt < 10)
-            {
-                // An aborted transaction has changed nothing.
-            }
         }
     }
 
