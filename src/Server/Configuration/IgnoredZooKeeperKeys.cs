@@ -27,7 +27,7 @@ internal sealed record IgnoredZooKeeperKeys(string ActualBehavior, string Altern
         new("jute.maxbuffer limits only clients' data", Nothing, "jute.maxbuffer.extrasize"),
         new("servers do not read from clients that ignore responses", Nothing, "advancedFlowControlEnabled", "netty.advancedFlowControl.enabled"),
         new("all ports use one implementation", "for TLS, set secureClientPort", "serverCnxnFactory", "nio.numSelectorThreads", "nio.numWorkerThreads"),
-        new("the backlog is 4,096 connections", "net.core.somaxconn also limits it", "clientPortListenBacklog"),
+        new("the backlog is 512 connections", "net.core.somaxconn also limits it", "clientPortListenBacklog"),
         new("session expiry disconnects unreachable clients", Nothing, "clientTcpKeepAlive"),
         new("TLS has its own port", "set both clientPort and secureClientPort", "client.portUnification"),
         new("the leader checks ACLs in transaction order", Nothing, "enableEagerACLCheck"),

@@ -218,6 +218,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         if (_sessions.TryAttach(sessionId, origin, _proposals.Now.Monotonic, out var timeout) && _state.Sessions.TryGetTimeout(sessionId, out var committed))
         {
             _expiry.OnAttached(_proposals.Now.Monotonic);
+
             // The tracker may have a newer timeout that is never committed.
             timeout = committed;
         }
