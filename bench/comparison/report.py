@@ -33,7 +33,7 @@ def value_text(runs, row, side, metric, take='median'):
     values = runs.values(row.name, side, metric)
     if values:
         return figure(metric, TAKES[take](values))
-    return '–' if side not in row.sides else 'not measured' if runs.is_missing(row.name, side) else '**failed**'
+    return '–' if side not in row.sides else '**failed**' if runs.failures(row.name, side) else 'not measured'
 
 
 def spread(values, form):

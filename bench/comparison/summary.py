@@ -19,7 +19,6 @@ class Runs:
 
     def __init__(self, lines):
         self.environments = [line for line in lines if 'side' not in line]
-        self._missing = {line['run']: line['missing'] for line in self.environments}
         self._of, self._run_of = {}, {}
         for line in lines:
             if 'side' not in line:
@@ -54,10 +53,6 @@ class Runs:
 
     def failed_points(self, row):
         return [(series, side, x) for r, side, series, x in self._of if r == row and not self.good(r, side, series, x)]
-
-    def is_missing(self, row, side):
-        """Whether the server was not installed when the row was measured."""
-        return side in self._missing.get(self._run_of.get(row), ())
 
     def lines(self):
         return [line for rounds in self._of.values() for line in rounds.values()]
