@@ -1,3 +1,4 @@
+using System.IO.Pipelines;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -280,6 +281,7 @@ internal sealed record AdminEndpoint(string Use, string PortKey, int Port, strin
 internal static class AdminTls
 {
     private const byte Handshake = 0x16;
+    private static readonly TimeSpan FirstByteTimeout = TimeSpan.FromSeconds(10);
 
     public static void Use(ListenOptions listen, AdminTlsOptions tls)
     {
@@ -299,7 +301,18 @@ internal static class AdminTls
     private static async Task ChooseAsync(ConnectionContext connection, ConnectionDelegate secure, ConnectionDelegate plain)
     {
         var input = connection.Transport.Input;
-        var read = await input.ReadAsync(connection.ConnectionClosed);
+        ReadResult read;
+        try
+        {
+            using var limit = new CancellationTokenSource(FirstByteTimeout);
+            read = await input.ReadAsync(limit.Token);
+        }
+        catch (Exception e) when (e is OperationCanceledException or IOException)
+        {
+            // The client is silent or gone. Kestrel would log an error for each such connection.
+            return;
+        }
+
         var isSecure = !read.Buffer.IsEmpty && read.Buffer.FirstSpan[0] == Handshake;
         var isEmpty = read.Buffer.IsEmpty;
         input.AdvanceTo(read.Buffer.Start);

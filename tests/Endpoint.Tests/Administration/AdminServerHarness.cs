@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Clients;
@@ -13,7 +14,6 @@ using GrainKeeper.Silo.Hosting;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Endpoint.Tests.Administration;
 
@@ -63,6 +63,8 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
 
     public List<string> Lines { get; } = [];
 
+    public ConcurrentQueue<string> WebServerErrors { get; } = new();
+
     public CancellationToken ApplicationStarted => CancellationToken.None;
 
     public CancellationToken ApplicationStopping => _stopping.Token;
@@ -109,8 +111,8 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
 
     public void StopApplication() => _stopping.Cancel();
 
-    /// <summary>Messages of the web server itself, for example about delays, are ignored.</summary>
-    public ILogger CreateLogger(string categoryName) => categoryName.StartsWith("GrainKeeper.", StringComparison.Ordinal) ? this : NullLogger.Instance;
+    /// <summary>Messages of the web server itself, for example about delays, are kept apart.</summary>
+    public ILogger CreateLogger(string categoryName) => categoryName.StartsWith("GrainKeeper.", StringComparison.Ordinal) ? this : new ErrorLogger(WebServerErrors);
 
     public IDisposable? BeginScope<TState>(TState state)
         where TState : notnull => null;
@@ -138,5 +140,21 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
     public void Dispose()
     {
         // Called for the logger provider. The test disposes the harness itself.
+    }
+
+    private sealed class ErrorLogger(ConcurrentQueue<string> errors) : ILogger
+    {
+        public IDisposable? BeginScope<TState>(TState state)
+            where TState : notnull => null;
+
+        public bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Error;
+
+        public void Log<TState>(LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
+        {
+            if (IsEnabled(logLevel))
+            {
+                errors.Enqueue($"{formatter(state, exception)} {exception}");
+            }
+        }
     }
 }

@@ -162,6 +162,17 @@ public sealed class AdminServerTests
         {
             Assert.Equal((200, "alive\n"), await port.GetAsync("livez"));
         }
+
+        // Port scans and load balancers connect, and send nothing.
+        for (var i = 0; i < 20; i++)
+        {
+            using var probe = new Socket(SocketType.Stream, ProtocolType.Tcp);
+            await probe.ConnectAsync(IPAddress.Loopback, port.Port!.Value);
+            probe.Shutdown(SocketShutdown.Send);
+            Assert.Equal(0, await probe.ReceiveAsync(new byte[1]).WaitAsync(TimeSpan.FromSeconds(60)));
+        }
+
+        Assert.Empty(port.WebServerErrors);
     }
 
     [Fact]
