@@ -147,6 +147,13 @@ public sealed class ZooKeeperValueTests
     }
 
     [Fact]
+    public void Witness_without_a_client_port_causes_no_warning()
+    {
+        using var temporaryConfiguration = new TemporaryConfiguration("dataDir=/data\nid=3\nsecret=0123456789abcdef\nserver.1=a:11:12;13\nserver.2=b:11:12;13\nserver.3=c:11:12:witness\n");
+        Assert.Empty(temporaryConfiguration.Load().Warnings);
+    }
+
+    [Fact]
     public void Weight_without_server_lines_causes_a_warning()
     {
         using var temporaryConfiguration = new TemporaryConfiguration("dataDir=/data\nclientPort=2181\nweight.1=2\n");

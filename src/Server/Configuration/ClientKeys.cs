@@ -88,7 +88,7 @@ internal static class ClientKeys
         var address = values.Text(Address);
         port ??= line?.ClientPort;
         WarnOfAddress(values, line, address, port);
-        if (!values.Has(Port) && !values.Has(SecurePort) && line is { ClientPort: null })
+        if (!values.Has(Port) && !values.Has(SecurePort) && line is { ClientPort: null, Role: not MemberRole.Witness })
         {
             values.Warn(Port, "no port for ZooKeeper clients is configured: only gk and .NET clients can connect, to the gateway port", "set clientPort=2181, or secureClientPort for TLS");
         }
