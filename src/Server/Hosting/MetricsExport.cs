@@ -17,6 +17,7 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
 {
     private const int ShutdownTimeout = 1_000;
     private const int FewestPoints = 64;
+    private const int FewestTrees = 16;
     private const int OperationsAndKinds = 100;
     private static readonly TimeSpan _pushedCheck = TimeSpan.FromSeconds(10);
     private readonly Lock _gate = new();
@@ -25,6 +26,7 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
     private Meter? _own;
     private Meter? _named;
     private MeterProvider? _provider;
+    private int _plannedTrees;
     private bool _ended;
 
     /// <summary>Whether the environment configures a push endpoint, by the variables that OpenTelemetry's exporters read.</summary>
@@ -34,9 +36,9 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
     /// The number of trees that a provider may see before it is replaced. A provider never releases the storage of a series, even after its
     /// tree is deleted, and combines all series above its limit into one.
     /// </summary>
-    private int MostTreesSeen => configuration.MaxTrees + (configuration.MaxTrees / 4) + 16;
+    private int MostTreesSeen => _plannedTrees + (_plannedTrees / 4) + 16;
 
-    /// <summary>The provider. It is created at the first access, and recreated after many trees have been created and deleted.</summary>
+    /// <summary>The provider. It is created at the first access, and recreated when it has seen more trees than it has storage for.</summary>
     /// <exception cref="ObjectDisposedException">The server has stopped.</exception>
     public MeterProvider Provider
     {
@@ -46,13 +48,17 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
             {
                 ObjectDisposedException.ThrowIf(_ended, this);
                 _seenTrees.UnionWith(trees.Trees);
-                if (_seenTrees.Count > MostTreesSeen)
+                if (_provider is null || _seenTrees.Count > MostTreesSeen)
                 {
                     DisposeProvider();
-                    _seenTrees.Clear();
+                    _seenTrees.IntersectWith(trees.Trees);
+
+                    // Storage for all permitted trees takes 6 MB. Only pushes need it in advance, because they do not read this property.
+                    _plannedTrees = IsPushed ? configuration.MaxTrees : Math.Min(configuration.MaxTrees, Math.Max(FewestTrees, 2 * _seenTrees.Count));
+                    _provider = Make();
                 }
 
-                return _provider ??= Make();
+                return _provider;
             }
         }
     }
@@ -125,7 +131,7 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
     {
         _ when instrument.StartsWith("grainkeeper.learner.", StringComparison.Ordinal) => FewestPoints + (MostTreesSeen * configuration.Servers.Count),
         _ when instrument.StartsWith("grainkeeper.request", StringComparison.Ordinal) || instrument.StartsWith("grainkeeper_request", StringComparison.Ordinal) => OperationsAndKinds,
-        _ when instrument.StartsWith("grainkeeper.", StringComparison.Ordinal) => FewestPoints + (4 * configuration.MaxTrees),
+        _ when instrument.StartsWith("grainkeeper.", StringComparison.Ordinal) => FewestPoints + (4 * _plannedTrees),
         _ => FewestPoints,
     };
 }

@@ -66,9 +66,17 @@ public sealed partial class MetricsTests
             // The exporter caches a response for 300 ms.
             await Eventually.Is(async () => NamesOf((await port.GetAsync("metrics")).Text).SequenceEqual(port.Server.Trees), $"a series for each tree of generation {generation}");
         }
+    }
 
-        static IEnumerable<string> NamesOf(string text) =>
-            Read(text).Keys.Where(k => k.StartsWith("grainkeeper_tree_damaged{", StringComparison.Ordinal)).Select(k => k.Split('"')[1]).Order(StringComparer.Ordinal);
+    [Fact]
+    public async Task Each_tree_has_its_own_series_while_the_number_of_trees_grows()
+    {
+        await using var port = await AdminServerHarness.OpenAsync(AdminServerHarness.Configuration with { MaxTrees = 1_000 });
+        foreach (var count in new[] { 1, 36, 37, 1_000 })
+        {
+            port.Server.Trees = [.. Enumerable.Range(0, count).Select(n => $"tree-{n:000}")];
+            await Eventually.Is(async () => NamesOf((await port.GetAsync("metrics")).Text).SequenceEqual(port.Server.Trees), $"a series for each of {count} trees");
+        }
     }
 
     [Fact]
@@ -82,6 +90,9 @@ public sealed partial class MetricsTests
         using var other = await http.GetAsync(new Uri(address, "readyz"));
         Assert.Equal(404, (int)other.StatusCode);
     }
+
+    private static IEnumerable<string> NamesOf(string text) =>
+        Read(text).Keys.Where(k => k.StartsWith("grainkeeper_tree_damaged{", StringComparison.Ordinal)).Select(k => k.Split('"')[1]).Order(StringComparer.Ordinal);
 
     /// <summary>Metrics that a standalone server without a standby does not have, or that programs export.</summary>
     private static readonly string[] OfAnEnsemble = ["up", "grainkeeper_tree_standby_age_milliseconds", "grainkeeper_tree_standby_connected", "grainkeeper_client_transactions_age_seconds", "grainkeeper_learner_lag", "grainkeeper_learner_synchronized", "grainkeeper_databases_prepared_age_milliseconds", "grainkeeper_transactions_decisions_total"];
