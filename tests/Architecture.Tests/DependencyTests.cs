@@ -23,6 +23,7 @@ public sealed partial class DependencyTests
         ["Server.Postgres"] = ["Server"],
         ["Server.Redis"] = ["Server"],
         ["Silo"] = ["Server", "Server.Postgres", "Server.Redis"],
+        ["Silo.Native"] = ["Server"],
         ["Testing"] = ["Server", "Client", "Client.Library", "Grains", "Contracts", "Core", "Messages", "Storage"],
         ["Aspire.Hosting"] = [],
         ["Lab"] = ["Core"],

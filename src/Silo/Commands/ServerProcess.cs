@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
+using System.Runtime.CompilerServices;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
@@ -34,7 +35,7 @@ internal static partial class ServerProcess
         {
             if (configuration.SelfEntry.Role == MemberRole.Witness)
             {
-                WitnessRuntime.Apply();
+                WitnessRuntime.Apply(configuration);
             }
 
             return await RunAsync(configuration, level, supervised);
@@ -66,6 +67,11 @@ internal static partial class ServerProcess
             ConfigureServices = services =>
             {
                 services.AddSingleton<IHostLifetime>(s => new SignalLifetime(s.GetRequiredService<IHostApplicationLifetime>(), isSupervised: supervised));
+                if (!RuntimeFeature.IsDynamicCodeSupported)
+                {
+                    CodecPreloader.Register(services);
+                }
+
                 if (supervised)
                 {
                     services.AddHostedService<SupervisedChild>();
@@ -90,6 +96,11 @@ internal static partial class ServerProcess
 
         try
         {
+            if (!RuntimeFeature.IsDynamicCodeSupported && Environment.GetEnvironmentVariable(CodecPreloader.Variable) == "1")
+            {
+                _ = CodecPreloader.Load(host.Services);
+            }
+
             await host.StartAsync();
         }
         catch

@@ -1,21 +1,31 @@
 using System.Reflection;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Hosting;
 
-/// <summary>Configures .NET and the C library for a witness, which has little work and must run with little memory: 52 instead of 70 MB under load. Linux only.</summary>
+/// <summary>Selects the program and the settings of .NET and the C library for a witness, which has little work and must run with little memory. Linux only.</summary>
 internal static partial class WitnessRuntime
 {
     private const string Arguments = "/proc/self/cmdline";
 
+    /// <summary>The server as a native executable (src/Silo/Native), which releases have beside this program.</summary>
+    private const string NativeProgram = "GrainKeeper.Witness";
+
     /// <summary>These settings are read only when a process starts. Values that the operator has set are kept.</summary>
     private static readonly (string Name, string Value)[] Settings =
     [
-        // One heap without a background collector, collected after each MiB of new objects, and compacted early.
+        // One heap without a background collector, collected after each MiB of new objects, and compacted early. Sizes are hexadecimal, and the native program ignores those with a prefix.
         ("DOTNET_gcServer", "0"),
         ("DOTNET_gcConcurrent", "0"),
-        ("DOTNET_GCgen0size", "0x100000"),
+        ("DOTNET_GCgen0size", "100000"),
         ("DOTNET_GCConserveMemory", "7"),
+
+        // 16 GiB of addresses, in regions of 1 MiB. The default in a container is a few times its memory, and the collector crashes when large objects reach
+        // the end of that range (dotnet/runtime#129681).
+        ("DOTNET_GCRegionRange", "400000000"),
+        ("DOTNET_GCRegionSize", "100000"),
 
         // No method is compiled a second time.
         ("DOTNET_TC_CallCounting", "0"),
@@ -27,17 +37,30 @@ internal static partial class WitnessRuntime
     ];
 
     /// <summary>
-    /// Executes this program again with the settings, unless it has them. The process keeps its id, so a supervisor notices nothing. If the system refuses that, the witness runs with the settings of a full server.
-    /// Call it before the server opens files or ports.
+    /// Executes the native program with the settings. Without one, it executes this program again, unless it has the settings. The process keeps its id, so a supervisor
+    /// notices nothing. If the system refuses both, the witness runs with the settings of a full server. Call it before the server opens files or ports.
     /// </summary>
-    public static void Apply()
+    public static void Apply(ServerConfiguration configuration)
     {
         if (!OperatingSystem.IsLinux() || Assembly.GetEntryAssembly() != typeof(WitnessRuntime).Assembly || !File.Exists(Arguments))
         {
             return;
         }
 
-        if (Settings.Any(s => Environment.GetEnvironmentVariable(s.Name) is null) && Settings.All(s => SetVariable(s.Name, s.Value, overwrite: 0) == 0) && Environment.ProcessPath is { } program)
+        var lacksSettings = Settings.Any(s => Environment.GetEnvironmentVariable(s.Name) is null);
+        if (!Settings.All(s => SetVariable(s.Name, s.Value, overwrite: 0) == 0))
+        {
+            return;
+        }
+
+        // The native program does not include the packages for PostgreSQL and Redis.
+        if (RuntimeFeature.IsDynamicCodeSupported && configuration is { Clustering.Kind: ClusteringKind.Static, Databases: [] })
+        {
+            var native = Path.Combine(AppContext.BaseDirectory, NativeProgram);
+            _ = Execute(native, [native, .. Environment.GetCommandLineArgs()[1..], null]);
+        }
+
+        if (lacksSettings && Environment.ProcessPath is { } program)
         {
             // Each argument ends with a zero byte.
             _ = Execute(program, [.. File.ReadAllText(Arguments).Split('\0')[..^1], null]);
