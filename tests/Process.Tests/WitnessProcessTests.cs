@@ -30,7 +30,7 @@ public sealed class WitnessProcessTests
 
     [Theory]
     [SupportedOSPlatform("linux")]
-    [InlineData("3", "clustering=static", "native program with DOTNET_gcServer=0: serve --id 3 --config CONFIG --set dataDir=DATA --set clustering=static")]
+    [InlineData("3", "clustering=static", "native program with DOTNET_gcServer=0 and a heap of 40000000: serve --id 3 --config CONFIG --set dataDir=DATA --set clustering=static")]
     [InlineData("3", "transactions.postgres.orders=Host=127.0.0.1;Port=PORT", "Server 3 of 3 in ensemble")]
     [InlineData("1", "clustering=static", "Server 1 of 3 in ensemble")]
     public async Task Native_program_runs_only_a_witness_that_needs_no_optional_package(string server, string setting, string expected)
@@ -46,12 +46,15 @@ public sealed class WitnessProcessTests
         }
 
         var native = Path.Combine(folder, "GrainKeeper.Witness");
-        await File.WriteAllTextAsync(native, "#!/bin/sh\necho \"native program with DOTNET_gcServer=$DOTNET_gcServer: $*\"\n");
+        await File.WriteAllTextAsync(native, "#!/bin/sh\necho \"native program with DOTNET_gcServer=$DOTNET_gcServer and a heap of $DOTNET_GCHeapHardLimit: $*\"\n");
         File.SetUnixFileMode(native, UnixFileMode.UserRead | UnixFileMode.UserExecute);
 
         var lines = new ConcurrentQueue<string>();
         using var process = ServerProgram.Start(
-            Path.Combine(folder, "GrainKeeper.Silo"), ["serve", "--id", server, "--config", ensemble.ConfigurationFile, "--set", Fill("dataDir=DATA"), "--set", Fill(setting)], lines.Enqueue);
+            Path.Combine(folder, "GrainKeeper.Silo"),
+            ["serve", "--id", server, "--config", ensemble.ConfigurationFile, "--set", Fill("dataDir=DATA"), "--set", Fill(setting)],
+            lines.Enqueue,
+            [("DOTNET_GCHeapHardLimit", "0x40000000")]);
         await Eventually.Is(() => lines.Any(l => l.Contains(Fill(expected), StringComparison.Ordinal)), $"the program prints: {expected}", 60_000, () => process.Tail);
 
         // Nothing listens on the client port of the witness.

@@ -1,6 +1,8 @@
 using System.Reflection;
 using System.Xml.Linq;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Silo.Hosting;
+using Orleans.Serialization.Invocation;
 
 namespace GrainKeeper.Silo.Tests;
 
@@ -21,6 +23,17 @@ public sealed class NativeWitnessTests
         }
 
         Assert.True(needed == Repository.Read(Directives), $"{Directives} differs from the messages. Update it with: WRITE_PAGES=1 dotnet test tests/Silo.Tests -c Release --filter NativeWitnessTests");
+    }
+
+    /// <summary>Orleans selects the codec of such a field by the type of its value, which <see cref="CodecPreloader"/> cannot know.</summary>
+    [Fact]
+    public void No_message_has_a_field_of_an_interface_or_object()
+    {
+        var messages = typeof(IServerInfoGrain).Assembly.GetTypes().Where(t => t.IsDefined(typeof(GenerateSerializerAttribute)) || t.IsAssignableTo(typeof(IInvokable)));
+        var fields = messages.SelectMany(t => t.GetFields(BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.DeclaredOnly));
+        Assert.Empty(fields.Where(f => f.Name != "_target" && IsOpen(f.FieldType)).Select(f => $"{f.DeclaringType}.{f.Name}"));
+
+        static bool IsOpen(Type type) => type.IsInterface || type == typeof(object) || (type.HasElementType && IsOpen(type.GetElementType()!)) || type.GenericTypeArguments.Any(IsOpen);
     }
 
     /// <summary>Instances that differ only in reference types share their code, so the file names one of them.</summary>

@@ -53,7 +53,7 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
                     DisposeProvider();
                     _seenTrees.IntersectWith(trees.Trees);
 
-                    // Storage for all permitted trees takes 6 MB. Only pushes need it in advance, because they do not read this property.
+                    // Storage for all permitted trees takes 6 MB. The push exporter needs all of it, because it collects without checking the number of trees.
                     _plannedTrees = IsPushed ? configuration.MaxTrees : Math.Min(configuration.MaxTrees, Math.Max(FewestTrees, 2 * _seenTrees.Count));
                     _provider = Make();
                 }

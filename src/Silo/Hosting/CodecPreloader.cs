@@ -13,12 +13,12 @@ using Orleans.Serialization.Serializers;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>
-/// Creates the codecs of all messages between silos in advance. Orleans creates generic codecs by reflection when a message first needs them, but a native
-/// program has only those that were compiled into it (Native/rd.xml). A missing one must fail the test of a release, not a rare message in an election.
+/// Creates the codecs of all messages between silos, and of the declared types of their fields, in advance. Orleans creates generic codecs by reflection when a message
+/// first needs them, but a native program has only those that were compiled into it (Native/rd.xml). So the release test detects a missing codec before a server needs it.
 /// </summary>
 internal static class CodecPreloader
 {
-    /// <summary>With the value 1, the native program creates all codecs when it starts. It does not by default, because they take memory.</summary>
+    /// <summary>With the value 1, the native program creates all codecs when it starts. This is off by default, because the codecs use memory.</summary>
     public const string Variable = "PRELOAD_CODECS";
 
     private static readonly Type[] AssemblyMarkers = [typeof(GrainId), typeof(IManagementGrain), typeof(Orleans.Runtime.Silo), typeof(IServerInfoGrain), typeof(IServerShutdown)];
@@ -61,6 +61,7 @@ internal static class CodecPreloader
             .SelectMany(codec => codec.GetInterfaces())
             .Where(i => IsInstanceOf(i, typeof(IFieldCodec<>)) || IsInstanceOf(i, typeof(IConverter<,>)))
             .Select(i => i.GenericTypeArguments[0])
+            .Append(typeof(AggregateException))
             .ToList();
 
         // Each grain method has a class for its requests, whose base class names the type of the result.
@@ -87,7 +88,7 @@ internal sealed class CodecServices(IServiceProvider container, IReadOnlyDiction
     public object? GetService(Type serviceType) => serviceType == typeof(IServiceProvider) ? this : _requested.GetOrAdd(serviceType, Create);
 
     /// <summary>Makes all holders create their codecs, which may request further holders.</summary>
-    /// <returns>The classes of the holders, of their codecs, and of all that Orleans has created itself because the container does not have it.</returns>
+    /// <returns>The types of the holders, of their codecs, and of the objects that Orleans created without the container.</returns>
     public IEnumerable<Type> Complete()
     {
         var codecs = new List<Type>();

@@ -1,3 +1,4 @@
+using System.Collections;
 using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
@@ -10,13 +11,13 @@ internal static partial class WitnessRuntime
 {
     private const string Arguments = "/proc/self/cmdline";
 
-    /// <summary>The server as a native executable (src/Silo/Native), which releases have beside this program.</summary>
+    /// <summary>The server as a native executable (src/Silo/Native). Releases install it in the same directory.</summary>
     private const string NativeProgram = "GrainKeeper.Witness";
 
     /// <summary>These settings are read only when a process starts. Values that the operator has set are kept.</summary>
     private static readonly (string Name, string Value)[] Settings =
     [
-        // One heap without a background collector, collected after each MiB of new objects, and compacted early. Sizes are hexadecimal, and the native program ignores those with a prefix.
+        // One heap without a background collector, collected after each MiB of new objects, and compacted early. Sizes are hexadecimal.
         ("DOTNET_gcServer", "0"),
         ("DOTNET_gcConcurrent", "0"),
         ("DOTNET_GCgen0size", "100000"),
@@ -37,8 +38,8 @@ internal static partial class WitnessRuntime
     ];
 
     /// <summary>
-    /// Executes the native program with the settings. Without one, it executes this program again, unless it has the settings. The process keeps its id, so a supervisor
-    /// notices nothing. If the system refuses both, the witness runs with the settings of a full server. Call it before the server opens files or ports.
+    /// Executes the native program with the settings. If it is missing or unsuitable, executes this program again with the settings. The process keeps its id, so a
+    /// supervisor notices nothing. If the system refuses both, the witness runs with the settings of a full server. Call it before the server opens files or ports.
     /// </summary>
     public static void Apply(ServerConfiguration configuration)
     {
@@ -54,10 +55,15 @@ internal static partial class WitnessRuntime
         }
 
         // The native program does not include the packages for PostgreSQL and Redis.
-        if (RuntimeFeature.IsDynamicCodeSupported && configuration is { Clustering.Kind: ClusteringKind.Static, Databases: [] })
+        var native = Path.Combine(AppContext.BaseDirectory, NativeProgram);
+        if (RuntimeFeature.IsDynamicCodeSupported && configuration is { Clustering.Kind: ClusteringKind.Static, Databases: [] } && File.Exists(native))
         {
-            var native = Path.Combine(AppContext.BaseDirectory, NativeProgram);
+            RemoveHexadecimalPrefixes();
             _ = Execute(native, [native, .. Environment.GetCommandLineArgs()[1..], null]);
+            if (!lacksSettings)
+            {
+                Console.Error.WriteLine($"warning: {native} cannot be executed: {Marshal.GetLastPInvokeErrorMessage()}; the witness needs 96 MB of memory without it");
+            }
         }
 
         if (lacksSettings && Environment.ProcessPath is { } program)
@@ -67,11 +73,23 @@ internal static partial class WitnessRuntime
         }
     }
 
+    /// <summary>The native program ignores values with the prefix <c>0x</c>, such as an operator's limit of the heap.</summary>
+    private static void RemoveHexadecimalPrefixes()
+    {
+        foreach (DictionaryEntry variable in Environment.GetEnvironmentVariables())
+        {
+            if (variable is { Key: string name, Value: string and ['0', 'x' or 'X', .. var digits] } && name.StartsWith("DOTNET_GC", StringComparison.Ordinal))
+            {
+                _ = SetVariable(name, digits, overwrite: 1);
+            }
+        }
+    }
+
     [LibraryImport("libc", EntryPoint = "setenv", StringMarshalling = StringMarshalling.Utf8)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     private static partial int SetVariable(string name, string value, int overwrite);
 
-    [LibraryImport("libc", EntryPoint = "execv", StringMarshalling = StringMarshalling.Utf8)]
+    [LibraryImport("libc", EntryPoint = "execv", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     private static partial int Execute(string program, string?[] arguments);
 }

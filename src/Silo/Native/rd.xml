@@ -126,6 +126,7 @@
       <Type Name="Orleans.Serialization.Codecs.NullableCodec`1[[System.Int64,System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.NullableCodec`1[[System.Single,System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.NullableCodec`1[[System.TimeSpan,System.Private.CoreLib]]" Dynamic="Required All" />
+      <Type Name="Orleans.Serialization.Codecs.ReadOnlyCollectionCodec`1[[System.Exception,System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.ReadOnlyListInterfaceCodec`1[[System.Tuple`2[[Orleans.MembershipEntry,Orleans.Core],[System.String,System.Private.CoreLib]],System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.ReadOnlyListInterfaceCopier`1[[System.Tuple`2[[Orleans.MembershipEntry,Orleans.Core],[System.String,System.Private.CoreLib]],System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.ReadOnlySetInterfaceCodec`1[[Orleans.Runtime.SiloAddress,Orleans.Core.Abstractions]]" Dynamic="Required All" />
@@ -297,6 +298,7 @@
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[GrainKeeper.Contracts.Transactions.TreeStandingSurrogate,GrainKeeper.Contracts]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Runtime.GrainCancellationTokenSurrogate,Orleans.Core]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Runtime.GrainReferenceSurrogate,Orleans.Core.Abstractions]]" Dynamic="Required All" />
+      <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Serialization.AggregateExceptionSurrogate,Orleans.Serialization]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Serialization.Codecs.ImmutableArraySurrogate`1[[Orleans.Metadata.GrainManifest,Orleans.Core.Abstractions]],Orleans.Serialization]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Serialization.Codecs.ImmutableArraySurrogate`1[[Orleans.Placement.Rebalancing.RebalancingStatistics,Orleans.Core]],Orleans.Serialization]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Serialization.Codecs.ImmutableArraySurrogate`1[[Orleans.Placement.Repartitioning.CandidateConnectedVertex,Orleans.Core]],Orleans.Serialization]]" Dynamic="Required All" />
@@ -310,6 +312,7 @@
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Serialization.Codecs.ImmutableDictionarySurrogate`2[[Orleans.Runtime.SiloAddress,Orleans.Core.Abstractions],[System.Int64,System.Private.CoreLib]],Orleans.Serialization]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Serialization.Codecs.ImmutableDictionarySurrogate`2[[Orleans.Runtime.SiloAddress,Orleans.Core.Abstractions],[System.ValueTuple`2[[System.Collections.Immutable.ImmutableHashSet`1[[Orleans.Runtime.GrainId,Orleans.Core.Abstractions]],System.Collections.Immutable],[System.Int64,System.Private.CoreLib]],System.Private.CoreLib]],Orleans.Serialization]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Serialization.Codecs.ImmutableHashSetSurrogate`1[[Orleans.Runtime.GrainId,Orleans.Core.Abstractions]],Orleans.Serialization]]" Dynamic="Required All" />
+      <Type Name="Orleans.Serialization.ServiceCollectionExtensions+ValueSerializerHolder`1[[Orleans.Serialization.Codecs.ReadOnlyCollectionSurrogate`1[[System.Exception,System.Private.CoreLib]],Orleans.Serialization]]" Dynamic="Required All" />
       <Type Name="OrleansCodeGen.Orleans.Serialization.Codecs.Codec_ImmutableArraySurrogate`1[[Orleans.Metadata.GrainManifest,Orleans.Core.Abstractions]]" Dynamic="Required All" />
       <Type Name="OrleansCodeGen.Orleans.Serialization.Codecs.Codec_ImmutableArraySurrogate`1[[Orleans.Placement.Rebalancing.RebalancingStatistics,Orleans.Core]]" Dynamic="Required All" />
       <Type Name="OrleansCodeGen.Orleans.Serialization.Codecs.Codec_ImmutableArraySurrogate`1[[Orleans.Placement.Repartitioning.CandidateConnectedVertex,Orleans.Core]]" Dynamic="Required All" />
@@ -323,6 +326,7 @@
       <Type Name="OrleansCodeGen.Orleans.Serialization.Codecs.Codec_ImmutableDictionarySurrogate`2[[Orleans.Runtime.SiloAddress,Orleans.Core.Abstractions],[System.Int64,System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="OrleansCodeGen.Orleans.Serialization.Codecs.Codec_ImmutableDictionarySurrogate`2[[Orleans.Runtime.SiloAddress,Orleans.Core.Abstractions],[System.ValueTuple`2[[System.Collections.Immutable.ImmutableHashSet`1[[Orleans.Runtime.GrainId,Orleans.Core.Abstractions]],System.Collections.Immutable],[System.Int64,System.Private.CoreLib]],System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="OrleansCodeGen.Orleans.Serialization.Codecs.Codec_ImmutableHashSetSurrogate`1[[Orleans.Runtime.GrainId,Orleans.Core.Abstractions]]" Dynamic="Required All" />
+      <Type Name="OrleansCodeGen.Orleans.Serialization.Codecs.Codec_ReadOnlyCollectionSurrogate`1[[System.Exception,System.Private.CoreLib]]" Dynamic="Required All" />
     </Assembly>
     <Assembly Name="System.Private.CoreLib">
       <Type Name="System.ValueTuple`8" Dynamic="Required All" />
