@@ -64,7 +64,7 @@ internal static class CodecPreloader
             .Append(typeof(AggregateException))
             .ToList();
 
-        // Each grain method has a class for its requests, whose base class names the type of the result.
+        // Each grain method has a request class. The type argument of its base class is the result type.
         var results = types.Select(t => t.BaseType).Where(b => IsInstanceOf(b, typeof(TaskRequest<>)) || IsInstanceOf(b, typeof(Request<>))).Select(b => b!.GenericTypeArguments[0]);
         return types.Concat(results.SelectMany(result => new[] { result, typeof(Response<>).MakeGenericType(result) }));
     }
