@@ -11,6 +11,8 @@ internal sealed partial class NodeStore
 {
     public const int None = -1;
 
+    private const int CacheLine = 64;
+
     private readonly PathTable _paths = new();
     private readonly ChunkedArray<TreeNode> _nodes = new();
     private readonly ValueArena _values = new();
@@ -69,6 +71,45 @@ internal sealed partial class NodeStore
 
     /// <inheritdoc cref="PathTable.Prefetch"/>
     public void Prefetch(ReadOnlySpan<uint> hashes) => _paths.Prefetch(hashes);
+
+    /// <summary>Reads the paths, stat values and first data bytes of the nodes with these hashes; see <see cref="NodePrefetcher"/>.</summary>
+    /// <returns>A value without meaning, which keeps the compiler from removing the reads.</returns>
+    [MethodImpl(MethodImplOptions.NoInlining)]
+    public int PrefetchNodes(ReadOnlySpan<uint> hashes)
+    {
+        _paths.Prefetch(hashes);
+        Span<int> found = stackalloc int[hashes.Length];
+        for (var i = 0; i < hashes.Length; i++)
+        {
+            // The root stands in for a missing node.
+            found[i] = Math.Max(_paths.FindByHash(hashes[i]), 0);
+        }
+
+        var sum = 0;
+        foreach (var index in found)
+        {
+            ref var node = ref _nodes[index];
+            sum += _paths.LengthOf(index) + node.Data + node.Extra;
+        }
+
+        foreach (var index in found)
+        {
+            var path = _paths.PathOf(index);
+            sum += path[0] + path[^1];
+            if (_nodes[index].Extra is > 0 and var extra)
+            {
+                ref var extension = ref _changed[extra];
+                sum += (int)extension.Mzxid + extension.FirstChild;
+            }
+
+            if (DataOf(index) is { IsEmpty: false } data)
+            {
+                sum += data[0] + data[Math.Min(CacheLine, data.Length - 1)] + data[Math.Min(2 * CacheLine, data.Length - 1)];
+            }
+        }
+
+        return sum;
+    }
 
     public bool IsLive(int index) => _paths.IsLive(index) && (_detached.Count == 0 || IsAttached(index));
 

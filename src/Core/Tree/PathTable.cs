@@ -32,6 +32,9 @@ internal sealed class PathTable
     /// <summary>Prepares the processor's cache for searches of the paths with these hashes.</summary>
     public void Prefetch(ReadOnlySpan<uint> hashes) => _ = _index.Prefetch(hashes);
 
+    /// <summary>The number of a path with this hash, or −1. Different paths may have the same hash.</summary>
+    public int FindByHash(uint hash) => _index.First(hash);
+
     public bool IsLive(int id) => _entries[id].Length >= 0;
 
     public ReadOnlySpan<byte> PathOf(int id)

@@ -107,6 +107,11 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         Touch(client);
         for (var i = 0; i < frames.Count; i++)
         {
+            if (i % NodePrefetcher.BatchSize == 0 && frames.Count - i >= NodePrefetcher.MinBatchSize)
+            {
+                _reads.Prefetch(frames, i);
+            }
+
             ProcessFrame(client, frames[i], now);
         }
 

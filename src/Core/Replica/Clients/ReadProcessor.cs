@@ -17,6 +17,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     private const int MaxVisitedChildren = 1_000_000;
 
     private readonly List<ReadOnlyMemory<byte>> _names = [];
+    private readonly NodePrefetcher _prefetcher = new();
     private readonly PagedNodeReader _pages = new(state, options.SkipAcl);
     private readonly KeeperListReader _keeperLists = new(state, connections, options.SkipAcl);
 
@@ -25,6 +26,25 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         or OpCode.CheckWatches or OpCode.RemoveWatches or OpCode.MultiRead or OpCode.SetWatches or OpCode.SetWatches2 or OpCode.AddWatch
         or OpCode.GetEphemerals or OpCode.GetAllChildrenNumber or OpCode.WhoAmI or OpCode.GetChildrenPage or OpCode.GetSubtreePage or OpCode.GetNode
         or OpCode.FilteredList or OpCode.FilteredListWithStatsAndData or OpCode.ListRecursive;
+
+    /// <summary>Loads the nodes that the next requests read into the processor's cache. The frames are not validated yet.</summary>
+    /// <param name="frames">Requests without their length prefixes.</param>
+    /// <param name="first">The index of the next one.</param>
+    public void Prefetch(IReadOnlyList<ReadOnlyMemory<byte>> frames, int first)
+    {
+        const int PathAt = RequestHeader.Size + sizeof(int);
+        for (int i = first, end = Math.Min(frames.Count, first + NodePrefetcher.BatchSize); i < end; i++)
+        {
+            // The path is followed only by the watch flag.
+            var frame = frames[i].Span;
+            if (frame.Length > PathAt && (OpCode)BinaryPrimitives.ReadInt32BigEndian(frame[sizeof(int)..]) is OpCode.GetData or OpCode.Exists)
+            {
+                _prefetcher.Add(frame[PathAt..^1]);
+            }
+        }
+
+        _prefetcher.Load(state.Tree);
+    }
 
     /// <summary>Executes a read and sends the reply.</summary>
     /// <exception cref="JuteFormatException">The request is malformed. Nothing was sent.</exception>
