@@ -62,17 +62,19 @@ public class ProposalBatchingTests
     }
 
     [Fact]
-    public void Full_batch_is_proposed_without_waiting_for_the_current_round()
+    public void Large_batch_begins_a_second_round_and_only_a_full_batch_a_third()
     {
         SetDisksResponsive(false);
-        for (var i = 0; i < ProposalFlowControl.FullBatchSize; i++)
-        {
-            Set();
-        }
-
+        Set();
+        Times(ProposalFlowControl.OverlapBatchSize - 1, Set);
         Assert.Equal(1, Proposed);
         Set();
-        Assert.Equal(1 + ProposalFlowControl.FullBatchSize, Proposed);
+        Assert.Equal(1 + ProposalFlowControl.OverlapBatchSize, Proposed);
+
+        Times(ProposalFlowControl.FullBatchSize - 1, Set);
+        Assert.Equal(1 + ProposalFlowControl.OverlapBatchSize, Proposed);
+        Set();
+        Assert.Equal(1 + ProposalFlowControl.OverlapBatchSize + ProposalFlowControl.FullBatchSize, Proposed);
     }
 
     [Fact]

@@ -25,6 +25,9 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// <summary>This many proposals are sent at once, even during a round.</summary>
     public const int FullBatchSize = 1_000;
 
+    /// <summary>This many proposals begin a second round during the first one, so that processors and disks work at the same time. The fixed cost of a round is then small compared to that of its transactions.</summary>
+    public const int OverlapBatchSize = 128;
+
     /// <summary>The maximum time in ms for which proposals gather during a round.</summary>
     public const int MaxRoundWait = 3;
 
@@ -40,7 +43,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// <summary>The maximum time in ms for which a round waits for a group. Measured: with 5 ms, clients that mostly read are 8 % slower; with 2 ms, 16 clients that write are 6 % slower.</summary>
     public const int MaxGroupWait = 3;
 
-    /// <summary>Rounds in progress. Measured: with two, 64 sessions that write one request at a time are 10 % slower.</summary>
+    /// <summary>Rounds in progress while few proposals wait. Measured: with two, 64 sessions that write one request at a time are 10 % slower.</summary>
     private const int MaxRounds = 1;
 
     private const int Whole = 1000;
@@ -210,10 +213,19 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
             return false;
         }
 
-        return _moreFollows
-            || (_rounds.Count >= MaxRounds
-                ? Now.Monotonic - _gatheringSince < MaxRoundWait
-                : count < _awaited && Now.Monotonic - _groupWaitSince < MaxGroupWait);
+        if (_moreFollows)
+        {
+            return true;
+        }
+
+        if (count >= OverlapBatchSize && _rounds.Count <= MaxRounds)
+        {
+            return false;
+        }
+
+        return _rounds.Count >= MaxRounds
+            ? Now.Monotonic - _gatheringSince < MaxRoundWait
+            : count < _awaited && Now.Monotonic - _groupWaitSince < MaxGroupWait;
     }
 
     /// <summary>
