@@ -171,9 +171,6 @@ public sealed class ReplicaCore : IZabApplication
     /// <summary>The size of the pending requests of this server's clients, in bytes. Between steps only.</summary>
     public long WaitingBytes => _connections.WaitingBytes;
 
-    /// <summary>The number of pending requests of this server's clients. Between steps only.</summary>
-    public int WaitingCount => _connections.Waiting;
-
     /// <summary>The atomic commit records in the applied state. Between steps only.</summary>
     public IReadOnlyList<TransactionRecordSet> StoredTransactionRecords => _state.TransactionRecordTable.ToArray();
 

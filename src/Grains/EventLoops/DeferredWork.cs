@@ -1,5 +1,3 @@
-using System.Diagnostics;
-
 namespace GrainKeeper.Grains.EventLoops;
 
 /// <summary>
@@ -13,9 +11,6 @@ namespace GrainKeeper.Grains.EventLoops;
 /// </summary>
 public static class DeferredWork
 {
-    /// <summary>How long replies wait for each other: a few slow reads must not delay all other replies.</summary>
-    internal static readonly TimeSpan MaxDelay = TimeSpan.FromMicroseconds(200);
-
     /// <summary>Milliseconds for which a thread writes to no disk after it could not keep up with the work of several event loops.</summary>
     private const int SeveralFor = 100;
 
@@ -35,32 +30,23 @@ public static class DeferredWork
     private static long _noWriteBefore;
 
     [ThreadStatic]
-    private static long _since;
-
-    [ThreadStatic]
     private static bool _defers;
 
     [ThreadStatic]
     private static bool _isBehind;
 
     [ThreadStatic]
-    private static bool _isAlone;
-
-    [ThreadStatic]
     private static object? _last;
 
     /// <summary>Starts to defer work: until <see cref="End"/>, this thread wakes no other thread. What it does until then must be short.</summary>
     /// <param name="isBehind">Whether more input had arrived before the thread finished the previous one.</param>
-    /// <param name="isAlone">Whether only one input has arrived.</param>
     /// <param name="mayWrite">Whether the thread may wait for the disk afterwards: then <see cref="TakeWrite"/> must follow.</param>
-    public static void Begin(bool isBehind = false, bool isAlone = false, bool mayWrite = false)
+    public static void Begin(bool isBehind = false, bool mayWrite = false)
     {
         _isBehind = isBehind;
-        HasSingleInput = isAlone;
         _mayWrite = mayWrite;
         _signals ??= [];
         _outputs ??= [];
-        _since = Stopwatch.GetTimestamp();
         _defers = true;
     }
 
@@ -68,7 +54,6 @@ public static class DeferredWork
     public static void End()
     {
         _defers = false;
-        HasSingleInput = false;
 
         // Before the event loops are awake, because then they would have to send the replies.
         foreach (var output in _outputs!)
@@ -97,13 +82,6 @@ public static class DeferredWork
         var write = _write;
         _write = null;
         return write;
-    }
-
-    /// <summary>Whether the current input is the only one that this thread has received.</summary>
-    internal static bool HasSingleInput
-    {
-        get => _isAlone;
-        private set => _isAlone = value;
     }
 
     /// <summary>Whether this thread cannot keep up with the work of several event loops. Then it must wake them, so that they run in parallel.</summary>
@@ -136,17 +114,11 @@ public static class DeferredWork
     }
 
     /// <summary>Defers flushing an output until this thread has passed on all its inputs.</summary>
-    /// <returns>False when the caller must flush now, because this thread defers nothing or replies have waited for <see cref="MaxDelay"/>.</returns>
+    /// <returns>False when the caller must flush now, because this thread defers nothing.</returns>
     internal static bool TryDefer(IDeferredOutput output)
     {
         if (!_defers)
         {
-            return false;
-        }
-
-        if (Stopwatch.GetElapsedTime(_since) > MaxDelay)
-        {
-            _since = Stopwatch.GetTimestamp();
             return false;
         }
 

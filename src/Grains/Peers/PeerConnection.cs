@@ -29,9 +29,6 @@ internal sealed class PeerConnection : IDisposable
     private const int PartialMessageInterval = 200;
     private const string Replaced = "another connection has replaced the previous one";
 
-    /// <summary>Milliseconds by which silence may be measured too short, so that the timer is not set again for each message.</summary>
-    private const int SilencePrecision = 500;
-
     [ThreadStatic]
     private static List<PeerSocket>? _batch;
 
@@ -292,15 +289,9 @@ internal sealed class PeerConnection : IDisposable
     {
         using var silence = new CancellationTokenSource(silenceLimit, CoalescingTimeProvider.Instance);
         using var either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, silence.Token);
-        var receivedAt = long.MinValue;
         while (true)
         {
-            if (Environment.TickCount64 - SilencePrecision > receivedAt)
-            {
-                receivedAt = Environment.TickCount64;
-                silence.CancelAfter(silenceLimit);
-            }
-
+            silence.CancelAfter(silenceLimit);
             ReadResult result;
             try
             {

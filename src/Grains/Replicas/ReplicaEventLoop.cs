@@ -40,14 +40,8 @@ namespace GrainKeeper.Grains.Replicas;
 /// </remarks>
 internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 {
-    /// <summary>The size of the largest write that is handled inline.</summary>
-    private const int MaxInlineWriteBytes = 4 * 1024;
-
     /// <summary>The maximum number of bytes that are handled inline at a time, because messages for other trees wait on the same thread.</summary>
     private const int MaxInlineBytes = 64 * 1024;
-
-    /// <summary>With more pending client requests, inputs are left to the loop: more of them arrive before it is awake, and one round handles them together.</summary>
-    private const int MaxPendingRequestsInline = 96;
 
     /// <summary>
     /// The maximum number of replies of one step that are written before they are sent. The first of thousands of watchers thus receives its event while those of the last ones are still being written, and a
@@ -72,7 +66,6 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     private ReplicaCore? _core;
     private ReplicaPeers? _peers;
     private ReplicaEffectExecutor? _effects;
-    private int _recentPendingRequests;
     private volatile int _generation;
     private volatile bool _serving;
 
@@ -132,14 +125,10 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     /// <returns>False when the replica has ended.</returns>
     public bool Post(object input) => Queue.Add(input);
 
-    /// <summary>Handles a client's frames inline if this server can answer all of them alone, or if they are one small write and no other request is pending. From any thread.</summary>
+    /// <summary>Handles a client's frames inline if this server can answer all of them alone. From any thread.</summary>
     /// <returns>False when the frames must be queued.</returns>
-    public bool TryHandleInline(ReplicaConnection connection, IReadOnlyList<ReadOnlyMemory<byte>> frames)
-    {
-        var isLocal = LocalRequestClassifier.All(frames);
-        return (isLocal || (DeferredWork.HasSingleInput && frames.Count == 1 && frames[0].Length <= MaxInlineWriteBytes))
-            && TryRunInline((Loop: this, connection.Id, frames, isLocal), static request => request.Loop.TryStepInline(request.Id, request.frames, request.isLocal));
-    }
+    public bool TryHandleInline(ReplicaConnection connection, IReadOnlyList<ReadOnlyMemory<byte>> frames) =>
+        LocalRequestClassifier.All(frames) && TryRunInline((Loop: this, connection.Id, frames), static request => request.Loop.TryStepInline(request.Id, request.frames));
 
     void IDeferredOutput.Flush()
     {
@@ -266,7 +255,6 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _inlineInputs.Clear();
         _stepEffects.Clear();
         _deferredEffects.Clear();
-        _recentPendingRequests = 0;
         Clients.CloseAll("the server stops");
         TransactionLogClient.Close();
         Metrics.Reset();
@@ -458,9 +446,9 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         }
     }
 
-    private bool TryStepInline(ConnectionId connection, IReadOnlyList<ReadOnlyMemory<byte>> frames, bool areLocal)
+    private bool TryStepInline(ConnectionId connection, IReadOnlyList<ReadOnlyMemory<byte>> frames)
     {
-        if (!Clients.Has(connection) || !(areLocal || (_core!.WaitingBytes == 0 && !_loaded!.Storage.IsBusy)))
+        if (!Clients.Has(connection))
         {
             return false;
         }
@@ -484,7 +472,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private bool TryStepQueueInline()
     {
-        if (_recentPendingRequests > MaxPendingRequestsInline || _loaded!.Storage.IsBusy || !Queue.TryTakeAll(_inlineInputs, CanRunInline))
+        if (_loaded!.Storage.IsBusy || !Queue.TryTakeAll(_inlineInputs, CanRunInline))
         {
             return false;
         }
@@ -536,7 +524,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     private void EndInline()
     {
         // Replies wait until the thread has handled its other inputs, and are then sent together.
-        if (DeferredWork.HasSingleInput || !DeferredWork.TryDefer(this))
+        if (!DeferredWork.TryDefer(this))
         {
             Flush(isInline: true);
         }
@@ -573,8 +561,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private void UpdateMetrics()
     {
-        _recentPendingRequests = Math.Max(_core!.WaitingCount, _recentPendingRequests - 1);
-        Metrics.Waiting(_core.WaitingBytes);
+        Metrics.Waiting(_core!.WaitingBytes);
         Metrics.Sample(_core, _loaded!.Storage, Environment.TickCount64);
         if (!_context.IsRoot)
         {

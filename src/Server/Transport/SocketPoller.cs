@@ -8,17 +8,12 @@ namespace GrainKeeper.Silo.Transport;
 /// <summary>
 /// A thread that waits for many sockets and receives from them. The framework's own socket thread passes all received data to the thread pool. For a small request this costs more than the response, and it hides
 /// which data arrived together. Here the reader can continue on this thread (<see cref="SocketInput.RunContinuationsInline"/>), and event loops are woken only after they have received everything that arrived
-/// together. If little data has arrived, this thread then also writes the resulting log records to disk. When such a write takes long, another thread takes over receiving.
+/// together. This thread then also writes the resulting log records to disk. When such a write takes long, another thread takes over receiving.
 /// </summary>
 internal sealed class SocketPoller
 {
     private const int MostAtOnce = 256;
     private const int MostTogether = AioContext.Most;
-
-    /// <summary>
-    /// The time in ms for which the threads for clients do not write to the disk after such a write has delayed other clients.
-    /// </summary>
-    private const int Busy = 100;
 
     // Reads are answered in place by few threads, because more threads hinder each other.
     private static readonly Lazy<SocketPoller[]> All = new(() => [.. Enumerable.Range(0, Math.Clamp(Environment.ProcessorCount / 4, 1, 4)).Select(static _ => new SocketPoller("GK Sockets"))]);
@@ -92,7 +87,6 @@ internal sealed class SocketPoller
 
         // The threads for peers are excluded, because writes wait for their messages.
         var batchSchedulingPolicy = _isOfPeers || _forWriting ? null : _batchSchedulingPolicy ??= new BatchSchedulingPolicy(new LinuxThreadScheduling());
-        var (hasWritten, last, noWriteBefore) = (false, 0L, long.MinValue);
         while (true)
         {
             // If a write to the disk is pending, the loop does not wait: requests that have already arrived are written together with it.
@@ -100,23 +94,14 @@ internal sealed class SocketPoller
             var count = _epoll.Wait(keys, wait: !DeferredWork.HasWrite);
             var isBehind = count > 0 && Stopwatch.GetElapsedTime(begun) < AtOnce;
             batchSchedulingPolicy?.Update(Environment.TickCount64);
-            if (isBehind && hasWritten && !_isOfPeers && (count > 1 || keys[0] != last))
-            {
-                // Other clients have waited for the disk.
-                noWriteBefore = Environment.TickCount64 + Busy;
-            }
-
-            DeferredWork.Begin(isBehind, isAlone: count == 1, mayWrite: _standbyThreadLoop.HasStandby && (_isOfPeers || Environment.TickCount64 >= noWriteBefore));
+            DeferredWork.Begin(isBehind, mayWrite: _standbyThreadLoop.HasStandby);
             for (var i = 0; i < count; i += MostTogether)
             {
                 Serve(keys.AsSpan(i, Math.Min(count - i, MostTogether)));
             }
 
             DeferredWork.End();
-            last = count > 0 ? keys[0] : last;
-            var write = DeferredWork.TakeWrite();
-            hasWritten = write is not null;
-            if (write is not null && !_standbyThreadLoop.RunBlocking(write))
+            if (DeferredWork.TakeWrite() is { } write && !_standbyThreadLoop.RunBlocking(write))
             {
                 while (DeferredWork.TakeWrite() is { } rest)
                 {

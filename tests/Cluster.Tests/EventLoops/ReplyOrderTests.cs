@@ -1,6 +1,5 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using System.Diagnostics;
 using System.Net;
 using System.Text;
 using GrainKeeper.Cluster.Tests.Ensembles;
@@ -76,25 +75,6 @@ public sealed class ReplyOrderTests
         Assert.Equal(2, Xid(await watchers[^1].TakeAsync()));
         Assert.All(watchers, w => Assert.Equal(0, w.Count));
         Assert.True(watchers.Min(w => w.FlushedAt) < watchers.Max(w => w.WrittenAt), "no event was flushed before all watchers had been written to");
-    }
-
-    [Fact]
-    public void Flush_is_no_longer_deferred_after_the_maximum_delay()
-    {
-        var output = new CountingOutput();
-        Assert.False(DeferredWork.TryDefer(output));
-        DeferredWork.Begin();
-
-        // Spins instead of using the runtime's waits: their clock ticks every few milliseconds, so that a wait of 1 ms may end immediately.
-        var begun = Stopwatch.GetTimestamp();
-        while (Stopwatch.GetElapsedTime(begun) <= DeferredWork.MaxDelay)
-        {
-            Thread.SpinWait(100);
-        }
-
-        Assert.False(DeferredWork.TryDefer(output));
-        DeferredWork.End();
-        Assert.Equal(0, output.Flushes);
     }
 
     private static async Task<IReplicaConnections> StartAsync(MiniCluster cluster)
