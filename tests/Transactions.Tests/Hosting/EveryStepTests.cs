@@ -71,7 +71,7 @@ public sealed class EveryStepTests(ITestOutputHelper output)
         var id = await rig.AllotAsync();
         var request = TransactionHostHarness.Request(protocol, ("a", -30), ("b", 10), ("c", 20));
         var reported = rig.Home.Submissions.SubmitAsync(id, request, 20_000);
-        await Task.WhenAny(dead.Task, CalmAsync(rig, reported));
+        await await Task.WhenAny(dead.Task, WaitForLastStepAsync(rig, protocol, reported, dead.Task));
         lock (gate)
         {
             // No further crashes from here on.
@@ -100,9 +100,16 @@ public sealed class EveryStepTests(ITestOutputHelper output)
         return dead.Task.IsCompleted;
     }
 
-    private static async Task CalmAsync(TransactionHostHarness rig, Task reported)
+    private static async Task WaitForLastStepAsync(TransactionHostHarness rig, CommitProtocol protocol, Task reported, Task crashed)
     {
         await reported;
         await rig.WaitUntilIdleAsync();
+        if (protocol == CommitProtocol.PaxosCommit)
+        {
+            // Acceptors store the decision only after all participants have finished.
+            var acceptor = TransactionRole.Acceptor(1).ToString();
+            await Eventually.Is(
+                async () => crashed.IsCompleted || (await rig["acceptor 1"].ListAsync(1000)).Any(s => s.Party == acceptor && s.Finished), "the decision in the log of acceptor 1");
+        }
     }
 }
