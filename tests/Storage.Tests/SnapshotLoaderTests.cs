@@ -51,6 +51,20 @@ public sealed class SnapshotLoaderTests
         Assert.Equal(offset, loader.Offset);
     }
 
+    [Fact]
+    public void Slice_that_the_second_thread_rejects_is_reported_with_its_position()
+    {
+        // The second thread validates the ACLs. Many slices follow, so the first thread must not keep waiting for it.
+        const int Slice = 12;
+        var damaged = (byte[])Slices[Slice].Clone();
+        damaged.AsSpan(damaged.AsSpan().IndexOf(AclList.ReadOnly.Encoded), AclList.ReadOnly.Encoded.Length).Fill(0xff);
+        var offset = Write([.. Slices[..Slice], damaged, .. Slices[(Slice + 1)..]])[Slice];
+        using var reader = SnapshotFileReader.Open(_files, File);
+        var loader = new SnapshotLoader(reader, new ReplicaState().BeginRestore());
+        Assert.Throws<FormatException>(loader.Load);
+        Assert.Equal(offset, loader.Offset);
+    }
+
     private static ReplicaState CreateState()
     {
         var random = new Random(1);

@@ -42,7 +42,7 @@ internal sealed partial class NodeStore
     /// <summary>The size in bytes of all node arrays, including free entries.</summary>
     public long ReservedBytes => _paths.ReservedBytes + _nodes.Bytes + _changed.ReservedBytes + _specials.ReservedBytes + _values.ReservedBytes;
 
-    /// <summary>Whether one thread may call <see cref="SetData"/> for existing nodes while another one adds and links nodes, and sets their other values. The two use different fields.</summary>
+    /// <summary>Whether one thread may call <see cref="SetData(DecodedTreeSlice)"/> for existing nodes while another one adds and links nodes, and sets their other values. The two use different fields.</summary>
     public bool CanSetDataConcurrently => _nodes.IsStable;
 
     public ReferenceCountedAclCache Acls => _acls;
@@ -228,22 +228,21 @@ internal sealed partial class NodeStore
     /// <param name="index">The node.</param>
     /// <param name="data">The data, which is copied. It must not belong to a node of this store.</param>
     /// <param name="isNull">Whether the data is null rather than empty.</param>
-    public void SetData(int index, ReadOnlySpan<byte> data, bool isNull)
-    {
-        ref var node = ref _nodes[index];
-        var before = node.DataLength;
-        _dataBytes += data.Length - before;
-        if (before == 0 || data.IsEmpty || !_values.TryReplace(node.Data, before, data))
-        {
-            if (before > 0 && _values.Remove(node.Data, before) is >= 0 and var moved)
-            {
-                _nodes[moved].Data = node.Data;
-            }
+    public void SetData(int index, ReadOnlySpan<byte> data, bool isNull) => _dataBytes += ReplaceData(_nodes, _values, index, data, isNull);
 
-            node.Data = data.IsEmpty ? 0 : _values.Add(data, index);
+    /// <summary>Sets the data of the nodes of a slice, which must have their <see cref="DecodedNode.Index"/>.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public void SetData(DecodedTreeSlice slice)
+    {
+        // The loop uses no field of this object: its cache line would move between this processor and the one that adds nodes.
+        var (nodes, values, growth) = (_nodes, _values, 0L);
+        var bytes = slice.Bytes;
+        foreach (ref var node in slice.Nodes)
+        {
+            growth += ReplaceData(nodes, values, node.Index, bytes.Slice(node.DataStart, Math.Max(node.DataLength, 0)), isNull: node.DataLength < 0);
         }
 
-        node.NullableLength = isNull ? -1 : data.Length;
+        _dataBytes += growth;
     }
 
     /// <summary>Sets the ACL of a node by its number in <see cref="Acls"/>.</summary>
@@ -372,6 +371,25 @@ internal sealed partial class NodeStore
         }
 
         return None;
+    }
+
+    /// <returns>The number of bytes by which the data has grown.</returns>
+    private static int ReplaceData(ChunkedArray<TreeNode> nodes, ValueArena values, int index, ReadOnlySpan<byte> data, bool isNull)
+    {
+        ref var node = ref nodes[index];
+        var before = node.DataLength;
+        if (before == 0 || data.IsEmpty || !values.TryReplace(node.Data, before, data))
+        {
+            if (before > 0 && values.Remove(node.Data, before) is >= 0 and var moved)
+            {
+                nodes[moved].Data = node.Data;
+            }
+
+            node.Data = data.IsEmpty ? 0 : values.Add(data, index);
+        }
+
+        node.NullableLength = isNull ? -1 : data.Length;
+        return data.Length - before;
     }
 
     private void Free(int index)

@@ -1,7 +1,6 @@
+using System.Numerics;
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
 
@@ -13,29 +12,27 @@ namespace GrainKeeper.Core.Tree;
 /// <remarks>The methods that run for each node are compiled with optimizations at once. During a server's start, the runtime would do that only after seconds.</remarks>
 public sealed class TreeStateWriter
 {
-    /// <summary>The number of nodes that are decoded before any of them is added, so that the cache misses of their searches overlap.</summary>
+    /// <summary>The number of nodes whose searches are prefetched together, so that their cache misses overlap.</summary>
     private const int BatchSize = 32;
-    private const int BatchPathBytes = 16 * 1024;
 
     private readonly NodeStore _store = new();
-    private readonly DecodedNode[] _batch = new DecodedNode[BatchSize];
-    private readonly uint[] _hashes = new uint[BatchSize];
     private readonly List<int> _unlinked = [];
     private readonly List<int> _sliceAcls = [];
-    private List<NodeData> _data = [];
-    private List<NodeData> _previousData = [];
 
-    // The paths of the batch, one after the other. The last decoded path is the base of the next one.
-    private byte[] _paths = new byte[256];
-    private int _pathStart;
-    private int _pathLength;
+    // The slices whose data is not copied yet, oldest first.
+    private readonly Queue<DecodedTreeSlice> _pending = new();
+    private readonly Stack<DecodedTreeSlice> _spare = new();
+    private bool _canDefer;
+
+    private byte[] _path = [];
     private int _lastParent;
-    private ulong _read;
+    private ulong _decoded;
     private NodeCountEstimator _forecast;
     private bool _rootSeen;
-    private bool _last;
     private bool _completed;
-    private Zxid _fuzzyUntil;
+
+    // Null until the last slice.
+    private Zxid? _fuzzyUntil;
 
     /// <summary>Announces the approximate size of all slices in bytes.</summary>
     public void Expect(long bytes) => _forecast = new NodeCountEstimator(bytes);
@@ -44,82 +41,24 @@ public sealed class TreeStateWriter
     /// <exception cref="FormatException">The bytes are not a valid slice, or follow the last one. The writer cannot be used afterwards.</exception>
     public void Write(ReadOnlySpan<byte> slice)
     {
-        AddNodes(slice);
-        SetData(_data, slice);
+        AddNodes(Decode(slice), _forecast.Estimate((long)_decoded));
+        CopyData();
+        _canDefer = _store.CanSetDataConcurrently;
     }
 
-    /// <summary>Adds the next slice, but may leave it to the caller to copy the data of its nodes; see <see cref="Zab.IStateWriter.BeginWrite"/>.</summary>
-    internal Action? BeginWrite(ReadOnlyMemory<byte> slice)
+    /// <summary>Decodes the next slice, and may leave it to the caller to add its nodes; see <see cref="Zab.IStateWriter.BeginWrite"/>. A later call copies their data.</summary>
+    internal Action? BeginWrite(ReadOnlySpan<byte> slice)
     {
-        (_data, _previousData) = (_previousData, _data);
-        AddNodes(slice.Span);
-        var data = _data;
-        if (_store.CanSetDataConcurrently)
+        if (!_canDefer)
         {
-            return () => SetData(data, slice.Span);
+            Write(slice);
+            return null;
         }
 
-        SetData(data, slice.Span);
-        return null;
-    }
-
-    /// <summary>Adds the nodes of a slice without their data, and lists the positions of the data in <see cref="_data"/>.</summary>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private void AddNodes(ReadOnlySpan<byte> slice)
-    {
-        if (_last)
-        {
-            throw new FormatException("a slice of the tree follows the last one");
-        }
-
-        var reader = new CompactReader(slice);
-        var section = reader.Byte("section");
-        var format = reader.Byte("format");
-        if (section != TreeStateReader.Section || format != TreeSliceFormat.Format)
-        {
-            throw new FormatException(
-                $"a slice of section {section}, format {format} is not a tree's (section {TreeStateReader.Section}, format {TreeSliceFormat.Format})");
-        }
-
-        _store.Reserve(_forecast.Estimate((long)_read));
-        _forecast.AddBytes(slice.Length);
-        _sliceAcls.Clear();
-        _data.Clear();
-        _pathLength = 0;
-        long czxid = 0, ctime = 0;
-        var count = 0;
-        while (reader.Unsigned("path length") is var suffix && suffix != 0)
-        {
-            _hashes[count] = PathHash.Of(ReadPath(ref reader, suffix - 1, count == 0 ? 0 : _pathStart + _pathLength));
-            ReadNode(ref reader, ref czxid, ref ctime, ref _batch[count]);
-            if (++count == BatchSize || _pathStart + _pathLength > BatchPathBytes)
-            {
-                AddBatch(count);
-                count = 0;
-            }
-        }
-
-        AddBatch(count);
-        _sliceAcls.ForEach(_store.Acls.Release);
-        var end = reader.Byte("end of slice");
-        if (end > TreeSliceFormat.Last)
-        {
-            throw new FormatException($"end mark {end} of a slice is not known");
-        }
-
-        _last = end == TreeSliceFormat.Last;
-        if (_last)
-        {
-            var written = reader.Unsigned("number of nodes");
-            if (written != _read)
-            {
-                throw new FormatException($"{_read} nodes were read, {written} were written: slices are missing or duplicated");
-            }
-
-            _fuzzyUntil = new Zxid(reader.Fixed64("end of the copy"));
-        }
-
-        reader.ExpectEnd("the slice");
+        CopyData();
+        var decoded = Decode(slice);
+        var expectedNodes = _forecast.Estimate((long)_decoded);
+        return () => AddNodes(decoded, expectedNodes);
     }
 
     /// <summary>Returns the tree, applied up to <paramref name="zxid"/>. It becomes exact when the log is applied up to its <see cref="DataTree.FuzzyUntil"/>.</summary>
@@ -128,12 +67,14 @@ public sealed class TreeStateWriter
     public DataTree Complete(Zxid zxid)
     {
         Invariant.That(!_completed, "a tree is completed twice");
-        if (!_last || !_rootSeen)
+        if (_fuzzyUntil is null || !_rootSeen)
         {
-            throw new FormatException(_last ? "the copy of the tree has no root" : "the last slice of the tree is missing");
+            throw new FormatException(_fuzzyUntil is null ? "the last slice of the tree is missing" : "the copy of the tree has no root");
         }
 
         _completed = true;
+        CopyData();
+        Invariant.That(_pending.Count == 0, "a tree is completed before all its nodes are added");
         var orphans = new List<int>();
         foreach (var index in _unlinked)
         {
@@ -144,99 +85,80 @@ public sealed class TreeStateWriter
         }
 
         orphans.ForEach(_store.RemoveSubtree);
-        return new DataTree(_store, zxid, _fuzzyUntil);
+        return new DataTree(_store, zxid, _fuzzyUntil.Value);
     }
 
-    /// <summary>Decodes a path to a position of <see cref="_paths"/>.</summary>
+    private DecodedTreeSlice Decode(ReadOnlySpan<byte> slice)
+    {
+        if (_fuzzyUntil is not null)
+        {
+            throw new FormatException("a slice of the tree follows the last one");
+        }
+
+        var decoded = _spare.TryPop(out var spare) ? spare : new DecodedTreeSlice();
+        decoded.Decode(slice);
+        _decoded += (ulong)decoded.Nodes.Length;
+        if (decoded.End is var (written, fuzzyUntil))
+        {
+            _fuzzyUntil = written == _decoded ? fuzzyUntil : throw new FormatException($"{_decoded} nodes were read, {written} were written: slices are missing or duplicated");
+        }
+
+        _forecast.AddBytes(slice.Length);
+        _pending.Enqueue(decoded);
+        return decoded;
+    }
+
+    /// <summary>Adds the nodes of a slice without their data.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private ReadOnlySpan<byte> ReadPath(ref CompactReader reader, ulong suffixLength, int start)
+    private void AddNodes(DecodedTreeSlice slice, long expectedNodes)
     {
-        var shared = reader.Unsigned("shared length of a path");
-        if (shared > (ulong)_pathLength || suffixLength > (ulong)reader.Remaining)
+        _store.Reserve(expectedNodes);
+        if (_path.Length < slice.MaxPathLength)
         {
-            throw new FormatException($"a path of {shared} shared and {suffixLength} own bytes before offset {reader.Position} is impossible");
+            _path = new byte[slice.MaxPathLength];
         }
 
-        var suffix = reader.Raw((int)suffixLength, "path");
-        var length = (int)shared + suffix.Length;
-        if (start + length > _paths.Length)
+        _sliceAcls.Clear();
+        foreach (var acl in slice.Acls)
         {
-            Array.Resize(ref _paths, (start + length) * 2);
+            // The slice holds a reference: an earlier node may replace the last other use of this ACL.
+            _sliceAcls.Add(_store.Acls.Intern(slice.Bytes[acl]));
+            _store.Acls.Acquire(_sliceAcls[^1]);
         }
 
-        var path = _paths.AsSpan(start, length);
-        _paths.AsSpan(_pathStart, (int)shared).CopyTo(path);
-        suffix.CopyTo(path[(int)shared..]);
-        (_pathStart, _pathLength) = (start, length);
-        return length == 0 || path[0] != (byte)'/' || (length > 1 && path[^1] == (byte)'/')
-            ? throw new FormatException($"the path before offset {reader.Position} does not begin with a slash, or ends with one")
-            : path;
+        var nodes = slice.Nodes;
+        var hashes = slice.Hashes;
+        var suffixes = slice.Suffixes;
+        for (var i = 0; i < nodes.Length; i++)
+        {
+            if (i % BatchSize == 0)
+            {
+                _store.Prefetch(hashes[i..Math.Min(i + BatchSize, nodes.Length)]);
+            }
+
+            ref var node = ref nodes[i];
+            var path = _path.AsSpan(0, node.PathLength);
+            var suffix = path[node.SharedLength..];
+            suffixes[..suffix.Length].CopyTo(suffix);
+            suffixes = suffixes[suffix.Length..];
+            node.Index = FindOrAdd(path, hashes[i]);
+            _store.SetAcl(node.Index, _sliceAcls[node.Acl]);
+            _store.SetKind(node.Index, node.Kind, node.Lifetime);
+            _store.SetStat(node.Index, node.Stat);
+        }
+
+        _sliceAcls.ForEach(_store.Acls.Release);
+        slice.IsAdded = true;
     }
 
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private void ReadNode(ref CompactReader reader, ref long czxid, ref long ctime, ref DecodedNode node)
+    /// <summary>Copies the data of the slices whose nodes are added.</summary>
+    private void CopyData()
     {
-        var kind = (NodeKind)reader.Byte("node kind");
-        if (kind > NodeKind.Ttl)
+        while (_pending.TryPeek(out var slice) && slice.IsAdded)
         {
-            throw new FormatException($"node kind {(int)kind} before offset {reader.Position} is not known");
+            _store.SetData(slice);
+            _spare.Push(_pending.Dequeue());
         }
-
-        (node.PathStart, node.PathLength, node.Kind) = (_pathStart, _pathLength, kind);
-        node.Lifetime = kind is NodeKind.Ephemeral or NodeKind.Ttl ? reader.Fixed64("owner or time to live") : 0;
-        var data = reader.NullableBytes("data", out var isNull);
-        (node.DataStart, node.DataLength) = (reader.Position - data.Length, isNull ? -1 : data.Length);
-        node.Acl = ReadAcl(ref reader);
-        czxid = unchecked(czxid + reader.Signed("czxid"));
-        var mzxid = unchecked(czxid + reader.Signed("mzxid"));
-        var pzxid = unchecked(czxid + reader.Signed("pzxid"));
-        ctime = unchecked(ctime + reader.Signed("ctime"));
-        var mtime = unchecked(ctime + reader.Signed("mtime"));
-        var (version, cversion, aversion) = (reader.Signed32("version"), reader.Signed32("cversion"), reader.Signed32("aversion"));
-        node.Stat = new PersistedStat(czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion);
-    }
-
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private void AddBatch(int count)
-    {
-        _store.Prefetch(_hashes.AsSpan(0, count));
-        for (var i = 0; i < count; i++)
-        {
-            ref var node = ref _batch[i];
-            var index = FindOrAdd(_paths.AsSpan(node.PathStart, node.PathLength), _hashes[i]);
-            _store.SetAcl(index, node.Acl);
-            _store.SetKind(index, node.Kind, node.Lifetime);
-            _store.SetStat(index, node.Stat);
-            _data.Add(new NodeData(index, node.DataStart, node.DataLength));
-        }
-
-        _read += (ulong)count;
-    }
-
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private void SetData(List<NodeData> nodes, ReadOnlySpan<byte> slice)
-    {
-        foreach (var (index, start, length) in CollectionsMarshal.AsSpan(nodes))
-        {
-            _store.SetData(index, slice.Slice(start, Math.Max(length, 0)), isNull: length < 0);
-        }
-    }
-
-    private int ReadAcl(ref CompactReader reader)
-    {
-        var number = reader.Unsigned("ACL number");
-        if (number == 0)
-        {
-            // The slice holds a reference: an earlier node of the batch may replace the last other use of this ACL.
-            var id = _store.Acls.Intern(reader.Bytes("ACL"));
-            _store.Acls.Acquire(id);
-            _sliceAcls.Add(id);
-            return id;
-        }
-
-        return number <= (ulong)_sliceAcls.Count
-            ? _sliceAcls[(int)number - 1]
-            : throw new FormatException($"ACL number {number} before offset {reader.Position} exceeds the {_sliceAcls.Count} of the slice");
     }
 
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
@@ -272,22 +194,6 @@ public sealed class TreeStateWriter
         _store.Link(parent, index);
         return true;
     }
-
-    /// <summary>The position of a node's data in its slice. The length is −1 if the data is null.</summary>
-    private readonly record struct NodeData(int Index, int Start, int Length);
-
-    /// <summary>A node of the batch. Its path is in <see cref="_paths"/>, its data in the slice.</summary>
-    private struct DecodedNode
-    {
-        public int PathStart;
-        public int PathLength;
-        public int DataStart;
-        public int DataLength;
-        public int Acl;
-        public NodeKind Kind;
-        public long Lifetime;
-        public PersistedStat Stat;
-    }
 }
 
 /// <summary>
@@ -297,7 +203,7 @@ public sealed class TreeStateWriter
 /// <param name="expected">The approximate size of all slices in bytes.</param>
 internal struct NodeCountEstimator(long expected)
 {
-    private const int MostForeseen = 8;
+    private const int StepBits = 3;
     private long _taken;
 
     /// <summary>Counts the bytes of a slice.</summary>
@@ -305,6 +211,14 @@ internal struct NodeCountEstimator(long expected)
 
     /// <summary>The estimated total number of nodes, or 0 if no estimate is possible.</summary>
     /// <param name="nodes">The number of nodes in the bytes counted so far.</param>
-    public readonly long Estimate(long nodes) =>
-        _taken > 0 && _taken < expected ? (long)Math.Min(nodes * ((double)expected / _taken), nodes * (double)MostForeseen) : 0;
+    public readonly long Estimate(long nodes)
+    {
+        if (nodes == 0 || _taken >= expected)
+        {
+            return 0;
+        }
+
+        // While the total is too far away, the next power of 8 is returned: few large steps are cheaper than many small ones.
+        return _taken << StepBits >= expected ? (long)(nodes * ((double)expected / _taken)) : 1L << (((BitOperations.Log2((ulong)nodes) / StepBits) + 1) * StepBits);
+    }
 }

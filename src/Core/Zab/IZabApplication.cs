@@ -91,12 +91,13 @@ public interface IStateWriter
 
     /// <summary>Adds the next slice like <see cref="Write"/>, but may leave a part of the work to another thread.</summary>
     /// <returns>
-    /// The remaining work, or null. It needs the slice, and may run during the next call of this method. It must have ended before any other call, and before the remaining work of the next slice begins.
+    /// The remaining work, or null. It may run during later calls of this method, and may throw <see cref="FormatException"/> too. It must have ended before the remaining work of the next slice begins,
+    /// and before any other method is called. The slice occupies memory until then.
     /// </returns>
     /// <exception cref="FormatException">The slice is malformed. The state cannot be completed.</exception>
-    Action? BeginWrite(ReadOnlyMemory<byte> slice)
+    Action? BeginWrite(ReadOnlySpan<byte> slice)
     {
-        Write(slice.Span);
+        Write(slice);
         return null;
     }
 

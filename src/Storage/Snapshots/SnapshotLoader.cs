@@ -1,24 +1,22 @@
-using System.Buffers;
+using System.Collections.Concurrent;
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Storage.Snapshots;
 
-/// <summary>
-/// Passes the slices of a snapshot to a state. A large snapshot is loaded by two threads in lockstep: while the caller's thread begins a slice, the second one finishes the previous slice and reads the next.
-/// </summary>
+/// <summary>Passes the slices of a snapshot to a state. A large snapshot is loaded by two threads: the caller's thread reads and begins each slice, and the second one finishes it.</summary>
 internal sealed class SnapshotLoader(SnapshotFileReader reader, IStateWriter writer)
 {
     /// <summary>For a smaller file, a second thread saves less than some milliseconds.</summary>
     public const long LargeSnapshot = 4 << 20;
 
-    private ArrayBufferWriter<byte> _next = new();
-    private bool _hasNext;
-    private Action? _unfinished;
-    private ExceptionDispatchInfo? _failure;
-    private bool _hasEnded;
+    /// <summary>The number of slices that may wait for the second thread, so that a short delay of one thread does not stop the other.</summary>
+    private const int MaxWaitingSlices = 8;
 
-    /// <summary>The position in the file of the slice that the state has received last.</summary>
+    private volatile ExceptionDispatchInfo? _failure;
+    private long _failureOffset;
+
+    /// <summary>The position in the file of the slice that the state has rejected.</summary>
     public long Offset { get; private set; } = reader.Offset;
 
     /// <summary>Passes all slices. No other thread uses the reader or the state after the method has returned or thrown.</summary>
@@ -41,66 +39,45 @@ internal sealed class SnapshotLoader(SnapshotFileReader reader, IStateWriter wri
 
     private void LoadWithTwoThreads()
     {
-        FinishAndRead();
-        using var step = new Barrier(2);
-        var helper = new Thread(() => Help(step)) { IsBackground = true, Name = "GK Snapshot" };
+        using var waiting = new BlockingCollection<(Action Finish, long Offset)>(MaxWaitingSlices);
+        var helper = new Thread(() => FinishSlices(waiting)) { IsBackground = true, Name = "GK Snapshot" };
         helper.Start();
         try
         {
-            var current = new ArrayBufferWriter<byte>();
-            while (_hasNext)
+            for (; _failure is null && reader.TryReadSlice(out var slice); Offset = reader.Offset)
             {
-                (current, _next) = (_next, current);
-                var end = reader.Offset;
-                step.SignalAndWait();
-                Action? unfinished;
-                try
+                if (writer.BeginWrite(slice) is { } finish)
                 {
-                    unfinished = writer.BeginWrite(current.WrittenMemory);
+                    waiting.Add((finish, Offset));
                 }
-                finally
-                {
-                    step.SignalAndWait();
-                }
-
-                _failure?.Throw();
-                (_unfinished, Offset) = (unfinished, end);
             }
         }
         finally
         {
-            _hasEnded = true;
-            step.SignalAndWait();
+            waiting.CompleteAdding();
             helper.Join();
         }
 
-        _unfinished?.Invoke();
-    }
-
-    private void Help(Barrier step)
-    {
-        for (step.SignalAndWait(); !_hasEnded; step.SignalAndWait())
+        if (_failure is { } failure)
         {
-            try
-            {
-                FinishAndRead();
-            }
-            catch (Exception e)
-            {
-                _failure = ExceptionDispatchInfo.Capture(e);
-            }
-
-            step.SignalAndWait();
+            Offset = _failureOffset;
+            failure.Throw();
         }
     }
 
-    /// <summary>Finishes the previous slice, and reads the next one into its buffer.</summary>
-    private void FinishAndRead()
+    private void FinishSlices(BlockingCollection<(Action Finish, long Offset)> waiting)
     {
-        _unfinished?.Invoke();
-        _next.ResetWrittenCount();
-        _hasNext = reader.TryReadSlice(out var slice);
-        slice.CopyTo(_next.GetSpan(slice.Length));
-        _next.Advance(slice.Length);
+        // After a failure the slices are still taken, because the other thread may be waiting for room.
+        foreach (var (finish, offset) in waiting.GetConsumingEnumerable().Where(_ => _failure is null))
+        {
+            try
+            {
+                finish();
+            }
+            catch (Exception e)
+            {
+                (_failureOffset, _failure) = (offset, ExceptionDispatchInfo.Capture(e));
+            }
+        }
     }
 }

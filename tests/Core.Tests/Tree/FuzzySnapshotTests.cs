@@ -138,8 +138,11 @@ public class FuzzySnapshotTests
         AssertSame(tree, Restore(slices, Zxid.Zero), seed: 0);
     }
 
-    [Fact]
-    public void Data_that_is_copied_a_slice_later_is_that_of_the_last_node_with_the_path()
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    [InlineData(9)]
+    public void Data_that_is_copied_later_is_that_of_the_last_node_with_the_path(int waitingSlices)
     {
         const int Nodes = 6_000;
         var tree = new DataTree();
@@ -161,15 +164,22 @@ public class FuzzySnapshotTests
         }
 
         var writer = new TreeStateWriter();
-        var (unfinished, deferred) = (default(Action), 0);
+        var (unfinished, deferred) = (new Queue<Action>(), 0);
         foreach (var slice in slices)
         {
-            var next = writer.BeginWrite(slice);
-            unfinished?.Invoke();
-            (unfinished, deferred) = (next, deferred + (next is null ? 0 : 1));
+            if (writer.BeginWrite(slice) is { } finish)
+            {
+                unfinished.Enqueue(finish);
+                deferred++;
+            }
+
+            if (unfinished.Count > waitingSlices)
+            {
+                unfinished.Dequeue()();
+            }
         }
 
-        unfinished?.Invoke();
+        unfinished.ToList().ForEach(finish => finish());
         Assert.InRange(deferred, 10, slices.Count - 10);
         var restored = writer.Complete(reader.Zxid);
         Assert.Equal(TreeText.Of(Restore(slices, reader.Zxid)), TreeText.Of(restored));

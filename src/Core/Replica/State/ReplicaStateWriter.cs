@@ -53,14 +53,14 @@ internal sealed class ReplicaStateWriter(ReplicaState target) : IStateWriter
         }
     }
 
-    public Action? BeginWrite(ReadOnlyMemory<byte> slice)
+    public Action? BeginWrite(ReadOnlySpan<byte> slice)
     {
-        if (slice.Span is [TreeStateReader.Section, ..])
+        if (slice is [TreeStateReader.Section, ..])
         {
             return _tree.BeginWrite(slice);
         }
 
-        Write(slice.Span);
+        Write(slice);
         return null;
     }
 
