@@ -13,7 +13,8 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// </para>
 /// <para>
 /// Proposals are prepared when their requests arrive, but sent in <i>rounds</i>: one write of each log, one message to each learner and one acknowledgement from it, however many transactions it has. So proposals that
-/// are prepared during a round begin the next one together, which costs a fraction of the work under load. When no round is in progress, a proposal never waits.
+/// are prepared during a round begin the next one together, which costs a fraction of the work under load. As soon as they are <see cref="OverlapBatchSize"/>, they begin a second round.
+/// When no round is in progress, a proposal never waits.
 /// </para>
 /// <para>
 /// There is one exception. When many clients write one request at a time, the clients of a committed round send their next writes a moment later. So from <see cref="MinGroupSize"/> writes on, the next round waits
