@@ -87,12 +87,15 @@ internal sealed class SocketPoller
 
         // The threads for peers are excluded, because writes wait for their messages.
         var batchSchedulingPolicy = _isOfPeers || _forWriting ? null : _batchSchedulingPolicy ??= new BatchSchedulingPolicy(new LinuxThreadScheduling());
+        var busyPollingPolicy = batchSchedulingPolicy is null ? null : new BusyPollingPolicy();
         while (true)
         {
             // If a write to the disk is pending, the loop does not wait: requests that have already arrived are written together with it.
             var begun = Stopwatch.GetTimestamp();
-            var count = _epoll.Wait(keys, wait: !DeferredWork.HasWrite);
-            var isBehind = count > 0 && Stopwatch.GetElapsedTime(begun) < AtOnce;
+            var count = DeferredWork.HasWrite ? _epoll.Wait(keys, wait: false) : Wait(keys, pollUntil: busyPollingPolicy is { ShouldPoll: true } ? begun + BusyPollingPolicy.ShortWait : 0);
+            var ended = Stopwatch.GetTimestamp();
+            var isBehind = count > 0 && Stopwatch.GetElapsedTime(begun, ended) < AtOnce;
+            busyPollingPolicy?.OnWaitEnded(keys.AsSpan(0, count), ended - begun);
             batchSchedulingPolicy?.Update(Environment.TickCount64);
             DeferredWork.Begin(isBehind, mayWrite: _standbyThreadLoop.HasStandby);
             for (var i = 0; i < count; i += MostTogether)
@@ -111,6 +114,23 @@ internal sealed class SocketPoller
                 return;
             }
         }
+    }
+
+    /// <summary>Waits until a socket is ready, without sleeping before a <see cref="Stopwatch"/> timestamp; 0 for none.</summary>
+    private int Wait(Span<long> keys, long pollUntil)
+    {
+        while (pollUntil != 0 && Stopwatch.GetTimestamp() < pollUntil)
+        {
+            if (_epoll.Wait(keys, wait: false) is > 0 and var count)
+            {
+                return count;
+            }
+
+            // The client may be waiting for this processor.
+            Thread.Yield();
+        }
+
+        return _epoll.Wait(keys);
     }
 
     private void Serve(ReadOnlySpan<long> keys)
