@@ -9,6 +9,7 @@ using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Trees;
@@ -22,6 +23,9 @@ namespace GrainKeeper.Grains.Standby;
 internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, IDisposable
 {
     private static readonly TimeSpan MonitorInterval = TimeSpan.FromMilliseconds(250);
+
+    /// <summary>The interval without a pair. It is long enough to share a wake-up with other timers.</summary>
+    private static readonly TimeSpan UnpairedInterval = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(5);
 
     /// <summary>Shorter than the patience of administrators' tools.</summary>
@@ -272,7 +276,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     {
         while (!_stopping.IsCancellationRequested)
         {
-            await Task.Delay(MonitorInterval, _stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            var interval = _trees.Standby.IsPaired ? MonitorInterval : UnpairedInterval;
+            await Task.Delay(interval, CoalescingTimeProvider.Instance, _stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (!_trees.Standby.IsPaired || _stopping.IsCancellationRequested)
             {
                 continue;

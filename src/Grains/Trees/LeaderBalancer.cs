@@ -4,6 +4,7 @@ using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Balance;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;
 using Microsoft.Extensions.Logging;
@@ -66,7 +67,7 @@ internal sealed class LeaderBalancer : ILifecycleParticipant<ISiloLifecycle>, ID
         {
             while (true)
             {
-                await Task.Delay(interval, _stopping.Token);
+                await Task.Delay(interval, CoalescingTimeProvider.Instance, _stopping.Token);
                 var configuration = _ensemble.Quorum;
                 var seats = await LookAsync(configuration);
                 if (_balance.Evaluate(configuration, seats, Environment.TickCount64) is { } move)

@@ -43,6 +43,8 @@ public static class MembershipExtensions
         // With this time provider, Orleans' timers with periods of a second or more do not wake threads of their own.
         services.AddKeyedSingleton<TimeProvider>(TimeProviderNames.Messaging, CoalescingTimeProvider.Instance);
         services.AddKeyedSingleton<TimeProvider>(TimeProviderNames.SystemTimers, CoalescingTimeProvider.Instance);
+        services.AddKeyedSingleton<TimeProvider>(TimeProviderNames.ActivationManagement, CoalescingTimeProvider.Instance);
+        services.AddKeyedSingleton<TimeProvider>(TimeProviderNames.GrainDirectory, CoalescingTimeProvider.Instance);
         services.AddSingleton<IPeerRegistry>(s => new PeerRegistry(
             s.GetService<EnsembleMembershipTable>(), s.GetRequiredService<IClusterMembershipService>(), s.GetRequiredService<ServerSiloMap>(), s));
         services.AddSingleton(s => new PeerTransport(configuration.Self, s.GetService<GrainKeeperServerOptions>()?.Peers ?? new PeerLinkOptions(), s.GetRequiredService<ILogger<PeerTransport>>()));
