@@ -105,7 +105,8 @@ class ServersBlock(CurveBlock):
                 with Ensemble(setting, recorder.side, n) as ensemble:
                     recorder.version = ensemble.version
                     load_keys(setting, ensemble)
-                    heat(setting, ensemble, setting.scale(9, 1))
+                    # All servers compile on the same processors.
+                    heat(setting, ensemble, setting.scale(max(9, 6 * n), 1))
                     for op in ('get', 'set'):
                         recorder.measure(self.rows[0], lambda op=op: _run(setting, ensemble, op, 16, 32), op, n)
             except StepFailed as problem:
