@@ -6,7 +6,7 @@ using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
 
-/// <summary>A copy of a slice of <see cref="TreeSliceWriter"/>, with its nodes decoded. Decoding needs no tree, so another thread can change the tree meanwhile. An instance is reused for many slices.</summary>
+/// <summary>A copy of a slice of <see cref="TreeSliceWriter"/>, with its nodes decoded. Decoding does not access the tree, so it can run while another thread adds nodes. An instance is reused for many slices.</summary>
 /// <remarks>The methods that run for each node are compiled with optimizations at once. During a server's start, the runtime would do that only after seconds.</remarks>
 internal sealed class DecodedTreeSlice
 {

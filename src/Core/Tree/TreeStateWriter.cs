@@ -12,14 +12,14 @@ namespace GrainKeeper.Core.Tree;
 /// <remarks>The methods that run for each node are compiled with optimizations at once. During a server's start, the runtime would do that only after seconds.</remarks>
 public sealed class TreeStateWriter
 {
-    /// <summary>The number of nodes whose searches are prefetched together, so that their cache misses overlap.</summary>
+    /// <summary>The number of lookups that are prefetched together, so that their cache misses overlap.</summary>
     private const int BatchSize = 32;
 
     private readonly NodeStore _store = new();
     private readonly List<int> _unlinked = [];
     private readonly List<int> _sliceAcls = [];
 
-    // The slices whose data is not copied yet, oldest first.
+    // Decoded slices, oldest first. Their data is not copied yet.
     private readonly Queue<DecodedTreeSlice> _pending = new();
     private readonly Stack<DecodedTreeSlice> _spare = new();
     private bool _canDefer;
@@ -151,7 +151,7 @@ public sealed class TreeStateWriter
         slice.IsAdded = true;
     }
 
-    /// <summary>Copies the data of the slices whose nodes are added.</summary>
+    /// <summary>Copies the data of pending slices, up to the first one that is not added yet.</summary>
     private void CopyData()
     {
         while (_pending.TryPeek(out var slice) && slice.IsAdded)

@@ -67,7 +67,7 @@ internal sealed class SnapshotLoader(SnapshotFileReader reader, IStateWriter wri
 
     private void FinishSlices(BlockingCollection<(Action Finish, long Offset)> waiting)
     {
-        // After a failure the slices are still taken, because the other thread may be waiting for room.
+        // After a failure the queue is still drained, because the other thread blocks while it is full.
         foreach (var (finish, offset) in waiting.GetConsumingEnumerable().Where(_ => _failure is null))
         {
             try
