@@ -109,7 +109,10 @@ internal sealed class GatewayClient : IAsyncDisposable
         {
             await ((IAsyncDisposable)host).DisposeAsync().ConfigureAwait(false);
             lost.Dispose();
-            throw new ServerConnectionException($"the port is neither a gateway of ensemble '{cluster}' nor any other of its ports without TLS ({ServerConnectionException.OneLine(e.Message)})", e);
+
+            // Orleans has its own exception for a timeout that elapses between two stages of its start.
+            var cause = e is OrleansLifecycleCanceledException ? new TimeoutException("The Orleans client did not start in time.", e) : e;
+            throw new ServerConnectionException($"the port is neither a gateway of ensemble '{cluster}' nor any other of its ports without TLS ({ServerConnectionException.OneLine(cause.Message)})", cause);
         }
     }
 
