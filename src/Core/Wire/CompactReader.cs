@@ -1,10 +1,12 @@
 using System.Buffers.Binary;
+using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Text;
 
 namespace GrainKeeper.Core.Wire;
 
 /// <summary>Reads the format of <see cref="CompactWriter"/> in place. Every length is checked against the remaining bytes before it is used.</summary>
+/// <remarks>The inlined methods call only static ones, so that the compiler can keep a reader in registers.</remarks>
 internal ref struct CompactReader(ReadOnlySpan<byte> input)
 {
     private readonly ReadOnlySpan<byte> _input = input;
@@ -14,21 +16,15 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
 
     public readonly int Position => _position;
 
-    public byte Byte(string what)
-    {
-        if (Remaining < 1)
-        {
-            throw Cut(what);
-        }
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public byte Byte(string what) => (uint)_position < (uint)_input.Length ? _input[_position++] : throw Cut(what, _position);
 
-        return _input[_position++];
-    }
-
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public long Fixed64(string what)
     {
         if (Remaining < 8)
         {
-            throw Cut(what);
+            throw Cut(what, _position);
         }
 
         var value = BinaryPrimitives.ReadInt64LittleEndian(_input[_position..]);
@@ -47,7 +43,8 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
             return small;
         }
 
-        return UnsignedOfAnyLength(what);
+        (var value, _position) = UnsignedOfAnyLength(_input, position, what);
+        return value;
     }
 
     public uint Unsigned32(string what)
@@ -67,7 +64,7 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
     public int Signed32(string what)
     {
         var value = Signed(what);
-        return value is >= int.MinValue and <= int.MaxValue ? (int)value : throw Exceeds32Bits(what, value);
+        return value is >= int.MinValue and <= int.MaxValue ? (int)value : throw Exceeds32Bits(what, value, _position);
     }
 
     public int Count(int smallest, int limit, string what)
@@ -81,8 +78,10 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
         return (int)count;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ReadOnlySpan<byte> Bytes(string what) => Take(Unsigned(what), what);
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ReadOnlySpan<byte> NullableBytes(string what, out bool isNull)
     {
         var length = Unsigned(what);
@@ -90,6 +89,7 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
         return isNull ? default : Take(length - 1, what);
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ReadOnlySpan<byte> Raw(int length, string what) => Take((ulong)length, what);
 
     public string Text(string what)
@@ -112,12 +112,31 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
         }
     }
 
-    private ulong UnsignedOfAnyLength(string what)
+    // Optimized at once, because a starting server calls it for most nodes of its snapshot.
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private static (ulong Value, int End) UnsignedOfAnyLength(ReadOnlySpan<byte> input, int position, string what)
+    {
+        const ulong HighBits = 0x8080808080808080;
+        if (!BinaryPrimitives.TryReadUInt64LittleEndian(input[position..], out var word) || (word & HighBits) == HighBits)
+        {
+            return UnsignedByteByByte(input, position, what);
+        }
+
+        // The number ends with the first byte without the high bit. Its groups of 7 bits are joined to groups of 14, 28 and 56.
+        var ends = ~word & HighBits;
+        word &= (ends ^ (ends - 1)) & ~HighBits;
+        word = (word & 0x007f007f007f007f) | ((word & 0x7f007f007f007f00) >> 1);
+        word = (word & 0x00003fff00003fff) | ((word & 0x3fff00003fff0000) >> 2);
+        word = (word & 0x000000000fffffff) | ((word & 0x0fffffff00000000) >> 4);
+        return (word, position + (BitOperations.TrailingZeroCount(ends) >> 3) + 1);
+    }
+
+    private static (ulong Value, int End) UnsignedByteByByte(ReadOnlySpan<byte> input, int position, string what)
     {
         ulong value = 0;
         for (var shift = 0; shift < 64; shift += 7)
         {
-            var b = Byte(what);
+            var b = position < input.Length ? input[position++] : throw Cut(what, position);
             if (shift == 63 && b > 1)
             {
                 break;
@@ -126,28 +145,32 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
             value |= (ulong)(b & 0x7f) << shift;
             if (b < 0x80)
             {
-                return value;
+                return (value, position);
             }
         }
 
-        throw new FormatException($"{what} before offset {_position} is not a 64-bit number");
+        throw new FormatException($"{what} before offset {position} is not a 64-bit number");
     }
 
+    private static FormatException Exceeds32Bits(string what, long value, int position) => new($"{what} {value} before offset {position} exceeds 32 bits");
+
+    private static FormatException Cut(string what, int position) => new($"{what} is cut off at offset {position}");
+
+    private static FormatException DoesNotFit(string what, ulong length, int position, int remaining) =>
+        new($"{what} of {length} bytes at offset {position} does not fit the {remaining} bytes left");
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private ReadOnlySpan<byte> Take(ulong length, string what)
     {
         if (length > (ulong)Remaining)
         {
-            throw new FormatException($"{what} of {length} bytes at offset {_position} does not fit the {Remaining} bytes left");
+            throw DoesNotFit(what, length, _position, Remaining);
         }
 
         var slice = _input.Slice(_position, (int)length);
         _position += (int)length;
         return slice;
     }
-
-    private readonly FormatException Exceeds32Bits(string what, long value) => new($"{what} {value} before offset {_position} exceeds 32 bits");
-
-    private readonly FormatException Cut(string what) => new($"{what} is cut off at offset {_position}");
 }
 
 /// <summary>A UTF-8 encoding that throws on invalid bytes instead of replacing them.</summary>
