@@ -11,6 +11,8 @@ internal static class Crc32C
     public const uint Seed = 0xffffffff;
 
     /// <summary>Adds bytes to a checksum's state.</summary>
+    /// <remarks>Compiled with optimizations at once, because a server reads its whole snapshot while it starts.</remarks>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static uint Add(uint state, ReadOnlySpan<byte> data)
     {
         ref var start = ref MemoryMarshal.GetReference(data);

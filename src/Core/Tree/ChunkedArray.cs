@@ -18,9 +18,6 @@ internal sealed class ChunkedArray<T>
 
     public int Capacity => _chunkCount == 1 ? _chunks[0].Length : _chunkCount << Shift;
 
-    /// <summary>Whether growth no longer moves elements, so that another thread can use existing ones during a growth.</summary>
-    public bool IsStable => _chunkCount > 1;
-
     /// <summary>The size of all chunks in bytes.</summary>
     public long Bytes => (long)Capacity * Unsafe.SizeOf<T>();
 

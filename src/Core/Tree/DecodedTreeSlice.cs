@@ -1,36 +1,30 @@
-using System.Buffers;
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
 
-/// <summary>A copy of a slice of <see cref="TreeSliceWriter"/>, with its nodes decoded. Decoding does not access the tree, so it can run while another thread adds nodes. An instance is reused for many slices.</summary>
+/// <summary>The decoded nodes of a slice of <see cref="TreeSliceWriter"/>. Decoding stores their data, but accesses no other part of the tree, so another thread can add nodes at the same time. An instance is reused for many slices.</summary>
 /// <remarks>The methods that run for each node are compiled with optimizations at once. During a server's start, the runtime would do that only after seconds.</remarks>
 internal sealed class DecodedTreeSlice
 {
-    private readonly ArrayBufferWriter<byte> _bytes = new();
-    private readonly ArrayBufferWriter<byte> _suffixes = new();
-    private readonly List<DecodedNode> _nodes = [];
-    private readonly List<uint> _hashes = [];
-    private readonly List<Range> _acls = [];
+    private readonly List<AclList> _acls = [];
+    private DecodedNode[] _nodes = new DecodedNode[16];
+    private byte[] _suffixes = new byte[256];
     private byte[] _path = new byte[256];
+    private int _count;
+    private int _suffixBytes;
     private volatile bool _isAdded;
 
-    /// <summary>The slice, to which all positions refer.</summary>
-    public ReadOnlySpan<byte> Bytes => _bytes.WrittenSpan;
+    /// <summary>For each node in turn, the part of its path after <see cref="DecodedNode.SharedLength"/>.</summary>
+    public ReadOnlySpan<byte> Suffixes => _suffixes.AsSpan(0, _suffixBytes);
 
-    /// <summary>For each node in turn, the part of its path after <see cref="DecodedNode.SharedLength"/>. Another processor reads these bytes faster than those between the data in <see cref="Bytes"/>.</summary>
-    public ReadOnlySpan<byte> Suffixes => _suffixes.WrittenSpan;
+    public ReadOnlySpan<DecodedNode> Nodes => _nodes.AsSpan(0, _count);
 
-    public Span<DecodedNode> Nodes => CollectionsMarshal.AsSpan(_nodes);
+    public IReadOnlyList<AclList> Acls => _acls;
 
-    /// <summary>The <see cref="PathHash"/> of each node.</summary>
-    public ReadOnlySpan<uint> Hashes => CollectionsMarshal.AsSpan(_hashes);
-
-    /// <summary>The positions of the encoded ACLs, which are not validated yet.</summary>
-    public ReadOnlySpan<Range> Acls => CollectionsMarshal.AsSpan(_acls);
+    /// <summary>The number that the first node gets in the <see cref="NodeStore"/>. The others follow without gaps.</summary>
+    public int FirstIndex { get; private set; }
 
     /// <summary>A size in bytes that no path exceeds.</summary>
     public int MaxPathLength => _path.Length;
@@ -38,7 +32,7 @@ internal sealed class DecodedTreeSlice
     /// <summary>In the last slice: the number of nodes in all slices, and the last transaction of which they may contain a part.</summary>
     public (ulong Nodes, Zxid FuzzyUntil)? End { get; private set; }
 
-    /// <summary>Whether the nodes are in a tree, and have their <see cref="DecodedNode.Index"/>. Thread-safe.</summary>
+    /// <summary>Whether the nodes are in a tree, so that this instance can be reused. Thread-safe.</summary>
     public bool IsAdded
     {
         get => _isAdded;
@@ -46,17 +40,14 @@ internal sealed class DecodedTreeSlice
     }
 
     /// <summary>Replaces the content.</summary>
+    /// <param name="slice">The slice. No reference to it is kept.</param>
+    /// <param name="firstIndex">The new <see cref="FirstIndex"/>.</param>
+    /// <param name="values">Receives the data of the nodes.</param>
     /// <exception cref="FormatException">The bytes are not a valid slice.</exception>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public void Decode(ReadOnlySpan<byte> slice)
+    public void Decode(ReadOnlySpan<byte> slice, int firstIndex, ValueArena values)
     {
-        _isAdded = false;
-        _nodes.Clear();
-        _hashes.Clear();
+        (_isAdded, _count, _suffixBytes, FirstIndex) = (false, 0, 0, firstIndex);
         _acls.Clear();
-        _suffixes.ResetWrittenCount();
-        _bytes.ResetWrittenCount();
-        Append(_bytes, slice);
         var reader = new CompactReader(slice);
         var section = reader.Byte("section");
         var format = reader.Byte("format");
@@ -66,15 +57,7 @@ internal sealed class DecodedTreeSlice
                 $"a slice of section {section}, format {format} is not a tree's (section {TreeStateReader.Section}, format {TreeSliceFormat.Format})");
         }
 
-        // Each node is encoded as the difference from the previous one.
-        var node = default(DecodedNode);
-        while (reader.Unsigned("path length") is var suffix && suffix != 0)
-        {
-            _hashes.Add(PathHash.Of(ReadPath(ref reader, suffix - 1, ref node)));
-            ReadValues(ref reader, ref node);
-            _nodes.Add(node);
-        }
-
+        reader = ReadNodes(reader, values);
         var end = reader.Byte("end of slice");
         End = end switch
         {
@@ -85,73 +68,89 @@ internal sealed class DecodedTreeSlice
         reader.ExpectEnd("the slice");
     }
 
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static void Append(ArrayBufferWriter<byte> buffer, ReadOnlySpan<byte> bytes)
+    private static FormatException ImpossiblePath(ulong shared, ulong own, int position) => new($"a path of {shared} shared and {own} own bytes before offset {position} is impossible");
+
+    private static FormatException InvalidPath(int position) => new($"the path before offset {position} does not begin with a slash, or ends with one");
+
+    private static FormatException UnknownKind(NodeKind kind, int position) => new($"node kind {(int)kind} before offset {position} is not known");
+
+    private FormatException UnknownAcl(ulong number, int position) => new($"ACL number {number} before offset {position} exceeds the {_acls.Count} of the slice");
+
+    /// <returns>The reader after the last node.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private CompactReader ReadNodes(CompactReader reader, ValueArena values)
     {
-        bytes.CopyTo(buffer.GetSpan(bytes.Length));
-        buffer.Advance(bytes.Length);
+        // Each node is encoded as the difference from the previous one.
+        var (pathLength, czxid, ctime) = (0, 0L, 0L);
+        while (reader.Unsigned("path length") is var suffix && suffix != 0)
+        {
+            if (_count == _nodes.Length)
+            {
+                Array.Resize(ref _nodes, _count * 2);
+            }
+
+            ref var node = ref _nodes[_count];
+            var shared = reader.Unsigned("shared length of a path");
+            if (shared > (ulong)pathLength || suffix - 1 > (ulong)reader.Remaining)
+            {
+                throw ImpossiblePath(shared, suffix - 1, reader.Position);
+            }
+
+            SetPath(ref node, (int)shared, reader.Raw((int)(suffix - 1), "path"), reader.Position);
+            pathLength = node.PathLength;
+            node.Kind = (NodeKind)reader.Byte("node kind");
+            if (node.Kind > NodeKind.Ttl)
+            {
+                throw UnknownKind(node.Kind, reader.Position);
+            }
+
+            node.Lifetime = node.Kind is NodeKind.Ephemeral or NodeKind.Ttl ? reader.Fixed64("owner or time to live") : 0;
+            var data = reader.NullableBytes("data", out var isNull);
+            node.Data = data.IsEmpty ? 0 : values.Add(data, FirstIndex + _count);
+            node.NullableLength = isNull ? -1 : data.Length;
+            var acl = reader.Unsigned("ACL number");
+            node.Acl = acl == 0 ? AddAcl(reader.Bytes("ACL")) : acl <= (ulong)_acls.Count ? (int)acl - 1 : throw UnknownAcl(acl, reader.Position);
+            czxid = unchecked(czxid + reader.Signed("czxid"));
+            var mzxid = unchecked(czxid + reader.Signed("mzxid"));
+            var pzxid = unchecked(czxid + reader.Signed("pzxid"));
+            ctime = unchecked(ctime + reader.Signed("ctime"));
+            var mtime = unchecked(ctime + reader.Signed("mtime"));
+            var (version, cversion, aversion) = (reader.Signed32("version"), reader.Signed32("cversion"), reader.Signed32("aversion"));
+            node.Stat = new PersistedStat(czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion);
+            _count++;
+        }
+
+        return reader;
     }
 
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private ReadOnlySpan<byte> ReadPath(ref CompactReader reader, ulong suffixLength, ref DecodedNode node)
+    private void SetPath(ref DecodedNode node, int shared, ReadOnlySpan<byte> suffix, int position)
     {
-        var shared = reader.Unsigned("shared length of a path");
-        if (shared > (ulong)node.PathLength || suffixLength > (ulong)reader.Remaining)
-        {
-            throw new FormatException($"a path of {shared} shared and {suffixLength} own bytes before offset {reader.Position} is impossible");
-        }
-
-        (node.SharedLength, node.PathLength) = ((int)shared, (int)(shared + suffixLength));
+        (node.SharedLength, node.PathLength) = (shared, shared + suffix.Length);
         if (node.PathLength > _path.Length)
         {
             Array.Resize(ref _path, node.PathLength * 2);
         }
 
+        if (_suffixBytes + suffix.Length > _suffixes.Length)
+        {
+            Array.Resize(ref _suffixes, (_suffixBytes + suffix.Length) * 2);
+        }
+
         var path = _path.AsSpan(0, node.PathLength);
-        var suffix = reader.Raw((int)suffixLength, "path");
-        suffix.CopyTo(path[node.SharedLength..]);
-        Append(_suffixes, suffix);
-        return path is not [(byte)'/', ..] or [_, .., (byte)'/']
-            ? throw new FormatException($"the path before offset {reader.Position} does not begin with a slash, or ends with one")
-            : path;
+        suffix.CopyTo(path[shared..]);
+        suffix.CopyTo(_suffixes.AsSpan(_suffixBytes));
+        _suffixBytes += suffix.Length;
+        if (path is not [(byte)'/', ..] or [_, .., (byte)'/'])
+        {
+            throw InvalidPath(position);
+        }
     }
 
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private void ReadValues(ref CompactReader reader, ref DecodedNode node)
+    private int AddAcl(ReadOnlySpan<byte> encoded)
     {
-        node.Kind = (NodeKind)reader.Byte("node kind");
-        if (node.Kind > NodeKind.Ttl)
-        {
-            throw new FormatException($"node kind {(int)node.Kind} before offset {reader.Position} is not known");
-        }
-
-        node.Lifetime = node.Kind is NodeKind.Ephemeral or NodeKind.Ttl ? reader.Fixed64("owner or time to live") : 0;
-        var data = reader.NullableBytes("data", out var isNull);
-        (node.DataStart, node.DataLength) = (reader.Position - data.Length, isNull ? -1 : data.Length);
-        node.Acl = ReadAcl(ref reader);
-        var czxid = unchecked(node.Stat.Czxid + reader.Signed("czxid"));
-        var mzxid = unchecked(czxid + reader.Signed("mzxid"));
-        var pzxid = unchecked(czxid + reader.Signed("pzxid"));
-        var ctime = unchecked(node.Stat.Ctime + reader.Signed("ctime"));
-        var mtime = unchecked(ctime + reader.Signed("mtime"));
-        var (version, cversion, aversion) = (reader.Signed32("version"), reader.Signed32("cversion"), reader.Signed32("aversion"));
-        node.Stat = new PersistedStat(czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion);
-    }
-
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private int ReadAcl(ref CompactReader reader)
-    {
-        var number = reader.Unsigned("ACL number");
-        if (number == 0)
-        {
-            var length = reader.Bytes("ACL").Length;
-            _acls.Add(new Range(reader.Position - length, reader.Position));
-            return _acls.Count - 1;
-        }
-
-        return number <= (ulong)_acls.Count
-            ? (int)number - 1
-            : throw new FormatException($"ACL number {number} before offset {reader.Position} exceeds the {_acls.Count} of the slice");
+        _acls.Add(AclList.Decode(encoded));
+        return _acls.Count - 1;
     }
 }
 
@@ -161,16 +160,15 @@ internal struct DecodedNode
     /// <summary>The number of bytes at the start of the path that equal those of the previous node.</summary>
     public int SharedLength;
     public int PathLength;
-    public int DataStart;
 
-    /// <summary>The length of the data in bytes; −1 if the data is null.</summary>
-    public int DataLength;
+    /// <inheritdoc cref="TreeNode.Data"/>
+    public int Data;
+
+    /// <inheritdoc cref="TreeNode.NullableLength"/>
+    public int NullableLength;
 
     /// <summary>The index in <see cref="DecodedTreeSlice.Acls"/>.</summary>
     public int Acl;
-
-    /// <summary>The number in the <see cref="NodeStore"/>, once the node is added.</summary>
-    public int Index;
     public NodeKind Kind;
     public long Lifetime;
     public PersistedStat Stat;

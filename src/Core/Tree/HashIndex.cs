@@ -11,6 +11,10 @@ internal sealed class HashIndex
 {
     private const int FirstBuckets = 16;
     private const int MostBuckets = 1 << 30;
+
+    /// <summary>The number of items by which <see cref="AddRange"/> prefetches ahead.</summary>
+    private const int Lookahead = 24;
+
     private readonly ChunkedArray<int> _buckets = new();
     private readonly ChunkedArray<Link> _links = new();
     private int _bucketCount = FirstBuckets;
@@ -38,28 +42,17 @@ internal sealed class HashIndex
     /// <summary>The hash under which an item was added.</summary>
     public uint HashOf(int item) => _links[item].Hash;
 
-    /// <summary>
-    /// Reads the memory that searches for these hashes will need, so that it is in the processor's cache. The reads do not depend on each other, so their cache misses overlap. In a table of millions of items those
-    /// misses take most of the time of a search.
-    /// </summary>
-    /// <returns>A value without meaning, which keeps the compiler from removing the reads.</returns>
-    [MethodImpl(MethodImplOptions.NoInlining | MethodImplOptions.AggressiveOptimization)]
-    public int Prefetch(ReadOnlySpan<uint> hashes)
+    /// <summary>Prefetches the bucket of a hash.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public void PrefetchBucket(uint hash) => CacheLine.Prefetch(in _buckets[Bucket(hash)]);
+
+    /// <summary>Prefetches the link of the first item in the bucket of a hash, and returns that item; item 0 if the bucket is empty. The table must not be empty.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public int PrefetchFirst(uint hash)
     {
-        var sum = 0;
-        foreach (var hash in hashes)
-        {
-            sum += _buckets[Bucket(hash)];
-        }
-
-        foreach (var hash in _count == 0 ? default : hashes)
-        {
-            // Item 0 stands in for an empty bucket: a branch would be mispredicted for every second hash.
-            var item = _buckets[Bucket(hash)] - 1;
-            sum += _links[item & ~(item >> 31)].Next;
-        }
-
-        return sum;
+        var item = ItemOrZero(_buckets[Bucket(hash)]);
+        CacheLine.Prefetch(in _links[item]);
+        return item;
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
@@ -75,6 +68,35 @@ internal sealed class HashIndex
         ref var head = ref _buckets[Bucket(hash)];
         _links[item] = new Link { Hash = hash, Next = head };
         head = item + 1;
+    }
+
+    /// <summary>Adds items with consecutive numbers. This is several times faster than single inserts, because the cache misses of each loop overlap.</summary>
+    /// <returns>The items for which <see cref="Next"/> finds an earlier item with the same hash, in ascending order.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public List<int> AddRange(int first, ReadOnlySpan<uint> hashes)
+    {
+        _links.EnsureCapacity(first + hashes.Length);
+        _count += hashes.Length;
+        Reserve(_count);
+        for (var i = 0; i < hashes.Length; i++)
+        {
+            PrefetchBucket(hashes[Math.Min(i + Lookahead, hashes.Length - 1)]);
+            ref var head = ref _buckets[Bucket(hashes[i])];
+            ref var link = ref _links[first + i];
+            (link.Hash, link.Next, head) = (hashes[i], head, first + i + 1);
+        }
+
+        var repeated = new List<int>();
+        for (var i = 0; i < hashes.Length; i++)
+        {
+            CacheLine.Prefetch(in _links[ItemOrZero(_links[first + Math.Min(i + Lookahead, hashes.Length - 1)].Next)]);
+            if (Match(_links[first + i].Next - 1, hashes[i]) >= 0)
+            {
+                repeated.Add(first + i);
+            }
+        }
+
+        return repeated;
     }
 
     /// <summary>Reserves capacity for more items, so that their inserts cause no growth.</summary>
@@ -105,6 +127,10 @@ internal sealed class HashIndex
         _count--;
     }
 
+    /// <summary>The item to which a bucket or link refers. Item 0 stands in for none, because a branch would be mispredicted for every second bucket.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static int ItemOrZero(int reference) => (reference - 1) & ~((reference - 1) >> 31);
+
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private int Match(int item, uint hash)
     {
@@ -125,8 +151,9 @@ internal sealed class HashIndex
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private int Bucket(uint hash)
     {
-        var bucket = hash & _mask;
-        return (int)(bucket < (uint)_bucketCount ? bucket : bucket & (_mask >> 1));
+        // A bucket that does not exist yet loses its highest bit. A branch would be mispredicted for up to every second hash.
+        var bucket = (int)(hash & _mask);
+        return bucket & ((int)(_mask >> 1) | ((bucket - _bucketCount) >> 31));
     }
 
     /// <summary>Adds many buckets at once, and moves each item only once: it stays in its bucket, or belongs to a new one.</summary>

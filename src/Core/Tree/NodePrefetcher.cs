@@ -1,7 +1,10 @@
+using System.Buffers.Binary;
+using GrainKeeper.Core.Jute;
+
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// Loads the nodes of upcoming reads into the processor's cache. A lookup is a chain of five dependent memory reads, and in a tree of thousands of nodes most of them miss the cache. The misses of several
+/// Loads the nodes of upcoming requests and transactions into the processor's cache. A lookup is a chain of five dependent memory reads, and in a tree of thousands of nodes most of them miss the cache. The misses of several
 /// lookups overlap when each link of the chain is read for all paths in turn. Prefetching changes no state.
 /// </summary>
 internal sealed class NodePrefetcher
@@ -14,13 +17,27 @@ internal sealed class NodePrefetcher
 
     private readonly uint[] _hashes = new uint[BatchSize];
     private int _count;
+    private bool _needsData;
 
-    /// <summary>Adds a path, which need not exist or be valid. Paths beyond <see cref="BatchSize"/> are ignored.</summary>
-    public void Add(ReadOnlySpan<byte> path)
+    /// <summary>Adds the path with which the body of a request begins. The body need not be valid.</summary>
+    public void AddRequest(ReadOnlySpan<byte> body, bool needsData)
     {
-        if (_count < BatchSize)
+        _needsData |= needsData;
+        if (BinaryPrimitives.TryReadInt32BigEndian(body, out var length) && (uint)length <= (uint)(body.Length - sizeof(int)))
         {
-            _hashes[_count++] = PathHash.Of(path);
+            Add(body.Slice(sizeof(int), length));
+        }
+    }
+
+    /// <summary>Adds the path of a transaction if it sets data. Other writes are no faster with prefetching.</summary>
+    /// <exception cref="FormatException">The payload is corrupt.</exception>
+    public void AddTransaction(ReadOnlySpan<byte> payload)
+    {
+        // The second byte is the type.
+        if (payload is [_, (byte)OpCode.SetData, ..] && new TxnReader(payload).MoveNext(out var operation))
+        {
+            Add(operation.Path);
+            _needsData = true;
         }
     }
 
@@ -29,8 +46,17 @@ internal sealed class NodePrefetcher
     {
         if (_count > 0)
         {
-            _ = tree.Store.PrefetchNodes(_hashes.AsSpan(0, _count));
-            _count = 0;
+            tree.Store.Prefetch(_hashes.AsSpan(0, _count), _needsData);
+            (_count, _needsData) = (0, false);
+        }
+    }
+
+    /// <summary>Adds a path, which need not exist or be valid. Paths beyond <see cref="BatchSize"/> are ignored.</summary>
+    private void Add(ReadOnlySpan<byte> path)
+    {
+        if (_count < BatchSize)
+        {
+            _hashes[_count++] = PathHash.Of(path);
         }
     }
 }

@@ -11,8 +11,6 @@ internal sealed partial class NodeStore
 {
     public const int None = -1;
 
-    private const int CacheLine = 64;
-
     private readonly PathTable _paths = new();
     private readonly ChunkedArray<TreeNode> _nodes = new();
     private readonly ValueArena _values = new();
@@ -42,9 +40,6 @@ internal sealed partial class NodeStore
     /// <summary>The size in bytes of all node arrays, including free entries.</summary>
     public long ReservedBytes => _paths.ReservedBytes + _nodes.Bytes + _changed.ReservedBytes + _specials.ReservedBytes + _values.ReservedBytes;
 
-    /// <summary>Whether one thread may call <see cref="SetData(DecodedTreeSlice)"/> for existing nodes while another one adds and links nodes, and sets their other values. The two use different fields.</summary>
-    public bool CanSetDataConcurrently => _nodes.IsStable;
-
     public ReferenceCountedAclCache Acls => _acls;
 
     public AutoDeletedNodes AutoDeleted => _specials;
@@ -64,51 +59,46 @@ internal sealed partial class NodeStore
     }
 
     /// <summary>Whether a path is that of a descendant of a node other than the root.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool IsBelow(ReadOnlySpan<byte> path, ReadOnlySpan<byte> top) => path.Length > top.Length && path[top.Length] == (byte)'/' && path.StartsWith(top);
 
-    /// <summary>Reserves capacity for a number of nodes.</summary>
-    public void Reserve(long nodes) => _paths.Reserve(nodes);
-
-    /// <inheritdoc cref="PathTable.Prefetch"/>
-    public void Prefetch(ReadOnlySpan<uint> hashes) => _paths.Prefetch(hashes);
-
-    /// <summary>Reads the paths, stat values and first data bytes of the nodes with these hashes; see <see cref="NodePrefetcher"/>.</summary>
-    /// <returns>A value without meaning, which keeps the compiler from removing the reads.</returns>
-    [MethodImpl(MethodImplOptions.NoInlining)]
-    public int PrefetchNodes(ReadOnlySpan<uint> hashes)
+    /// <summary>Prefetches the paths and stat values of the nodes with these hashes; see <see cref="NodePrefetcher"/>.</summary>
+    /// <param name="hashes">The <see cref="PathHash"/> of each path.</param>
+    /// <param name="withData">Whether the first bytes of their data are prefetched too.</param>
+    public void Prefetch(ReadOnlySpan<uint> hashes, bool withData)
     {
-        _paths.Prefetch(hashes);
-        Span<int> found = stackalloc int[hashes.Length];
-        for (var i = 0; i < hashes.Length; i++)
+        foreach (var hash in hashes)
         {
-            // The root stands in for a missing node.
-            found[i] = Math.Max(_paths.FindByHash(hashes[i]), 0);
+            _paths.PrefetchBucket(hash);
         }
 
-        var sum = 0;
-        foreach (var index in found)
+        foreach (var hash in hashes)
         {
-            ref var node = ref _nodes[index];
-            sum += _paths.LengthOf(index) + node.Data + node.Extra;
+            ref var likely = ref _nodes[_paths.PrefetchEntry(hash)];
+            CacheLine.Prefetch(in likely.Data);
+            CacheLine.Prefetch(in likely.Extra);
         }
 
-        foreach (var index in found)
+        foreach (var hash in hashes)
         {
-            var path = _paths.PathOf(index);
-            sum += path[0] + path[^1];
+            if (_paths.FindByHash(hash) is not (>= 0 and var index))
+            {
+                continue;
+            }
+
+            CacheLine.PrefetchStart(_paths.PathOf(index));
             if (_nodes[index].Extra is > 0 and var extra)
             {
                 ref var extension = ref _changed[extra];
-                sum += (int)extension.Mzxid + extension.FirstChild;
+                CacheLine.Prefetch(in extension.Mzxid);
+                CacheLine.Prefetch(in extension.FirstChild);
             }
 
-            if (DataOf(index) is { IsEmpty: false } data)
+            if (withData)
             {
-                sum += data[0] + data[Math.Min(CacheLine, data.Length - 1)] + data[Math.Min(2 * CacheLine, data.Length - 1)];
+                CacheLine.PrefetchStart(DataOf(index));
             }
         }
-
-        return sum;
     }
 
     public bool IsLive(int index) => _paths.IsLive(index) && (_detached.Count == 0 || IsAttached(index));
@@ -138,13 +128,9 @@ internal sealed partial class NodeStore
     }
 
     /// <summary>Finds the node of a path, or adds a new one without links and values.</summary>
-    public int FindOrAdd(ReadOnlySpan<byte> path, out bool added) => FindOrAdd(path, PathHash.Of(path), out added);
-
-    /// <summary>The same for a path whose <see cref="PathHash"/> is known.</summary>
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public int FindOrAdd(ReadOnlySpan<byte> path, uint hash, out bool added)
+    public int FindOrAdd(ReadOnlySpan<byte> path, out bool added)
     {
-        var index = _paths.FindOrAdd(path, hash, out added);
+        var index = _paths.FindOrAdd(path, out added);
         if (!added && _detached.Count > 0 && !IsAttached(index))
         {
             _paths.Hide(index);
@@ -183,6 +169,7 @@ internal sealed partial class NodeStore
     }
 
     /// <summary>Like <see cref="ExtensionOf"/>, but the values can be modified. The reference is valid until another node changes.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ref NodeExtension GetOrAddExtension(int index)
     {
         ref var node = ref _nodes[index];
@@ -194,12 +181,20 @@ internal sealed partial class NodeStore
         return ref _changed[node.Extra];
     }
 
+    /// <summary>The stat values of a node.</summary>
+    public PersistedStat StatOf(int index)
+    {
+        ref var node = ref _nodes[index];
+        var changes = ExtensionOf(index);
+        return new PersistedStat(node.Czxid, changes.Mzxid, changes.Pzxid, node.Ctime, changes.Mtime, changes.Version, changes.CVersion, changes.AVersion);
+    }
+
     /// <summary>Sets all stat values of a node. Its children are unchanged.</summary>
     public void SetStat(int index, in PersistedStat numbers)
     {
         ref var node = ref _nodes[index];
         (node.Czxid, node.Ctime) = (numbers.Czxid, numbers.Ctime);
-        if (node.Extra <= 0 && numbers == PersistedStat.Created(numbers.Czxid, numbers.Ctime))
+        if (node.Extra <= 0 && numbers.IsUnchanged)
         {
             return;
         }
@@ -228,21 +223,22 @@ internal sealed partial class NodeStore
     /// <param name="index">The node.</param>
     /// <param name="data">The data, which is copied. It must not belong to a node of this store.</param>
     /// <param name="isNull">Whether the data is null rather than empty.</param>
-    public void SetData(int index, ReadOnlySpan<byte> data, bool isNull) => _dataBytes += ReplaceData(_nodes, _values, index, data, isNull);
-
-    /// <summary>Sets the data of the nodes of a slice, which must have their <see cref="DecodedNode.Index"/>.</summary>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public void SetData(DecodedTreeSlice slice)
+    public void SetData(int index, ReadOnlySpan<byte> data, bool isNull)
     {
-        // The loop uses no field of this object: its cache line would move between this processor and the one that adds nodes.
-        var (nodes, values, growth) = (_nodes, _values, 0L);
-        var bytes = slice.Bytes;
-        foreach (ref var node in slice.Nodes)
+        ref var node = ref _nodes[index];
+        var before = node.DataLength;
+        if (before == 0 || data.IsEmpty || !_values.TryReplace(node.Data, before, data))
         {
-            growth += ReplaceData(nodes, values, node.Index, bytes.Slice(node.DataStart, Math.Max(node.DataLength, 0)), isNull: node.DataLength < 0);
+            if (before > 0 && _values.Remove(node.Data, before) is >= 0 and var moved)
+            {
+                _nodes[moved].Data = node.Data;
+            }
+
+            node.Data = data.IsEmpty ? 0 : _values.Add(data, index);
         }
 
-        _dataBytes += growth;
+        node.NullableLength = isNull ? -1 : data.Length;
+        _dataBytes += data.Length - before;
     }
 
     /// <summary>Sets the ACL of a node by its number in <see cref="Acls"/>.</summary>
@@ -290,6 +286,7 @@ internal sealed partial class NodeStore
         return special == 0 ? 0 : _specials[special].Value;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void Link(int parent, int child)
     {
         ref var siblings = ref GetOrAddExtension(parent);
@@ -371,25 +368,6 @@ internal sealed partial class NodeStore
         }
 
         return None;
-    }
-
-    /// <returns>The number of bytes by which the data has grown.</returns>
-    private static int ReplaceData(ChunkedArray<TreeNode> nodes, ValueArena values, int index, ReadOnlySpan<byte> data, bool isNull)
-    {
-        ref var node = ref nodes[index];
-        var before = node.DataLength;
-        if (before == 0 || data.IsEmpty || !values.TryReplace(node.Data, before, data))
-        {
-            if (before > 0 && values.Remove(node.Data, before) is >= 0 and var moved)
-            {
-                nodes[moved].Data = node.Data;
-            }
-
-            node.Data = data.IsEmpty ? 0 : values.Add(data, index);
-        }
-
-        node.NullableLength = isNull ? -1 : data.Length;
-        return data.Length - before;
     }
 
     private void Free(int index)
@@ -535,6 +513,13 @@ internal struct TreeNode
 public readonly record struct PersistedStat(
     long Czxid, long Mzxid, long Pzxid, long Ctime, long Mtime, int Version, int CVersion, int AVersion)
 {
+    /// <summary>Whether these are the values of a new node.</summary>
+    internal bool IsUnchanged
+    {
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
+        get => Mzxid == Czxid && Pzxid == Czxid && Mtime == Ctime && (Version | CVersion | AVersion) == 0;
+    }
+
     /// <summary>The values of a new node.</summary>
     internal static PersistedStat Created(long zxid, long time) => new(zxid, zxid, zxid, time, time, 0, 0, 0);
 }

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
@@ -30,11 +31,13 @@ internal sealed class PathArena(int mostChunks = int.MaxValue / PathArena.ChunkU
     public long Capacity => _chunks.Sum(c => c?.Length ?? 0L) + _alone.Sum(a => a?.Length ?? 0L);
 
     /// <summary>Returns the string of a handle.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ReadOnlySpan<byte> Get(int handle, int length) =>
         handle < 0
             ? _alone[~handle]!
             : new ReadOnlySpan<byte>(_chunks[handle / ChunkUnits], handle % ChunkUnits * Unit, length);
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public int Add(ReadOnlySpan<byte> value)
     {
         if (value.Length > MaxBlock || !TryAllocate(UnitsOf(value.Length), out var handle))
@@ -58,8 +61,10 @@ internal sealed class PathArena(int mostChunks = int.MaxValue / PathArena.ChunkU
         _freeAlone.Push(~handle);
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static int UnitsOf(int length) => Math.Max(1, (length + Unit - 1) / Unit);
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private Span<byte> Block(int handle) => _chunks[handle / ChunkUnits].AsSpan(handle % ChunkUnits * Unit);
 
     private int AddAlone(ReadOnlySpan<byte> value)
@@ -75,24 +80,12 @@ internal sealed class PathArena(int mostChunks = int.MaxValue / PathArena.ChunkU
         return ~(_alone.Count - 1);
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private bool TryAllocate(int units, out int handle)
     {
-        var fitting = _freeClasses >> (units - 1);
-        if (fitting != 0)
+        if (_freeClasses >> (units - 1) is var fitting && fitting != 0)
         {
-            var found = units + (int)UInt128.TrailingZeroCount(fitting);
-            handle = _free[found] - 1;
-            _free[found] = BinaryPrimitives.ReadInt32LittleEndian(Block(handle));
-            if (_free[found] == 0)
-            {
-                _freeClasses &= ~(UInt128.One << (found - 1));
-            }
-
-            if (found > units)
-            {
-                Release(handle + units, found - units);
-            }
-
+            handle = Reuse(units, units + (int)UInt128.TrailingZeroCount(fitting));
             return true;
         }
 
@@ -105,6 +98,24 @@ internal sealed class PathArena(int mostChunks = int.MaxValue / PathArena.ChunkU
         handle = _bump;
         _bump += units;
         return true;
+    }
+
+    /// <summary>Takes a free block of <paramref name="found"/> units, and releases the part that is not needed.</summary>
+    private int Reuse(int units, int found)
+    {
+        var handle = _free[found] - 1;
+        _free[found] = BinaryPrimitives.ReadInt32LittleEndian(Block(handle));
+        if (_free[found] == 0)
+        {
+            _freeClasses &= ~(UInt128.One << (found - 1));
+        }
+
+        if (found > units)
+        {
+            Release(handle + units, found - units);
+        }
+
+        return handle;
     }
 
     private void Release(int handle, int units)

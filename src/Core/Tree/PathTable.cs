@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 
@@ -29,14 +30,23 @@ internal sealed class PathTable
     /// <summary>Reserves capacity in the hash table, for which growth is most expensive.</summary>
     public void Reserve(long paths) => _index.Reserve(paths);
 
-    /// <summary>Prepares the processor's cache for searches of the paths with these hashes.</summary>
-    public void Prefetch(ReadOnlySpan<uint> hashes) => _ = _index.Prefetch(hashes);
+    /// <inheritdoc cref="HashIndex.PrefetchBucket"/>
+    public void PrefetchBucket(uint hash) => _index.PrefetchBucket(hash);
+
+    /// <summary>Prefetches the entry of the path that most likely has this hash, and returns its number. The table must not be empty.</summary>
+    public int PrefetchEntry(uint hash)
+    {
+        var id = _index.PrefetchFirst(hash);
+        CacheLine.Prefetch(in _entries[id]);
+        return id;
+    }
 
     /// <summary>The number of a path with this hash, or −1. Different paths may have the same hash.</summary>
     public int FindByHash(uint hash) => _index.First(hash);
 
     public bool IsLive(int id) => _entries[id].Length >= 0;
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ReadOnlySpan<byte> PathOf(int id)
     {
         ref var entry = ref _entries[id];
@@ -49,12 +59,9 @@ internal sealed class PathTable
     public uint HashOf(int id) => _index.HashOf(id);
 
     /// <summary>Returns the number of the path, and assigns one if necessary.</summary>
-    public int FindOrAdd(ReadOnlySpan<byte> path, out bool added) => FindOrAdd(path, PathHash.Of(path), out added);
-
-    /// <summary>The same for a path whose <see cref="PathHash"/> is known.</summary>
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public int FindOrAdd(ReadOnlySpan<byte> path, uint hash, out bool added)
+    public int FindOrAdd(ReadOnlySpan<byte> path, out bool added)
     {
+        var hash = PathHash.Of(path);
         var id = Find(path, hash);
         added = id < 0;
         if (!added)
@@ -78,6 +85,49 @@ internal sealed class PathTable
         Count++;
         Bytes += path.Length;
         return id;
+    }
+
+    /// <summary>Gives a path the number <see cref="HighWater"/>, without a search. It cannot be found before <see cref="IndexAppended"/>.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public int Append(ReadOnlySpan<byte> path)
+    {
+        var id = HighWater++;
+        _entries.EnsureCapacity(HighWater);
+        _entries[id] = new Entry { Handle = _arena.Add(path), Length = path.Length };
+        Count++;
+        Bytes += path.Length;
+        return id;
+    }
+
+    /// <summary>Enters appended paths in the hash table.</summary>
+    /// <param name="first">The number of the first of them. All higher numbers are entered too.</param>
+    /// <param name="duplicates">Receives the paths that already have a lower number, in ascending order of the duplicate. Searches find the original.</param>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public void IndexAppended(int first, List<(int Original, int Duplicate)> duplicates)
+    {
+        var buffer = ArrayPool<uint>.Shared.Rent(HighWater - first);
+        var hashes = buffer.AsSpan(0, HighWater - first);
+        for (var i = 0; i < hashes.Length; i++)
+        {
+            hashes[i] = PathHash.Of(PathOf(first + i));
+        }
+
+        foreach (var id in _index.AddRange(first, hashes))
+        {
+            var other = _index.Next(id);
+            while (other >= 0 && !PathOf(other).SequenceEqual(PathOf(id)))
+            {
+                other = _index.Next(other);
+            }
+
+            if (other >= 0)
+            {
+                Hide(id);
+                duplicates.Add((other, id));
+            }
+        }
+
+        ArrayPool<uint>.Shared.Return(buffer);
     }
 
     /// <summary>Makes a path unknown, so that it can be added under another number. This number remains in use until it is removed.</summary>
@@ -133,25 +183,33 @@ internal static class PathHash
     private const ulong Multiplier = 0x9E3779B97F4A7C15;
     private static readonly ulong Seed = ((ulong)(uint)HashCode.Combine(1) << 32) | (uint)HashCode.Combine(2);
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static uint Of(ReadOnlySpan<byte> path)
     {
         var hash = Seed ^ (ulong)path.Length;
-        while (path.Length >= 8)
-        {
-            hash = Mix(hash ^ BinaryPrimitives.ReadUInt64LittleEndian(path));
-            path = path[8..];
-        }
-
         ulong tail = 0;
-        for (var i = 0; i < path.Length; i++)
+        if (path.Length >= 8)
         {
-            tail |= (ulong)path[i] << (i * 8);
+            // The last 8 bytes may overlap the word before them.
+            tail = BinaryPrimitives.ReadUInt64LittleEndian(path[^8..]);
+            for (; path.Length > 8; path = path[8..])
+            {
+                hash = Mix(hash ^ BinaryPrimitives.ReadUInt64LittleEndian(path));
+            }
+        }
+        else
+        {
+            foreach (var b in path)
+            {
+                tail = (tail << 8) | b;
+            }
         }
 
         hash = Mix(hash ^ tail ^ Seed);
         return (uint)(hash ^ (hash >> 32));
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static ulong Mix(ulong value)
     {
         var high = Math.BigMul(value, Multiplier, out var low);

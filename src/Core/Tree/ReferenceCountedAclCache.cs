@@ -1,4 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 
 namespace GrainKeeper.Core.Tree;
 
@@ -26,7 +28,8 @@ internal sealed class ReferenceCountedAclCache
     /// <summary>Returns the number of a decoded ACL, like the other overload.</summary>
     public int Intern(AclList acl) => _ids.TryGetValue(acl, out var id) ? id : Add(acl);
 
-    public void Acquire(int id) => _slots[id] = (_slots[id].Acl, _slots[id].Uses + 1);
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public void Acquire(int id) => CollectionsMarshal.AsSpan(_slots)[id].Uses++;
 
     /// <summary>Removes ACLs that were interned but never acquired.</summary>
     public void ReleaseUnused()

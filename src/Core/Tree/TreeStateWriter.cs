@@ -12,23 +12,24 @@ namespace GrainKeeper.Core.Tree;
 /// <remarks>The methods that run for each node are compiled with optimizations at once. During a server's start, the runtime would do that only after seconds.</remarks>
 public sealed class TreeStateWriter
 {
-    /// <summary>The number of lookups that are prefetched together, so that their cache misses overlap.</summary>
-    private const int BatchSize = 32;
+    /// <summary>The number of nodes that are entered in the hash table together. With fewer, most of the time is spent on cache misses of the page tables.</summary>
+    private const int BatchSize = 32_768;
 
     private readonly NodeStore _store = new();
     private readonly List<int> _unlinked = [];
     private readonly List<int> _sliceAcls = [];
+    private readonly List<(int Original, int Duplicate)> _duplicates = [];
 
-    // Decoded slices, oldest first. Their data is not copied yet.
-    private readonly Queue<DecodedTreeSlice> _pending = new();
-    private readonly Stack<DecodedTreeSlice> _spare = new();
-    private bool _canDefer;
+    // Decoded slices, oldest first. Each is reused when its nodes are added.
+    private readonly Queue<DecodedTreeSlice> _slices = new();
 
     private byte[] _path = [];
     private int _lastParent;
-    private ulong _decoded;
+
+    // The nodes below this number are in the hash table. A new store has the root.
+    private int _indexed = 1;
+    private int _decoded;
     private NodeCountEstimator _forecast;
-    private bool _rootSeen;
     private bool _completed;
 
     // Null until the last slice.
@@ -39,25 +40,13 @@ public sealed class TreeStateWriter
 
     /// <summary>Adds the next slice.</summary>
     /// <exception cref="FormatException">The bytes are not a valid slice, or follow the last one. The writer cannot be used afterwards.</exception>
-    public void Write(ReadOnlySpan<byte> slice)
-    {
-        AddNodes(Decode(slice), _forecast.Estimate((long)_decoded));
-        CopyData();
-        _canDefer = _store.CanSetDataConcurrently;
-    }
+    public void Write(ReadOnlySpan<byte> slice) => AddNodes(Decode(slice), _forecast.Estimate(_decoded));
 
-    /// <summary>Decodes the next slice, and may leave it to the caller to add its nodes; see <see cref="Zab.IStateWriter.BeginWrite"/>. A later call copies their data.</summary>
-    internal Action? BeginWrite(ReadOnlySpan<byte> slice)
+    /// <summary>Decodes the next slice, and leaves it to the caller to add its nodes; see <see cref="Zab.IStateWriter.BeginWrite"/>.</summary>
+    internal Action BeginWrite(ReadOnlySpan<byte> slice)
     {
-        if (!_canDefer)
-        {
-            Write(slice);
-            return null;
-        }
-
-        CopyData();
         var decoded = Decode(slice);
-        var expectedNodes = _forecast.Estimate((long)_decoded);
+        var expectedNodes = _forecast.Estimate(_decoded);
         return () => AddNodes(decoded, expectedNodes);
     }
 
@@ -67,14 +56,22 @@ public sealed class TreeStateWriter
     public DataTree Complete(Zxid zxid)
     {
         Invariant.That(!_completed, "a tree is completed twice");
-        if (_fuzzyUntil is null || !_rootSeen)
+        if (_fuzzyUntil is null)
         {
-            throw new FormatException(_fuzzyUntil is null ? "the last slice of the tree is missing" : "the copy of the tree has no root");
+            throw new FormatException("the last slice of the tree is missing");
+        }
+
+        Invariant.That(_store.HighWater == _decoded + 1, "a tree is completed before all its nodes are added");
+        IndexAndLink();
+
+        // The root of the snapshot is a duplicate of the root of the new store.
+        if (!_duplicates.Exists(static d => d.Original == 0))
+        {
+            throw new FormatException("the copy of the tree has no root");
         }
 
         _completed = true;
-        CopyData();
-        Invariant.That(_pending.Count == 0, "a tree is completed before all its nodes are added");
+        _duplicates.ForEach(d => _store.Merge(d.Original, d.Duplicate));
         var orphans = new List<int>();
         foreach (var index in _unlinked)
         {
@@ -88,6 +85,10 @@ public sealed class TreeStateWriter
         return new DataTree(_store, zxid, _fuzzyUntil.Value);
     }
 
+    /// <summary>Whether a path is that of a child of a node other than the root.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static bool IsChild(ReadOnlySpan<byte> path, ReadOnlySpan<byte> parent) => NodeStore.IsBelow(path, parent) && !path[(parent.Length + 1)..].Contains((byte)'/');
+
     private DecodedTreeSlice Decode(ReadOnlySpan<byte> slice)
     {
         if (_fuzzyUntil is not null)
@@ -95,24 +96,23 @@ public sealed class TreeStateWriter
             throw new FormatException("a slice of the tree follows the last one");
         }
 
-        var decoded = _spare.TryPop(out var spare) ? spare : new DecodedTreeSlice();
-        decoded.Decode(slice);
-        _decoded += (ulong)decoded.Nodes.Length;
+        var decoded = _slices.TryPeek(out var oldest) && oldest.IsAdded ? _slices.Dequeue() : new DecodedTreeSlice();
+        decoded.Decode(slice, _decoded + 1, _store.Values);
+        _decoded += decoded.Nodes.Length;
         if (decoded.End is var (written, fuzzyUntil))
         {
-            _fuzzyUntil = written == _decoded ? fuzzyUntil : throw new FormatException($"{_decoded} nodes were read, {written} were written: slices are missing or duplicated");
+            _fuzzyUntil = written == (ulong)_decoded ? fuzzyUntil : throw new FormatException($"{_decoded} nodes were read, {written} were written: slices are missing or duplicated");
         }
 
         _forecast.AddBytes(slice.Length);
-        _pending.Enqueue(decoded);
+        _slices.Enqueue(decoded);
         return decoded;
     }
 
-    /// <summary>Adds the nodes of a slice without their data.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void AddNodes(DecodedTreeSlice slice, long expectedNodes)
     {
-        _store.Reserve(expectedNodes);
+        Invariant.That(slice.FirstIndex == _store.HighWater, "slices are added out of order");
         if (_path.Length < slice.MaxPathLength)
         {
             _path = new byte[slice.MaxPathLength];
@@ -121,70 +121,53 @@ public sealed class TreeStateWriter
         _sliceAcls.Clear();
         foreach (var acl in slice.Acls)
         {
-            // The slice holds a reference: an earlier node may replace the last other use of this ACL.
-            _sliceAcls.Add(_store.Acls.Intern(slice.Bytes[acl]));
-            _store.Acls.Acquire(_sliceAcls[^1]);
+            _sliceAcls.Add(_store.Acls.Intern(acl));
         }
 
-        var nodes = slice.Nodes;
-        var hashes = slice.Hashes;
         var suffixes = slice.Suffixes;
-        for (var i = 0; i < nodes.Length; i++)
+        foreach (ref readonly var node in slice.Nodes)
         {
-            if (i % BatchSize == 0)
-            {
-                _store.Prefetch(hashes[i..Math.Min(i + BatchSize, nodes.Length)]);
-            }
-
-            ref var node = ref nodes[i];
             var path = _path.AsSpan(0, node.PathLength);
             var suffix = path[node.SharedLength..];
             suffixes[..suffix.Length].CopyTo(suffix);
             suffixes = suffixes[suffix.Length..];
-            node.Index = FindOrAdd(path, hashes[i]);
-            _store.SetAcl(node.Index, _sliceAcls[node.Acl]);
-            _store.SetKind(node.Index, node.Kind, node.Lifetime);
-            _store.SetStat(node.Index, node.Stat);
+            _store.Append(path, node, _sliceAcls[node.Acl]);
         }
 
-        _sliceAcls.ForEach(_store.Acls.Release);
         slice.IsAdded = true;
-    }
-
-    /// <summary>Copies the data of pending slices, up to the first one that is not added yet.</summary>
-    private void CopyData()
-    {
-        while (_pending.TryPeek(out var slice) && slice.IsAdded)
+        if (_store.HighWater - _indexed >= BatchSize)
         {
-            _store.SetData(slice);
-            _spare.Push(_pending.Dequeue());
+            _store.Reserve(expectedNodes);
+            IndexAndLink();
         }
     }
 
+    /// <summary>Enters the nodes that were added since the last call in the hash table, and links them to their parents.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private int FindOrAdd(ReadOnlySpan<byte> path, uint hash)
+    private void IndexAndLink()
     {
-        if (path.Length == 1)
+        var nextDuplicate = _duplicates.Count;
+        _store.IndexAppended(_indexed, _duplicates);
+        for (var index = _indexed; index < _store.HighWater; index++)
         {
-            _rootSeen = true;
-            return 0;
+            if (nextDuplicate < _duplicates.Count && _duplicates[nextDuplicate].Duplicate == index)
+            {
+                nextDuplicate++;
+            }
+            else if (!TryLink(index, _store.PathOf(index)))
+            {
+                _unlinked.Add(index);
+            }
         }
 
-        var index = _store.FindOrAdd(path, hash, out var added);
-        if (added && !TryLink(index, path))
-        {
-            _unlinked.Add(index);
-        }
-
-        return index;
+        _indexed = _store.HighWater;
     }
 
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private bool TryLink(int index, ReadOnlySpan<byte> path)
     {
         // Siblings are often adjacent, so most parents are found without a search.
-        var parentPath = NodeStore.ParentPath(path);
-        var parent = _store.PathOf(_lastParent).SequenceEqual(parentPath) ? _lastParent : _store.Find(parentPath);
+        var parent = IsChild(path, _store.PathOf(_lastParent)) ? _lastParent : _store.Find(NodeStore.ParentPath(path));
         if (parent < 0)
         {
             return false;

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
@@ -38,6 +39,7 @@ internal sealed class ValueArena
     /// <param name="value">The value, which is copied. It must not be empty.</param>
     /// <param name="owner">The number of the node.</param>
     /// <returns>The handle. It is valid until the value is removed or <see cref="Remove"/> reports that it has moved.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public int Add(ReadOnlySpan<byte> value, int owner)
     {
         if (value.Length > LongestBlock)
@@ -48,9 +50,15 @@ internal sealed class ValueArena
         int number = ClassOfLength[value.Length];
         ref var sizeClass = ref _classes[number];
         var handle = sizeClass.Count;
-        Reserve(ref sizeClass, number);
+        var size = BlockSizes[number];
+        var (slab, place) = Math.DivRem(handle, BlocksOfSlabs[number]);
+        if (place == 0 || slab == 0)
+        {
+            Reserve(ref sizeClass, slab, (place + 1) * size);
+        }
+
         sizeClass.Count++;
-        var block = Block(number, handle);
+        var block = sizeClass.Slabs![slab].AsSpan(place * size, size);
         value.CopyTo(block);
         BitConverter.TryWriteBytes(block[^OwnerBytes..], owner);
         return handle;
@@ -149,9 +157,9 @@ internal sealed class ValueArena
         return _long.Count - 1;
     }
 
-    private void Reserve(ref SizeClass sizeClass, int number)
+    /// <summary>Ensures that an array exists and has a minimum length.</summary>
+    private void Reserve(ref SizeClass sizeClass, int slab, int length)
     {
-        var (slab, place) = Math.DivRem(sizeClass.Count, BlocksOfSlabs[number]);
         sizeClass.Slabs ??= new byte[1][];
         if (slab == sizeClass.Slabs.Length)
         {
@@ -163,7 +171,7 @@ internal sealed class ValueArena
         {
             bytes ??= TakeSlab();
         }
-        else if ((place + 1) * BlockSizes[number] > (bytes?.Length ?? 0))
+        else if (length > (bytes?.Length ?? 0))
         {
             // The first array of a size grows by doubling, to keep small trees small.
             Array.Resize(ref bytes, Math.Min(SlabBytes, Math.Max(SmallestSlab, (bytes?.Length ?? 0) * 2)));

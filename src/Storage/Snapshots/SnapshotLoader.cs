@@ -10,8 +10,8 @@ internal sealed class SnapshotLoader(SnapshotFileReader reader, IStateWriter wri
     /// <summary>For a smaller file, a second thread saves less than some milliseconds.</summary>
     public const long LargeSnapshot = 4 << 20;
 
-    /// <summary>The number of slices that may wait for the second thread, so that a short delay of one thread does not stop the other.</summary>
-    private const int MaxWaitingSlices = 8;
+    /// <summary>The number of slices that may wait for the second thread. That thread works in bursts, which must not stop the first one.</summary>
+    private const int MaxWaitingSlices = 24;
 
     private volatile ExceptionDispatchInfo? _failure;
     private long _failureOffset;

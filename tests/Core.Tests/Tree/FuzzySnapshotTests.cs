@@ -139,14 +139,14 @@ public class FuzzySnapshotTests
     }
 
     [Theory]
-    [InlineData(0)]
-    [InlineData(1)]
-    [InlineData(9)]
-    public void Data_that_is_copied_later_is_that_of_the_last_node_with_the_path(int waitingSlices)
+    [InlineData(6_000, 0)]
+    [InlineData(6_000, 1)]
+    [InlineData(6_000, 9)]
+    [InlineData(140_000, 64)]
+    public void Last_node_with_a_path_counts_when_slices_are_added_later(int nodes, int waitingSlices)
     {
-        const int Nodes = 6_000;
         var tree = new DataTree();
-        for (var i = 0; i < Nodes; i++)
+        for (var i = 0; i < nodes; i++)
         {
             tree.ApplyNext(TestTransactions.Create(tree, $"/node{i}", [1, 2, 3]));
         }
@@ -164,15 +164,10 @@ public class FuzzySnapshotTests
         }
 
         var writer = new TreeStateWriter();
-        var (unfinished, deferred) = (new Queue<Action>(), 0);
+        var unfinished = new Queue<Action>();
         foreach (var slice in slices)
         {
-            if (writer.BeginWrite(slice) is { } finish)
-            {
-                unfinished.Enqueue(finish);
-                deferred++;
-            }
-
+            unfinished.Enqueue(writer.BeginWrite(slice));
             if (unfinished.Count > waitingSlices)
             {
                 unfinished.Dequeue()();
@@ -180,11 +175,51 @@ public class FuzzySnapshotTests
         }
 
         unfinished.ToList().ForEach(finish => finish());
-        Assert.InRange(deferred, 10, slices.Count - 10);
+        Assert.True(slices.Count > waitingSlices + 10);
         var restored = writer.Complete(reader.Zxid);
         Assert.Equal(TreeText.Of(Restore(slices, reader.Zxid)), TreeText.Of(restored));
         log.ForEach(txn => restored.Apply(txn.Zxid, txn.Payload));
         AssertSame(tree, restored, seed: 0);
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(70_000)]
+    public void Path_that_occurs_three_times_has_the_last_values_and_all_children(int nodesBetween)
+    {
+        var (buffer, slice) = (new ArrayBufferWriter<byte>(), new TreeSliceWriter());
+        var slices = new List<byte[]>();
+        for (var round = 1; round <= 3; round++)
+        {
+            slice.Begin(buffer);
+            Add($"/twice/early{round}", round);
+            Add("/twice", round, round == 1 ? NodeKind.Container : NodeKind.Persistent, round == 2 ? AclList.ReadOnly : AclList.Open);
+            Add("/", round);
+            Add($"/twice/late{round}", round);
+            Add($"/missing/orphan{round}", round);
+            for (var i = 0; i < nodesBetween; i++)
+            {
+                Add($"/{round}-{i}", round);
+            }
+
+            slice.End();
+            slices.Add(buffer.WrittenSpan.ToArray());
+            buffer.ResetWrittenCount();
+        }
+
+        slice.Begin(buffer);
+        slice.EndLast(Zxid.Zero);
+        var tree = Restore([.. slices, buffer.WrittenSpan.ToArray()], Zxid.Zero);
+
+        var twice = tree.Get("/twice");
+        Assert.Equal(["early1", "early2", "early3", "late1", "late2", "late3"], twice.ChildNames().Order());
+        Assert.Equal((NodeKind.Persistent, AclList.Open, 3, 3L), (twice.Kind, twice.Acl, twice.Stat.Version, twice.Stat.Czxid));
+        Assert.Equal([3, 3, 3], twice.Data.ToArray());
+        Assert.Equal([3, 3, 3], tree.Root.Data.ToArray());
+        Assert.Equal((8 + (3 * nodesBetween), 1 + (3 * nodesBetween), 1, 0), (tree.Count, tree.Root.NumChildren, tree.AclCount, tree.Store.AutoDeleted.CountOf(NodeKind.Container)));
+
+        void Add(string path, int round, NodeKind kind = NodeKind.Persistent, AclList? acl = null) => slice.Add(
+            Encoding.UTF8.GetBytes(path), kind, 0, [.. Enumerable.Repeat((byte)round, round)], dataIsNull: false, acl ?? AclList.Open, new PersistedStat { Czxid = round, Version = round });
     }
 
     [Fact]

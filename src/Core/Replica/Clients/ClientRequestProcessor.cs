@@ -109,7 +109,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         {
             if (i % NodePrefetcher.BatchSize == 0 && frames.Count - i >= NodePrefetcher.MinBatchSize)
             {
-                _reads.Prefetch(frames, i);
+                _reads.Prefetch(frames, i, Leader is { IsLocal: true });
             }
 
             ProcessFrame(client, frames[i], now);

@@ -30,16 +30,16 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     /// <summary>Loads the nodes that the next requests read into the processor's cache. The frames are not validated yet.</summary>
     /// <param name="frames">Requests without their length prefixes.</param>
     /// <param name="first">The index of the next one.</param>
-    public void Prefetch(IReadOnlyList<ReadOnlyMemory<byte>> frames, int first)
+    /// <param name="isLeader">Whether this server checks writes, which also reads their nodes.</param>
+    public void Prefetch(IReadOnlyList<ReadOnlyMemory<byte>> frames, int first, bool isLeader)
     {
-        const int PathAt = RequestHeader.Size + sizeof(int);
         for (int i = first, end = Math.Min(frames.Count, first + NodePrefetcher.BatchSize); i < end; i++)
         {
-            // The path is followed only by the watch flag.
             var frame = frames[i].Span;
-            if (frame.Length > PathAt && (OpCode)BinaryPrimitives.ReadInt32BigEndian(frame[sizeof(int)..]) is OpCode.GetData or OpCode.Exists)
+            var type = frame.Length > RequestHeader.Size ? (OpCode)BinaryPrimitives.ReadInt32BigEndian(frame[sizeof(int)..]) : OpCode.Notification;
+            if (type is OpCode.GetData or OpCode.Exists || (isLeader && type == OpCode.SetData))
             {
-                _prefetcher.Add(frame[PathAt..^1]);
+                _prefetcher.AddRequest(frame[RequestHeader.Size..], needsData: type == OpCode.GetData);
             }
         }
 

@@ -54,6 +54,9 @@ internal sealed class LeaderLink
     /// <summary>The leader.</summary>
     public ServerId Leader { get; }
 
+    /// <summary>Whether this server is the leader.</summary>
+    public bool IsLocal => _local is not null;
+
     /// <summary>The clients' linearizable reads.</summary>
     public LinearizableReads LinearizableReads { get; } = new();
 

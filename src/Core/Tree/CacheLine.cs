@@ -1,0 +1,40 @@
+using System.Runtime.CompilerServices;
+using System.Runtime.Intrinsics.X86;
+
+namespace GrainKeeper.Core.Tree;
+
+/// <summary>Loads memory into the processor's cache before it is used.</summary>
+internal static class CacheLine
+{
+    private const int Size = 64;
+
+    /// <summary>Prefetches the cache line in which a value begins.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static unsafe void Prefetch<T>(ref readonly T value)
+        where T : unmanaged
+    {
+        ref var first = ref Unsafe.As<T, byte>(ref Unsafe.AsRef(in value));
+        if (Sse.IsSupported)
+        {
+            // The instruction never faults, so the address need not be pinned.
+            Sse.Prefetch0(Unsafe.AsPointer(ref first));
+        }
+        else
+        {
+            // .NET has no such instruction for other processors. The compiler keeps a volatile read.
+            _ = Volatile.Read(ref first);
+        }
+    }
+
+    /// <summary>Prefetches the first 129 bytes of a span. The processor prefetches the rest of a longer one while it is read.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static void PrefetchStart(ReadOnlySpan<byte> bytes)
+    {
+        if (!bytes.IsEmpty)
+        {
+            Prefetch(in bytes[0]);
+            Prefetch(in bytes[Math.Min(Size, bytes.Length - 1)]);
+            Prefetch(in bytes[Math.Min(2 * Size, bytes.Length - 1)]);
+        }
+    }
+}
