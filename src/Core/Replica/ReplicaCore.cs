@@ -56,6 +56,7 @@ public sealed class ReplicaCore : IZabApplication
     private readonly ReplicaReportBuilder _reports;
     private readonly StandbyCoordinator _standby;
     private readonly ReplicaHostInfo _host = new();
+    private readonly CommitPrefetcher _prefetcher;
     private readonly bool _listsTrees;
     private readonly int _touchInterval;
     private readonly int _servers;
@@ -111,6 +112,7 @@ public sealed class ReplicaCore : IZabApplication
         var committed = state.CommittedMembership?.Quorum is { } known && known.Version > configuration.Version ? known : configuration;
         _peer = new ZabPeer(self, committed, options.Zab, history, this, firstChannel);
         _standby = new StandbyCoordinator(self, options, state, _peer, _host, firstChannel << SessionBits) { Propose = ProposeOwn };
+        _prefetcher = new CommitPrefetcher(state, _peer.History);
         _connections = new ConnectedClients(options);
         _snapshots = new SnapshotScheduler(state, options.SnapshotEvery, options.SnapshotSliceBytes, random);
         _quotas = new SoftQuotaMonitor(state);
@@ -283,6 +285,7 @@ public sealed class ReplicaCore : IZabApplication
 
     void IZabApplication.Deliver(Txn txn, Now now, List<Effect> effects)
     {
+        _prefetcher.BeforeApply(txn.Zxid);
         var waiting = _clients.FindWaitingClient(txn.Zxid);
         var header = new TxnReader(Membership.ChangeOf(txn)).Header;
         var request = header.CachesReply && !_state.IsWitness ? header.Type

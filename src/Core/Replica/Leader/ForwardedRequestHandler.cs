@@ -1,5 +1,8 @@
+using System.Runtime.InteropServices;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Forwarding;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
@@ -17,6 +20,7 @@ internal sealed class ForwardedRequestHandler(ServerId self, ZabPeer peer, ILead
     private readonly SortedList<ServerId, Learner> _learners = [];
     private readonly List<(ServerId From, ReadOnlyMemory<byte> Message)> _received = [];
     private readonly List<(ServerId To, ReadOnlyMemory<byte> Message)> _answers = [];
+    private readonly List<WriteRequest> _batch = [];
     private readonly DecodedCredentialsCache _credentials = new(seed);
     private readonly ByteBuffer _message = new();
     private int _lastNumber;
@@ -156,12 +160,7 @@ internal sealed class ForwardedRequestHandler(ServerId self, ZabPeer peer, ILead
         switch ((ForwardingMessageKind)message.Span[0])
         {
             case ForwardingMessageKind.Requests:
-                var position = 1;
-                while (position < message.Length)
-                {
-                    leader.Submit(from, ForwardingMessageCodec.ReadRequest(message, ref position, _credentials));
-                }
-
+                SubmitRequests(from, message, leader);
                 break;
             case ForwardingMessageKind.Touches:
                 var touches = new CompactReader(message.Span[1..]);
@@ -182,6 +181,23 @@ internal sealed class ForwardedRequestHandler(ServerId self, ZabPeer peer, ILead
             default:
                 throw new FormatException($"message kind {message.Span[0]} is not for a leader");
         }
+    }
+
+    private void SubmitRequests(ServerId from, ReadOnlyMemory<byte> message, LeaderRequestProcessor leader)
+    {
+        for (var position = 1; position < message.Length;)
+        {
+            _batch.Clear();
+            while (position < message.Length && _batch.Count < NodePrefetcher.BatchSize)
+            {
+                _batch.Add(ForwardingMessageCodec.ReadRequest(message, ref position, _credentials));
+            }
+
+            leader.Submit(from, CollectionsMarshal.AsSpan(_batch));
+        }
+
+        // The requests would keep the message in memory.
+        _batch.Clear();
     }
 
     private sealed class Learner

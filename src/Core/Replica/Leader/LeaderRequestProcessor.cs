@@ -8,6 +8,7 @@ using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Leader;
@@ -41,6 +42,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private readonly SessionExpiry _expiry;
     private readonly ExpiredNodeCollector _collector;
     private readonly LeaderRequestQueue _queue;
+    private readonly NodePrefetcher _prefetcher = new();
     private readonly long _since;
     private long _revalidations;
 
@@ -196,6 +198,24 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             : request.Type == OpCode.Reconfig && _peer.IsReconfiguring ? ErrorCode.ReconfigInProgress
             : ErrorCode.Ok;
         _queue.Add(_guard.ValidateEarly(new QueuedRequest(origin, request, refusal, Since: _proposals.Now.Monotonic)));
+    }
+
+    /// <summary>Submits up to <see cref="NodePrefetcher.BatchSize"/> requests of a server's clients, in order.</summary>
+    public void Submit(ServerId origin, ReadOnlySpan<WriteRequest> requests)
+    {
+        foreach (ref readonly var request in requests.Length >= NodePrefetcher.MinBatchSize ? requests : default)
+        {
+            if (request.Type == OpCode.SetData)
+            {
+                _prefetcher.AddRequest(request.Body.Span, needsData: false);
+            }
+        }
+
+        _prefetcher.Load(_state.Tree);
+        foreach (ref readonly var request in requests)
+        {
+            Submit(origin, request);
+        }
     }
 
     /// <inheritdoc/>
