@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Buffers.Binary;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Wire;
 
@@ -58,15 +59,7 @@ public sealed class TreeStateReader
             ref var node = ref _store[_next];
             var path = _store.PathOf(_next);
             size += TypicalOverhead + path.Length + node.DataLength;
-            var changes = _store.ExtensionOf(_next);
-            _slice.Add(
-                path,
-                _store.KindOf(_next),
-                _store.LifetimeOf(_next),
-                _store.DataOf(_next),
-                node.NullableLength < 0,
-                _store.AclOf(_next),
-                new PersistedStat(node.Czxid, changes.Mzxid, changes.Pzxid, node.Ctime, changes.Mtime, changes.Version, changes.CVersion, changes.AVersion));
+            _slice.Add(path, _store.KindOf(_next), _store.LifetimeOf(_next), _store.DataOf(_next), node.NullableLength < 0, _store.AclOf(_next), _store.StatOf(_next));
         }
 
         _done = _next >= _end;
@@ -86,8 +79,12 @@ public sealed class TreeStateReader
 /// <summary>Writes the slices of a tree; see docs/inside/formats.md. Each slice is complete in itself.</summary>
 internal sealed class TreeSliceWriter
 {
+    /// <summary>The maximum size of a node without the bytes of its path, data and ACL.</summary>
+    private const int MaxOverhead = 1 + sizeof(long) + (13 * CompactWriter.MaxNumberBytes);
+
     private readonly Dictionary<AclList, int> _acls = [];
-    private CompactWriter _writer;
+    private IBufferWriter<byte> _output = null!;
+    private (AclList? Acl, int Number) _previousAcl;
     private byte[] _previousPath = new byte[256];
     private int _previousLength;
     private long _previousCzxid;
@@ -97,71 +94,85 @@ internal sealed class TreeSliceWriter
     /// <summary>Begins a slice.</summary>
     public void Begin(IBufferWriter<byte> output)
     {
-        _writer = new CompactWriter(output);
-        _writer.Byte(TreeStateReader.Section);
-        _writer.Byte(TreeSliceFormat.Format);
+        _output = output;
+        output.Write([TreeStateReader.Section, TreeSliceFormat.Format]);
         _acls.Clear();
+        _previousAcl = default;
         (_previousLength, _previousCzxid, _previousCtime) = (0, 0, 0);
     }
 
     /// <summary>Adds a node.</summary>
     public void Add(ReadOnlySpan<byte> path, NodeKind kind, long lifetime, ReadOnlySpan<byte> data, bool dataIsNull, AclList acl, in PersistedStat stat)
     {
-        WritePath(path);
-        _writer.Byte((byte)kind);
+        var aclNumber = NumberOf(acl);
+
+        // A call of the output for each field would take most of the time.
+        var span = _output.GetSpan(MaxOverhead + path.Length + data.Length + (aclNumber == 0 ? acl.Encoded.Length : 0));
+        var at = WritePath(span, path);
+        span[at++] = (byte)kind;
         if (kind is NodeKind.Ephemeral or NodeKind.Ttl)
         {
-            _writer.Fixed64(lifetime);
+            BinaryPrimitives.WriteInt64LittleEndian(span[at..], lifetime);
+            at += sizeof(long);
         }
 
-        _writer.NullableBytes(data, dataIsNull);
-        if (_acls.TryGetValue(acl, out var number))
+        at = dataIsNull ? CompactWriter.Unsigned(span, at, 0) : Copy(span, CompactWriter.Unsigned(span, at, (ulong)data.Length + 1), data);
+        at = CompactWriter.Unsigned(span, at, (ulong)aclNumber);
+        if (aclNumber == 0)
         {
-            _writer.Unsigned((uint)number);
-        }
-        else
-        {
-            _writer.Unsigned(0);
-            _writer.Bytes(acl.Encoded);
-            _acls.Add(acl, _acls.Count + 1);
+            at = Copy(span, CompactWriter.Unsigned(span, at, (ulong)acl.Encoded.Length), acl.Encoded);
         }
 
-        _writer.Signed(unchecked(stat.Czxid - _previousCzxid));
-        _writer.Signed(unchecked(stat.Mzxid - stat.Czxid));
-        _writer.Signed(unchecked(stat.Pzxid - stat.Czxid));
-        _writer.Signed(unchecked(stat.Ctime - _previousCtime));
-        _writer.Signed(unchecked(stat.Mtime - stat.Ctime));
-        _writer.Signed(stat.Version);
-        _writer.Signed(stat.CVersion);
-        _writer.Signed(stat.AVersion);
+        at = CompactWriter.Signed(span, at, unchecked(stat.Czxid - _previousCzxid));
+        at = CompactWriter.Signed(span, at, unchecked(stat.Mzxid - stat.Czxid));
+        at = CompactWriter.Signed(span, at, unchecked(stat.Pzxid - stat.Czxid));
+        at = CompactWriter.Signed(span, at, unchecked(stat.Ctime - _previousCtime));
+        at = CompactWriter.Signed(span, at, unchecked(stat.Mtime - stat.Ctime));
+        at = CompactWriter.Signed(span, at, stat.Version);
+        at = CompactWriter.Signed(span, at, stat.CVersion);
+        _output.Advance(CompactWriter.Signed(span, at, stat.AVersion));
         (_previousCzxid, _previousCtime) = (stat.Czxid, stat.Ctime);
         _written++;
     }
 
     /// <summary>Ends a slice that others follow.</summary>
-    public void End()
-    {
-        _writer.Unsigned(0);
-        _writer.Byte(TreeSliceFormat.More);
-    }
+    public void End() => _output.Write<byte>([0, TreeSliceFormat.More]);
 
     /// <summary>Ends the last slice.</summary>
     /// <param name="fuzzyUntil">The last transaction of which the slices may contain a part.</param>
     public void EndLast(Zxid fuzzyUntil)
     {
-        _writer.Unsigned(0);
-        _writer.Byte(TreeSliceFormat.Last);
-        _writer.Unsigned((ulong)_written);
-        _writer.Fixed64(fuzzyUntil.Value);
+        var writer = new CompactWriter(_output);
+        writer.Unsigned(0);
+        writer.Byte(TreeSliceFormat.Last);
+        writer.Unsigned((ulong)_written);
+        writer.Fixed64(fuzzyUntil.Value);
+    }
+
+    private static int Copy(Span<byte> span, int position, ReadOnlySpan<byte> bytes)
+    {
+        bytes.CopyTo(span[position..]);
+        return position + bytes.Length;
+    }
+
+    /// <summary>Returns the number of an ACL within the slice, or 0 at its first use.</summary>
+    private int NumberOf(AclList acl)
+    {
+        if (ReferenceEquals(acl, _previousAcl.Acl))
+        {
+            return _previousAcl.Number;
+        }
+
+        var isNew = _acls.TryAdd(acl, _acls.Count + 1);
+        _previousAcl = (acl, _acls[acl]);
+        return isNew ? 0 : _previousAcl.Number;
     }
 
     /// <summary>Writes the length of the path's suffix plus 1, the length of the prefix shared with the previous path, and the suffix.</summary>
-    private void WritePath(ReadOnlySpan<byte> path)
+    /// <returns>The number of bytes written.</returns>
+    private int WritePath(Span<byte> span, ReadOnlySpan<byte> path)
     {
         var shared = path.CommonPrefixLength(_previousPath.AsSpan(0, _previousLength));
-        _writer.Unsigned((ulong)(path.Length - shared) + 1);
-        _writer.Unsigned((ulong)shared);
-        _writer.Raw(path[shared..]);
         if (path.Length > _previousPath.Length)
         {
             _previousPath = new byte[path.Length * 2];
@@ -169,6 +180,8 @@ internal sealed class TreeSliceWriter
 
         path.CopyTo(_previousPath);
         _previousLength = path.Length;
+        var at = CompactWriter.Unsigned(span, 0, (ulong)(path.Length - shared) + 1);
+        return Copy(span, CompactWriter.Unsigned(span, at, (ulong)shared), path[shared..]);
     }
 }
 

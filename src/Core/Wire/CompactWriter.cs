@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 using System.Text;
 
 namespace GrainKeeper.Core.Wire;
@@ -10,7 +11,28 @@ namespace GrainKeeper.Core.Wire;
 /// </summary>
 internal readonly struct CompactWriter(IBufferWriter<byte> output)
 {
+    /// <summary>The maximum length of an encoded number.</summary>
+    public const int MaxNumberBytes = 10;
+
     private readonly IBufferWriter<byte> _output = output;
+
+    /// <summary>Writes a number at a position of a span, and returns the position after it.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static int Unsigned(Span<byte> span, int position, ulong value)
+    {
+        while (value >= 0x80)
+        {
+            span[position++] = (byte)(value | 0x80);
+            value >>= 7;
+        }
+
+        span[position] = (byte)value;
+        return position + 1;
+    }
+
+    /// <inheritdoc cref="Unsigned(Span{byte}, int, ulong)"/>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static int Signed(Span<byte> span, int position, long value) => Unsigned(span, position, (ulong)((value << 1) ^ (value >> 63)));
 
     public void Byte(byte value)
     {
@@ -24,21 +46,9 @@ internal readonly struct CompactWriter(IBufferWriter<byte> output)
         _output.Advance(8);
     }
 
-    public void Unsigned(ulong value)
-    {
-        var span = _output.GetSpan(10);
-        var i = 0;
-        while (value >= 0x80)
-        {
-            span[i++] = (byte)(value | 0x80);
-            value >>= 7;
-        }
+    public void Unsigned(ulong value) => _output.Advance(Unsigned(_output.GetSpan(MaxNumberBytes), 0, value));
 
-        span[i++] = (byte)value;
-        _output.Advance(i);
-    }
-
-    public void Signed(long value) => Unsigned((ulong)((value << 1) ^ (value >> 63)));
+    public void Signed(long value) => _output.Advance(Signed(_output.GetSpan(MaxNumberBytes), 0, value));
 
     public void Bytes(ReadOnlySpan<byte> value)
     {
