@@ -10,7 +10,8 @@ namespace GrainKeeper.Benchmarks.Restart;
 /// <summary>A client of the ZooKeeper port that retries until a read succeeds.</summary>
 internal static class ProbeClient
 {
-    private const int Retry = 5;
+    /// <summary>The pause between attempts in ms. With 5 ms, the attempts took a tenth of two processors from the starting server.</summary>
+    private const int Retry = 25;
 
     /// <summary>Reads a node, and retries until the server answers.</summary>
     /// <returns>The length of its data.</returns>
