@@ -184,9 +184,12 @@ internal static class PathHash
     private static readonly ulong Seed = ((ulong)(uint)HashCode.Combine(1) << 32) | (uint)HashCode.Combine(2);
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public static uint Of(ReadOnlySpan<byte> path)
+    public static uint Of(ReadOnlySpan<byte> path) => Of(path, Seed);
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static uint Of(ReadOnlySpan<byte> path, ulong seed)
     {
-        var hash = Seed ^ (ulong)path.Length;
+        var hash = seed ^ (ulong)path.Length;
         ulong tail = 0;
         if (path.Length >= 8)
         {
@@ -205,7 +208,7 @@ internal static class PathHash
             }
         }
 
-        hash = Mix(hash ^ tail ^ Seed);
+        hash = Mix(hash ^ tail);
         return (uint)(hash ^ (hash >> 32));
     }
 
