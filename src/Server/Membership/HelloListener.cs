@@ -6,7 +6,7 @@ namespace GrainKeeper.Silo.Membership;
 /// <summary>Middleware of the silo port. Handles hello connections, and passes all other connections to Orleans unchanged.</summary>
 internal sealed partial class HelloListener(PeerTracker peers, Lazy<HelloAuthenticator> role, ILogger<HelloListener> logger)
 {
-    private readonly RefusalLogLimiter _refusals = new();
+    private readonly WarningRateLimiter _warnings = new();
     private int _handshakes;
 
     public async Task RunAsync(ConnectionContext context, ConnectionDelegate next)
@@ -85,7 +85,7 @@ internal sealed partial class HelloListener(PeerTracker peers, Lazy<HelloAuthent
 
     private void CompareLists(HelloIdentity identity)
     {
-        if (role.Value.ListsAreStatic && identity.ListDigest != role.Value.ListDigest && _refusals.ShouldLog($"list {identity.From}"))
+        if (role.Value.ListsAreStatic && identity.ListDigest != role.Value.ListDigest && _warnings.ShouldWarn($"list {identity.From}"))
         {
             LogOtherList(identity.From);
         }
@@ -93,7 +93,7 @@ internal sealed partial class HelloListener(PeerTracker peers, Lazy<HelloAuthent
 
     private void Report(ConnectionContext context, string reason)
     {
-        if (_refusals.ShouldLog(reason))
+        if (_warnings.ShouldWarn(reason))
         {
             LogRefused(context.RemoteEndPoint?.ToString(), reason);
         }

@@ -12,7 +12,7 @@ namespace GrainKeeper.Silo.Membership;
 internal sealed partial class PeerDialer(
     PeerTracker peers, Lazy<HelloAuthenticator> role, SiloConnectionOptions connections, IServiceProvider services, ILogger<PeerDialer> logger)
 {
-    private readonly RefusalLogLimiter _logLimiter = new();
+    private readonly WarningRateLimiter _warnings = new();
 
     /// <summary>Dials a peer until cancelled.</summary>
     public async Task RunAsync(ServerEntry peer, CancellationToken cancellationToken)
@@ -127,13 +127,13 @@ internal sealed partial class PeerDialer(
     {
         switch (attempt.Error)
         {
-            case HelloException { Refused: true } refused when _logLimiter.ShouldLog($"{peer.Id} {refused.Message}"):
+            case HelloException { Refused: true } refused when _warnings.ShouldWarn($"{peer.Id} {refused.Message}"):
                 LogRefused(peer.Id, peer.Host, peer.SiloPort, refused.Message);
                 break;
-            case HelloException { Refused: false } hello when !attempt.Established && _logLimiter.ShouldLog($"{peer.Id} {hello.Message}"):
+            case HelloException { Refused: false } hello when !attempt.Established && _warnings.ShouldWarn($"{peer.Id} {hello.Message}"):
                 LogUnreachable(peer.Id, peer.Host, peer.SiloPort, hello.Message);
                 break;
-            case SocketException or TimeoutException or System.Security.Authentication.AuthenticationException when _logLimiter.ShouldLog($"{peer.Id} {attempt.Error.Message}"):
+            case SocketException or TimeoutException or System.Security.Authentication.AuthenticationException when _warnings.ShouldWarn($"{peer.Id} {attempt.Error.Message}"):
                 LogUnreachable(peer.Id, peer.Host, peer.SiloPort, attempt.Error.Message);
                 break;
             default:

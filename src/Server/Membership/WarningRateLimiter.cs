@@ -1,56 +1,42 @@
-using System.Collections.Concurrent;
-
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>Limits a repeated warning to one per minute. Thread-safe.</summary>
 internal sealed class WarningRateLimiter
 {
-    private const int MostKept = 1_000;
-    private static readonly long Pause = (long)TimeSpan.FromMinutes(1).TotalMilliseconds;
-    private readonly ConcurrentDictionary<string, long> _last = new();
+    /// <summary>The maximum number of subjects that are limited separately. Further ones count as a single subject.</summary>
+    public const int MaxSubjects = 1_000;
 
-    /// <summary>Whether to log the warning now.</summary>
-    /// <param name="about">The subject of the warning. When there are too many different subjects, further ones count as a single one.</param>
-    internal bool ShouldWarn(string about)
-    {
-        var now = Environment.TickCount64;
-        about = _last.Count < MostKept || _last.ContainsKey(about) ? about : string.Empty;
-        return _last.TryGetValue(about, out var last) ? now - last >= Pause && _last.TryUpdate(about, now, last) : _last.TryAdd(about, now);
-    }
-}
+    /// <summary>The minimum time between two warnings about a subject, in ms.</summary>
+    public const long Interval = 60_000;
 
-/// <summary>Limits repeated messages in the log: each one is logged once per minute, and the number of different messages is limited.</summary>
-internal sealed class RefusalLogLimiter
-{
-    private const int MaxReasons = 100;
-    private static readonly TimeSpan Interval = TimeSpan.FromMinutes(1);
     private readonly Lock _lock = new();
-    private readonly Dictionary<string, long> _last = [];
+    private readonly Dictionary<string, long> _quietUntil = [];
+    private long _nextCleanup;
 
-    public bool ShouldLog(string reason)
+    /// <summary>Whether to log a warning about the subject now.</summary>
+    public bool ShouldWarn(string subject) => ShouldWarn(subject, Environment.TickCount64);
+
+    /// <summary>Whether to log a warning about the subject at a monotonic time in ms.</summary>
+    public bool ShouldWarn(string subject, long now)
     {
-        var now = Environment.TickCount64;
         lock (_lock)
         {
-            if (_last.TryGetValue(reason, out var last) && now - last < Interval.TotalMilliseconds)
+            if (now >= _nextCleanup)
+            {
+                _nextCleanup = now + Interval;
+                foreach (var (expired, _) in _quietUntil.Where(entry => entry.Value <= now).ToArray())
+                {
+                    _quietUntil.Remove(expired);
+                }
+            }
+
+            subject = _quietUntil.Count < MaxSubjects || _quietUntil.ContainsKey(subject) ? subject : string.Empty;
+            if (now < _quietUntil.GetValueOrDefault(subject))
             {
                 return false;
             }
 
-            if (_last.Count >= MaxReasons && !_last.ContainsKey(reason))
-            {
-                foreach (var (old, _) in _last.Where(e => now - e.Value >= Interval.TotalMilliseconds).ToArray())
-                {
-                    _last.Remove(old);
-                }
-
-                if (_last.Count >= MaxReasons)
-                {
-                    return false;
-                }
-            }
-
-            _last[reason] = now;
+            _quietUntil[subject] = now + Interval;
             return true;
         }
     }
