@@ -21,9 +21,11 @@ namespace GrainKeeper.Silo.Admin;
 internal sealed partial class AdminServer(ServerConfiguration configuration, AdminAuthorization gate, IServiceProvider services, ILoggerFactory loggers, ILogger<AdminServer> logger)
     : IHostedLifecycleService, IAsyncDisposable
 {
+    /// <summary>The time in which a client must send its first byte, and then its headers.</summary>
+    internal static readonly TimeSpan HeaderTimeout = TimeSpan.FromSeconds(10);
+
     private const int MaxConnections = 200;
     private const int MaxBody = 1024 * 1024;
-    private const int HeaderTimeout = 10;
     private AdminPortFallback[] _fallbacks = [];
     private Task<WebApplication?> _opening = Task.FromResult<WebApplication?>(null);
 
@@ -149,7 +151,7 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
             kestrel.Limits.MaxConcurrentConnections = MaxConnections;
             kestrel.Limits.MaxRequestBodySize = MaxBody;
             kestrel.Limits.KeepAliveTimeout = TimeSpan.FromMilliseconds(configuration.Admin.IdleTimeout);
-            kestrel.Limits.RequestHeadersTimeout = TimeSpan.FromSeconds(HeaderTimeout);
+            kestrel.Limits.RequestHeadersTimeout = HeaderTimeout;
             foreach (var (end, (adminEndpoint, _)) in ends)
             {
                 kestrel.Listen(end, listen =>
@@ -281,7 +283,6 @@ internal sealed record AdminEndpoint(string Use, string PortKey, int Port, strin
 internal static class AdminTls
 {
     private const byte Handshake = 0x16;
-    private static readonly TimeSpan FirstByteTimeout = TimeSpan.FromSeconds(10);
 
     public static void Use(ListenOptions listen, AdminTlsOptions tls)
     {
@@ -304,7 +305,7 @@ internal static class AdminTls
         ReadResult read;
         try
         {
-            using var limit = new CancellationTokenSource(FirstByteTimeout);
+            using var limit = new CancellationTokenSource(AdminServer.HeaderTimeout);
             read = await input.ReadAsync(limit.Token);
         }
         catch (Exception e) when (e is OperationCanceledException or IOException)
