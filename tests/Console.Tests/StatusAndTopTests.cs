@@ -52,6 +52,14 @@ public sealed class StatusAndTopTests
     }
 
     [Fact]
+    public void Status_shows_no_number_of_nodes_for_a_witness()
+    {
+        var (server, witness) = (Report(1, ServerRole.Leading), Report(2, ServerRole.Following));
+        var rows = ServerRow.Of(new EnsembleReport(1, ["root"], [server, witness with { Status = witness.Status! with { IsWitness = true, Nodes = 5 } }]));
+        Assert.Equal([("leading", "1234567"), ("witness", "-")], rows.Select(row => (row.Role, ServerRow.Text(row.Nodes))));
+    }
+
+    [Fact]
     public void Top_omits_columns_on_narrow_terminals_and_never_truncates_numbers()
     {
         var rows = ServerRow.Of(new EnsembleReport(1, ["root"], [Report(1, ServerRole.Leading)])).Select(r => new TopRow(r, 123456, 654321, 1.25, 99999, 12.5)).ToList();

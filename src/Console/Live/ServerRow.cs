@@ -92,7 +92,7 @@ internal sealed record ServerRow(
             status is null ? null : $"0x{status.LastCommitted:x}",
             LagOf(status, leader),
             status?.Leader,
-            status?.Nodes,
+            status is { IsWitness: false } ? status.Nodes : null,
             status?.Sessions,
             status?.Connections,
             status?.Outstanding,
