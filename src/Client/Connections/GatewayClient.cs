@@ -112,7 +112,10 @@ internal sealed class GatewayClient : IAsyncDisposable
 
             // Orleans has its own exception for a timeout that elapses between two stages of its start.
             var cause = e is OrleansLifecycleCanceledException ? new TimeoutException("The Orleans client did not start in time.", e) : e;
-            throw new ServerConnectionException($"the port is neither a gateway of ensemble '{cluster}' nor any other of its ports without TLS ({ServerConnectionException.OneLine(cause.Message)})", cause);
+            var problem = cause is TimeoutException or OperationCanceledException
+                ? $"no gateway of ensemble '{cluster}' answered within {ConnectTimeout.TotalSeconds:0} s: the port is of another kind, or a machine is overloaded"
+                : $"the port is neither a gateway of ensemble '{cluster}' nor any other of its ports without TLS ({ServerConnectionException.OneLine(cause.Message)})";
+            throw new ServerConnectionException(problem, cause);
         }
     }
 
