@@ -29,8 +29,8 @@ namespace GrainKeeper.Core.Replica;
 /// <item>All frames for one client become one effect.</item>
 /// </list>
 /// <para>
-/// So a write through a follower takes several steps there: its request is sent to the leader, its outcome and its proposal arrive and are logged, and its commit is applied. ZAB delivers forwarded requests to the leader
-/// while it still handles the message that contains them. So the leader handles them only in the third phase.
+/// On a follower a write takes three steps. The first sends the request to the leader. The second receives the outcome and logs the proposal. The third applies the commit.
+/// The leader receives forwarded requests within a step of ZAB, so it queues them until the third phase.
 /// </para>
 /// <para>
 /// The role follows from ZAB. Clients are served in <see cref="ZabPhase.Broadcast"/>. <see cref="LeaderLink"/> and, on the leader, <see cref="LeaderRequestProcessor"/> are created when that phase begins, and discarded

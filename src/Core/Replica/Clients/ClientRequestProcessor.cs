@@ -218,7 +218,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         AnswerLinearizableReads();
     }
 
-    /// <summary>Before a transaction is applied: finds the client that waits for it, and answers what that client asked before, from the state without the transaction.</summary>
+    /// <summary>Finds the client that waits for a transaction, and answers its earlier requests. Call it before the transaction is applied, because those requests must not see the change.</summary>
     /// <returns>The client, or null.</returns>
     public ConnectedClient? FindWaitingClient(Zxid zxid)
     {
@@ -239,7 +239,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         return client.Phase == ClientPhase.Closed ? null : client;
     }
 
-    /// <summary>After a transaction is applied: closes the clients that did not get all its events. If one of them has asked for the transaction, the audit log gets its entry nevertheless.</summary>
+    /// <summary>Closes the clients that did not get all events of the transaction that was just applied. If one of them requested that transaction, it is still written to the audit log.</summary>
     public void CloseFlooded(ConnectedClient? waiting, AppliedChangeHandler changes)
     {
         if (_audit is not null && waiting is not null && _connections.IsFlooded(waiting) && waiting.Pipeline[0] is { Type: not OpCode.CloseSession } pending)

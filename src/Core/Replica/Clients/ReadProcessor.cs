@@ -27,7 +27,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         or OpCode.GetEphemerals or OpCode.GetAllChildrenNumber or OpCode.WhoAmI or OpCode.GetChildrenPage or OpCode.GetSubtreePage or OpCode.GetNode
         or OpCode.FilteredList or OpCode.FilteredListWithStatsAndData or OpCode.ListRecursive;
 
-    /// <summary>Loads the nodes that the next requests read into the processor's cache. The frames are not validated yet.</summary>
+    /// <summary>Prefetches the nodes of the next requests. The frames are not validated yet.</summary>
     /// <param name="frames">Requests without their length prefixes.</param>
     /// <param name="first">The index of the next one.</param>
     /// <param name="isLeader">Whether this server checks writes, which also reads their nodes.</param>

@@ -21,9 +21,9 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// <item><see cref="SessionRequestValidator"/> checks that its session is alive and at the client's server.</item>
 /// <item><see cref="LockWaitQueue"/> keeps it while an atomic commit has locked one of its paths. Requests of other sessions pass it.</item>
 /// <item><see cref="RequestPreparer"/> checks it against the tree and <see cref="OutstandingChanges"/>, and creates the transaction.</item>
-/// <item><see cref="ProposalFlowControl"/> sends the transaction with others, and before it <see cref="ForwardedRequestHandler"/> reports its zxid to the client's server.</item>
+/// <item><see cref="ProposalFlowControl"/> sends the transaction in a batch. Before that, <see cref="ForwardedRequestHandler"/> reports its zxid to the client's server.</item>
 /// </list>
-/// <para>Requests of the leader itself take the same way: ends of expired sessions, deletions of expired nodes. <see cref="TransactionLogWriter"/> proposes the records of atomic commit before them.</para>
+/// <para>The leader's own requests, which close expired sessions and delete expired nodes, pass the same stages. <see cref="TransactionLogWriter"/> proposes the records of atomic commit before them.</para>
 /// </remarks>
 internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 {
