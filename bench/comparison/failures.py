@@ -95,9 +95,11 @@ def fail_leader(ensemble, how, seconds):
     if how == signal.SIGSTOP:
         os.kill(ensemble.pids[leader], signal.SIGCONT)
     times = sorted(t for writer in writers for t in writer.times)
+    if not times or times[-1] < failed + 0.5:
+        raise StepFailed('no write was acknowledged after the failure')
     gap, before = max(((b - a, a) for a, b in zip(times, times[1:])), default=(0, 0))
     if not before - 0.05 <= failed <= before + gap + 0.05:
-        raise StepFailed('the longest gap was not that of the failure')
+        raise StepFailed(f'the longest gap, {1000 * gap:.0f} ms, was not that of the failure: it began at {before - failed:+.1f} s')
     paths = [path for writer in writers for path in writer.acknowledged]
     return {'gap_ms': round(1000 * gap), 'acked': len(paths), 'lost_acked': lost(hosts, paths), 'expired': sum(writer.expired for writer in writers)}
 
@@ -107,6 +109,7 @@ class FailoverBlock(Block):
         self.rows, self._how = (row,), getattr(signal, how)
 
     def run(self, setting, recorder):
+        os.sync()  # The removal of the previous row's data can stall flushes.
         with Ensemble(setting, recorder.side, 3) as ensemble:
             recorder.version = ensemble.version
             recorder.measure(self.rows[0], lambda: self._measure(setting, ensemble))
