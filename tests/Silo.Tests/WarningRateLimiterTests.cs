@@ -5,8 +5,9 @@ namespace GrainKeeper.Silo.Tests;
 public sealed class WarningRateLimiterTests
 {
     private const long Minute = WarningRateLimiter.Interval;
+    private const int MaxSubjects = 100;
 
-    private readonly WarningRateLimiter _limiter = new();
+    private readonly WarningRateLimiter _limiter = new(MaxSubjects);
 
     [Fact]
     public void Each_subject_is_logged_once_per_minute()
@@ -18,7 +19,7 @@ public sealed class WarningRateLimiterTests
     [Fact]
     public void Too_many_subjects_share_one_warning_until_the_earlier_ones_expire()
     {
-        Assert.Equal(WarningRateLimiter.MaxSubjects + 1, Enumerable.Range(0, 3 * WarningRateLimiter.MaxSubjects).Count(i => _limiter.ShouldWarn($"client {i}", 0)));
+        Assert.Equal(MaxSubjects + 1, Enumerable.Range(0, 3 * MaxSubjects).Count(i => _limiter.ShouldWarn($"client {i}", 0)));
         Assert.False(_limiter.ShouldWarn("late", Minute - 1));
         Assert.Equal(10, Enumerable.Range(0, 10).Count(i => _limiter.ShouldWarn($"new client {i}", Minute)));
     }

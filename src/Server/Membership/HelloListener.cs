@@ -6,7 +6,7 @@ namespace GrainKeeper.Silo.Membership;
 /// <summary>Middleware of the silo port. Handles hello connections, and passes all other connections to Orleans unchanged.</summary>
 internal sealed partial class HelloListener(PeerTracker peers, Lazy<HelloAuthenticator> role, ILogger<HelloListener> logger)
 {
-    private readonly WarningRateLimiter _warnings = new();
+    private readonly WarningRateLimiter _warnings = new(maxSubjects: 100);
     private int _handshakes;
 
     public async Task RunAsync(ConnectionContext context, ConnectionDelegate next)

@@ -12,7 +12,7 @@ namespace GrainKeeper.Silo.Membership;
 internal sealed partial class PeerDialer(
     PeerTracker peers, Lazy<HelloAuthenticator> role, SiloConnectionOptions connections, IServiceProvider services, ILogger<PeerDialer> logger)
 {
-    private readonly WarningRateLimiter _warnings = new();
+    private readonly WarningRateLimiter _warnings = new(maxSubjects: 100);
 
     /// <summary>Dials a peer until cancelled.</summary>
     public async Task RunAsync(ServerEntry peer, CancellationToken cancellationToken)

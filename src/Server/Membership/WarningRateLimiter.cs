@@ -1,11 +1,9 @@
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>Limits a repeated warning to one per minute. Thread-safe.</summary>
-internal sealed class WarningRateLimiter
+/// <param name="maxSubjects">The maximum number of subjects that are limited separately. Further ones count as a single subject.</param>
+internal sealed class WarningRateLimiter(int maxSubjects = 1_000)
 {
-    /// <summary>The maximum number of subjects that are limited separately. Further ones count as a single subject.</summary>
-    public const int MaxSubjects = 1_000;
-
     /// <summary>The minimum time between two warnings about a subject, in ms.</summary>
     public const long Interval = 60_000;
 
@@ -30,7 +28,7 @@ internal sealed class WarningRateLimiter
                 }
             }
 
-            subject = _quietUntil.Count < MaxSubjects || _quietUntil.ContainsKey(subject) ? subject : string.Empty;
+            subject = _quietUntil.Count < maxSubjects || _quietUntil.ContainsKey(subject) ? subject : string.Empty;
             if (now < _quietUntil.GetValueOrDefault(subject))
             {
                 return false;
