@@ -28,6 +28,9 @@ public sealed record StorageOptions
     /// <summary>The size of the first segment after a start, 4 KiB to <see cref="SegmentBytes"/>; each following one is four times as large. Default 4 MiB.</summary>
     public int FirstSegmentBytes { get; init; } = 4 * 1024 * 1024;
 
+    /// <summary>Whether the log is written with direct I/O, which bypasses the page cache, if the system supports it. Default true.</summary>
+    public bool DirectIo { get; init; } = true;
+
     /// <summary>The maximum payload of one transaction. Default 32 MiB.</summary>
     public int MaxTxnBytes { get; init; } = 32 * 1024 * 1024;
 

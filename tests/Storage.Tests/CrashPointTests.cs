@@ -253,16 +253,29 @@ public sealed class CrashPointTests(ITestOutputHelper output)
         return cases;
     }
 
+    public static TheoryData<string, bool, bool> CasesWithAndWithoutDirectIo()
+    {
+        var cases = new TheoryData<string, bool, bool>();
+        foreach (var name in Scripts.Keys)
+        {
+            cases.Add(name, false, false);
+            cases.Add(name, true, false);
+            cases.Add(name, true, true);
+        }
+
+        return cases;
+    }
+
     [Theory]
-    [MemberData(nameof(Cases))]
-    public void Crash_at_any_disk_call_loses_no_confirmed_data(string name, bool spares)
+    [MemberData(nameof(CasesWithAndWithoutDirectIo))]
+    public void Crash_at_any_disk_call_loses_no_confirmed_data(string name, bool spares, bool directIo)
     {
         var points = 0;
         for (var at = 1; ; at++, points++)
         {
             var files = new SimFileSystem();
             files.InjectFault(new SimFault(at));
-            var scriptRun = RunScript(files, Scripts[name], spares);
+            var scriptRun = RunScript(files, Scripts[name], spares, directIo);
             if (!files.FaultTriggered)
             {
                 Verify(files, scriptRun.Possible, at, -1);
@@ -370,13 +383,13 @@ public sealed class CrashPointTests(ITestOutputHelper output)
         }
     }
 
-    private static ScriptRun RunScript(SimFileSystem files, Script script, bool spares)
+    private static ScriptRun RunScript(SimFileSystem files, Script script, bool spares, bool directIo = true)
     {
         var scriptRun = new ScriptRun();
         StorageHarness? storageHarness = null;
         try
         {
-            storageHarness = Open(files, spares: spares);
+            storageHarness = Open(files, Options with { DirectIo = directIo }, spares);
             script(storageHarness, scriptRun);
             storageHarness.Dispose();
         }

@@ -74,12 +74,11 @@ public sealed class DiskFailureTests
     public async Task Failed_flush_is_never_retried()
     {
         var files = new SimFileSystem();
-        files.InjectFault(new SimFault(int.MaxValue));
         var recordingStorageListener = new RecordingStorageListener();
         await using (var storage = ReplicaStorage.Open(Options with { IdleMarkAfter = 0 }, new FakeState(), recordingStorageListener, null, files))
         {
             // Another thread preallocates space: its calls must not be counted below.
-            files.WaitFor("flush spare.tmp");
+            await Eventually.Is(() => storage.Metrics.PreallocatedBytes > 0, "the preallocated segment");
             storage.Execute(new ZabEffect.WriteAcceptedEpoch(new Epoch(1), 1));
             storage.Execute(new ZabEffect.Append(Range(1, 1, 3), 2));
             recordingStorageListener.WaitFor(2);

@@ -40,17 +40,18 @@ public sealed class KnownBugTests
     public async Task ZOOKEEPER_4882_no_write_is_confirmed_after_a_disk_error()
     {
         var files = new SimFileSystem();
-        files.InjectFault(new SimFault(int.MaxValue));
         var recordingStorageListener = new RecordingStorageListener();
         await using (var storage = ReplicaStorage.Open(Options with { IdleMarkAfter = 0 }, new FakeState(), recordingStorageListener, null, files))
         {
             // Another thread preallocates space: the error below must affect the log instead.
-            files.WaitFor("flush spare.tmp");
+            await Eventually.Is(() => storage.Metrics.PreallocatedBytes > 0, "the preallocated segment");
             storage.Execute(new ZabEffect.WriteAcceptedEpoch(new Epoch(1), 1));
             storage.Execute(new ZabEffect.Append(Range(1, 1, 3), 2));
             recordingStorageListener.WaitFor(2);
             files.InjectFault(new SimFault(1, "Input/output error"));
-            storage.Execute(new ZabEffect.Append(Range(1, 4, 4), 3));
+
+            // The failed write stores half of its block, and this record is longer.
+            storage.Execute(new ZabEffect.Append(Range(1, 4, 4, size: 3000), 3));
             recordingStorageListener.WaitForFailure();
             storage.Execute(new ZabEffect.Append(Range(1, 5, 9), 4));
             storage.Execute(new ZabEffect.WriteAcceptedEpoch(new Epoch(2), 5));

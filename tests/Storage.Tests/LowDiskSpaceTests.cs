@@ -77,10 +77,9 @@ public sealed class LowDiskSpaceTests
     [Fact]
     public async Task Accepted_epoch_is_written_to_a_full_disk_by_releasing_the_ballast_file()
     {
-        _files.InjectFault(new SimFault(int.MaxValue));
         var recordingStorageListener = new RecordingStorageListener();
         await using var storage = ReplicaStorage.Open(Options, new FakeState(), recordingStorageListener, null, _files);
-        _files.WaitFor("flush spare.tmp");
+        await Eventually.Is(() => storage.Metrics.PreallocatedBytes > 0, "the preallocated segment");
         Assert.Contains(Ballast, _files.List(StorageHarness.Directory));
         _files.InjectFault(new SimFault(2, SimFault.NoSpace));
         storage.Execute(new ZabEffect.WriteAcceptedEpoch(new Epoch(7), 1));

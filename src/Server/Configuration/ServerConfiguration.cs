@@ -90,6 +90,9 @@ public sealed record ServerConfiguration
     /// <summary>The size of a log segment in bytes. Default 64 MiB.</summary>
     public int SegmentBytes { get; init; } = 64 * 1024 * 1024;
 
+    /// <summary>Whether the log is written with direct I/O. Default true.</summary>
+    public bool DirectIo { get; init; } = true;
+
     /// <summary>The size of the log that a witness keeps, in bytes. Default 1 GiB.</summary>
     public long WitnessLogBytes { get; init; } = 1L << 30;
 
@@ -133,6 +136,7 @@ public sealed record ServerConfiguration
         Tree = tree,
         SegmentBytes = SegmentBytes,
         FirstSegmentBytes = Math.Min(SegmentBytes, 4 * 1024 * 1024),
+        DirectIo = DirectIo,
         SnapshotsToRetain = SnapshotsToRetain,
         IsWitness = Replica.Zab.IsWitness,
         WitnessLogBytes = WitnessLogBytes,

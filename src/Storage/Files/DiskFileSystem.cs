@@ -57,6 +57,9 @@ internal sealed class DiskFileSystem : IFileSystem
 
     public IStorageFile OpenWrite(string path) => Open("open for writing", path, FileMode.Open, FileAccess.ReadWrite);
 
+    public IFileWriter OpenDirect(string path, long offset) =>
+        NativeMethods.TryOpenDirect(path) is { } handle && DirectFileWriter.TryCreate(new DiskFile(path, handle), offset) is { } writer ? writer : OpenWrite(path);
+
     public void Rename(string from, string to)
     {
         try
@@ -147,6 +150,7 @@ internal static class DiskErrorTranslator
 {
     private const int IoError = 5;
     private const int AccessDenied = 13;
+    private const int InvalidArgument = 22;
     private const int TooManyOpenFiles = 24;
     private const int NoSpace = 28;
     private const int ReadOnly = 30;
@@ -162,6 +166,9 @@ internal static class DiskErrorTranslator
 
     public static StorageException FromErrno(string operation, string path, int errno) =>
         Make(errno, $"cannot {operation} {path}: {System.Runtime.InteropServices.Marshal.GetPInvokeErrorMessage(errno)} (error {errno}). {Remedy(errno)}", null);
+
+    /// <summary>Whether a read or write has failed with EINVAL, by which Linux rejects the alignment of direct I/O.</summary>
+    public static bool IsInvalidArgument(StorageException error) => error.InnerException is IOException { HResult: InvalidArgument };
 
     private static StorageException Make(int code, string message, Exception? cause) =>
         code is NoSpace or QuotaExceeded or WindowsDiskFull or WindowsHandleDiskFull ? new DiskFullException(message, cause) : new StorageException(message, cause!);
@@ -179,7 +186,7 @@ internal static class DiskErrorTranslator
     };
 }
 
-/// <summary>System calls that the framework does not offer: fdatasync, fsync of a directory and with all its errors, and flock.</summary>
+/// <summary>System calls that the framework does not offer: fdatasync, fsync of a directory and with all its errors, flock, and direct I/O.</summary>
 internal static partial class NativeMethods
 {
     public const int InterruptedCall = 4;
@@ -189,6 +196,8 @@ internal static partial class NativeMethods
     private const int ReadWrite = 2;
     private const int CreateIfMissing = 0x40;
     private const int CloseOnExec = 0x80000;
+    private const int DirectOnX64 = 0x4000;
+    private const int DirectOnArm64 = 0x10000;
     private const int OwnerOnly = 0x180;
     private const int OpenFilesOnLinux = 7;
 
@@ -206,6 +215,14 @@ internal static partial class NativeMethods
 
     /// <summary>Opens a lock file on Linux without the shared lock that the framework takes on every file it opens.</summary>
     public static SafeFileHandle OpenLockFile(string path) => new(Open(path, ReadWrite | CreateIfMissing | CloseOnExec, OwnerOnly), ownsHandle: true);
+
+    /// <summary>Opens a file for direct I/O (O_DIRECT).</summary>
+    /// <returns>Null if the platform or the file system does not support it, or the file cannot be opened.</returns>
+    public static SafeFileHandle? TryOpenDirect(string path)
+    {
+        var direct = RuntimeInformation.ProcessArchitecture switch { Architecture.X64 => DirectOnX64, Architecture.Arm64 => DirectOnArm64, _ => 0 };
+        return OperatingSystem.IsLinux() && direct != 0 && Open(path, ReadWrite | direct | CloseOnExec, 0) is >= 0 and var descriptor ? new SafeFileHandle(descriptor, ownsHandle: true) : null;
+    }
 
     [LibraryImport("libc", EntryPoint = "fdatasync", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]

@@ -20,6 +20,9 @@ internal interface IFileSystem
 
     IStorageFile OpenWrite(string path);
 
+    /// <summary>Opens a file for consecutive writes from an offset on, with direct I/O if the system supports it. Bytes after the last write may be overwritten with zeros, which may extend the file.</summary>
+    IFileWriter OpenDirect(string path, long offset) => OpenWrite(path);
+
     /// <summary>Renames a file and atomically replaces an existing file of the new name.</summary>
     void Rename(string from, string to);
 
@@ -73,8 +76,18 @@ internal static class FileSystemExtensions
     }
 }
 
+/// <summary>A file that is open for writing.</summary>
+internal interface IFileWriter : IDisposable
+{
+    /// <summary>Writes all bytes or throws.</summary>
+    void Write(long offset, ReadOnlySpan<byte> data);
+
+    /// <summary>Makes the content durable, and the metadata that is needed to read it (fdatasync).</summary>
+    void FlushData();
+}
+
 /// <summary>An open file. All disk access of storage goes through this interface, so that tests can make every call fail.</summary>
-internal interface IStorageFile : IDisposable
+internal interface IStorageFile : IFileWriter
 {
     string Path { get; }
 
@@ -84,13 +97,7 @@ internal interface IStorageFile : IDisposable
     /// <returns>The number of bytes read.</returns>
     int Read(long offset, Span<byte> buffer);
 
-    /// <summary>Writes all bytes or throws.</summary>
-    void Write(long offset, ReadOnlySpan<byte> data);
-
     void SetLength(long length);
-
-    /// <summary>Makes the content durable, and the metadata that is needed to read it (fdatasync).</summary>
-    void FlushData();
 
     /// <summary>Makes content and metadata durable (fsync).</summary>
     void Flush();

@@ -8,7 +8,7 @@ namespace GrainKeeper.Storage.Log;
 /// Prepares the next segment's file in the background and fills it with zeros. Flushes into existing blocks need no change of metadata, and filling the file
 /// when the log changes to it would block every writer.
 /// </summary>
-internal sealed class SegmentPreallocator(IFileSystem files, string directory) : IDisposable
+internal sealed class SegmentPreallocator(IFileSystem files, string directory, bool directIo) : IDisposable
 {
     private const int ChunkSize = 256 * 1024;
     private const int FlushEvery = 1024 * 1024;
@@ -69,21 +69,10 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory) :
         try
         {
             file = files.Create(_path);
-            var zeros = RetryingAllocator.Allocate(() => new byte[Math.Min(ChunkSize, size)]);
-            var began = Stopwatch.GetTimestamp();
-            for (long offset = 0; offset < size && !_disposed; offset += zeros.Length)
-            {
-                file.Write(offset, zeros.AsSpan(0, (int)Math.Min(zeros.Length, size - offset)));
+            Fill(size);
 
-                // Flushes small portions and pauses as long as each took, because the log's own flushes wait for them.
-                if ((offset + zeros.Length) % FlushEvery == 0)
-                {
-                    file.FlushData();
-                    Thread.Sleep((int)Math.Min(LongestPause, Stopwatch.GetElapsedTime(began).TotalMilliseconds));
-                    began = Stopwatch.GetTimestamp();
-                }
-            }
-
+            // Direct I/O writes whole blocks.
+            file.SetLength(size);
             file.Flush();
         }
         catch (DiskFullException)
@@ -144,5 +133,26 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory) :
             _ready?.Dispose();
             _ready = null;
         }
+    }
+
+    private void Fill(int size)
+    {
+        using var writer = directIo ? files.OpenDirect(_path, 0) : files.OpenWrite(_path);
+        var zeros = RetryingAllocator.Allocate(() => new byte[Math.Min(ChunkSize, size)]);
+        var began = Stopwatch.GetTimestamp();
+        for (long offset = 0; offset < size && !_disposed; offset += zeros.Length)
+        {
+            writer.Write(offset, zeros.AsSpan(0, (int)Math.Min(zeros.Length, size - offset)));
+
+            // Flushes small portions and pauses as long as each took, because the log's own flushes wait for them.
+            if ((offset + zeros.Length) % FlushEvery == 0)
+            {
+                writer.FlushData();
+                Thread.Sleep((int)Math.Min(LongestPause, Stopwatch.GetElapsedTime(began).TotalMilliseconds));
+                began = Stopwatch.GetTimestamp();
+            }
+        }
+
+        writer.FlushData();
     }
 }

@@ -27,7 +27,7 @@ internal sealed class TransactionLog : IDisposable
     private byte[] _buffer;
     private int _buffered;
     private LogSegment? _active;
-    private IStorageFile? _file;
+    private IFileWriter? _file;
     private int _capacity;
     private long _writeOffset;
     private long _durableOffset;
@@ -47,7 +47,7 @@ internal sealed class TransactionLog : IDisposable
         Catalog = catalog;
         LastAppended = catalog.LastDurable;
         _buffer = new byte[_bufferSize = Math.Min(BufferSize, options.SegmentBytes)];
-        _spare = new SegmentPreallocator(files, options.Directory);
+        _spare = new SegmentPreallocator(files, options.Directory, options.DirectIo);
         _prepareSpare = prepareSpare is null ? null : size => prepareSpare(_spare, size);
         PrepareSpare(options.FirstSegmentBytes);
     }
@@ -292,9 +292,9 @@ internal sealed class TransactionLog : IDisposable
         _files.Rename(file.Path, path);
         _files.FlushDirectory(_options.Directory);
 
-        // Opened again with its new name, so that later errors show that name.
+        // Opened again with its new name, so that later errors show that name. Direct writes that extend a file are slower than buffered ones.
         file.Dispose();
-        _file = _files.OpenWrite(path);
+        _file = _isPrepared && _options.DirectIo ? _files.OpenDirect(path, LogFormat.HeaderSize) : _files.OpenWrite(path);
         _active = new LogSegment(path, header) { Index = new SparseIndex() };
         Catalog.Add(_active);
         _capacity = capacity;

@@ -11,7 +11,7 @@ internal abstract class DelegatingFile(IStorageFile inner) : IStorageFile
 
     public int Read(long offset, Span<byte> buffer) => inner.Read(offset, buffer);
 
-    public void Write(long offset, ReadOnlySpan<byte> data) => inner.Write(offset, data);
+    public virtual void Write(long offset, ReadOnlySpan<byte> data) => inner.Write(offset, data);
 
     public virtual void SetLength(long length) => inner.SetLength(length);
 

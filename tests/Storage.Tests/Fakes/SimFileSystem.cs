@@ -52,18 +52,6 @@ internal sealed class SimFileSystem : IFileSystem
         }
     }
 
-    /// <summary>Waits until a call was made after the fault was injected, in the format of <see cref="Trace"/> without its number.</summary>
-    public void WaitFor(string call)
-    {
-        lock (_gate)
-        {
-            for (var until = Environment.TickCount64 + 30_000; !Trace.Any(t => t.EndsWith(" " + call, StringComparison.Ordinal)); Monitor.Wait(_gate, 10))
-            {
-                Assert.True(Environment.TickCount64 < until, $"no {call}: {string.Join(", ", Trace)}");
-            }
-        }
-    }
-
     /// <summary>Ends the process, but not the machine: written data stays in the cache, locks are released.</summary>
     public void KillProcess()
     {
@@ -166,6 +154,8 @@ internal sealed class SimFileSystem : IFileSystem
     public IStorageFile OpenRead(string path) => Open(path);
 
     public IStorageFile OpenWrite(string path) => Open(path);
+
+    public IFileWriter OpenDirect(string path, long offset) => DirectFileWriter.TryCreate(Open(path), offset)!;
 
     public void Rename(string from, string to)
     {
