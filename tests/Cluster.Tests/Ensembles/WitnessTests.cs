@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
@@ -141,6 +142,24 @@ public sealed class WitnessTests
         }
 
         Assert.Equal(["first", "second", "zookeeper"], await cluster.ChildrenAsync(2, "/"));
+    }
+
+    [Fact]
+    public async Task Listing_transactions_through_a_witness_names_the_reason_of_the_failure()
+    {
+        await using var cluster = await Ensemble.StartAsync(3, WithWitness);
+        await cluster.WaitForLeaderAsync();
+        var witness = cluster.ConfigurationOf(Witness);
+        var (code, error) = (ExitCode.Ok, string.Empty);
+        await Eventually.Is(
+            async () =>
+            {
+                (code, _, error) = await Gk.RunAsync(["--server", $"127.0.0.1:{witness.SelfEntry.GatewayPort}", "--cluster", witness.ClusterId, "tx", "list"]);
+                return error.Contains("this server is a witness, which serves no clients; connect to another server", StringComparison.Ordinal);
+            },
+            () => error,
+            Ensemble.TimeoutMilliseconds);
+        Assert.Equal(ExitCode.Failed, code);
     }
 
     private static string TreeOf(MiniCluster cluster, string tree) =>

@@ -21,6 +21,9 @@ internal static class EnlistedTransactionReader
     // The servers have just answered, so a session takes only milliseconds unless the tree has no leader.
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(5);
 
+    // Shorter than the whole timeout, because the client's own error has the reason of each server.
+    private static readonly TimeSpan _connectTimeout = TimeSpan.FromSeconds(4);
+
     /// <summary>Lists the transactions. Those that have finished remain recorded for some time, and under load outnumber the others.</summary>
     /// <returns>The transactions, and whether there are more than the limit.</returns>
     internal static async Task<(IReadOnlyList<TransactionInfo> Transactions, bool IsCut)> ListAsync(GrainKeeperClient client, int limit, bool includesFinished, CancellationToken token)
@@ -46,7 +49,8 @@ internal static class EnlistedTransactionReader
                     await query(client, limit.Token);
                     return ExitCode.Ok;
                 },
-                limit.Token);
+                limit.Token,
+                context.Shell is null ? LimitConnectTimeout : null);
             return true;
         }
         catch (GrainKeeperException e)
@@ -107,6 +111,9 @@ internal static class EnlistedTransactionReader
     internal static string Plain(string name) => string.Concat(name.Take(MaxNameLength).Select(c => char.IsControl(c) ? ' ' : c));
 
     internal static string NameOf(EnlistedTransactionRecord record) => string.Create(CultureInfo.InvariantCulture, $"{Plain(record.Program)} on {Plain(record.Host)}, process {record.Process}");
+
+    private static GrainKeeperClientOptions LimitConnectTimeout(GrainKeeperClientOptions options) =>
+        options.ConnectTimeout > _connectTimeout ? options with { ConnectTimeout = _connectTimeout, AttemptTimeout = _connectTimeout } : options;
 
     private static IEnumerable<TransactionSummary> PartiesOf(EnlistedTransaction transaction)
     {
