@@ -117,6 +117,15 @@ public sealed class EnsembleDiagnosticsTests
         Assert.Equal(HealthLevel.Down, EnsembleDiagnostics.EvaluateStandby(active with { Serves = false }).Finding!.Condition);
     }
 
+    [Theory]
+    [InlineData(false, 5L)]
+    [InlineData(true, null)]
+    public void Dashboard_shows_a_number_of_nodes_except_for_a_witness(bool isWitness, long? shown)
+    {
+        var server = Serving(3) with { Status = Serving(3).Status! with { IsWitness = isWitness, Nodes = 5 } };
+        Assert.Equal(shown, ServerView.Of(server, new ServerEntry(server.Id, "localhost", 11_111, 30_000), clientPort: null, leader: null).Nodes);
+    }
+
     private static ObservedServer Serving(int server) => new(new ServerId(server), FakeServerQueries.StatusOf(server, leader: 2), 5, null);
 
     private static ObservedServer Looking(int server) => new(new ServerId(server), FakeServerQueries.StatusOf(server, leader: null), 5, null);

@@ -75,7 +75,7 @@ internal sealed record ServerView(
             status is null ? null : new Zxid(status.LastZxid).ToString(),
             status is null ? null : new Zxid(status.LastCommitted).ToString(),
             EnsembleDiagnostics.LagOf(server.Current, leader),
-            status?.Nodes,
+            status is { IsWitness: false } ? status.Nodes : null,
             status?.Sessions,
             status?.Connections,
             status?.Outstanding,
