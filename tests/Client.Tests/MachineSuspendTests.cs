@@ -10,19 +10,19 @@ public sealed class MachineSuspendTests
     private static readonly TimeSpan Timeout = TimeSpan.FromHours(1);
 
     [Fact]
-    public async Task Disconnected_session_lease_is_cancelled_right_after_the_machine_resumes()
+    public void Disconnected_session_lease_is_cancelled_right_after_the_machine_resumes()
     {
         var time = new SuspendableTimeProvider();
         using var continuity = new SessionLease(time);
         continuity.Renew();
         var lost = continuity.Token;
         continuity.ExpireAfter(Timeout);
-        var isLost = new TaskCompletionSource();
-        await using var registration = lost.Register(isLost.SetResult);
         time.Sleep(Timeout / 2);
-        Assert.NotSame(isLost.Task, await Task.WhenAny(isLost.Task, Task.Delay(1_200)));
+        Assert.InRange(time.FireTimer(), TimeSpan.Zero, TimeSpan.FromSeconds(1));
+        Assert.False(lost.IsCancellationRequested);
         time.Sleep(Timeout / 2);
-        await isLost.Task.WaitAsync(TimeSpan.FromSeconds(30));
+        Assert.InRange(time.FireTimer(), TimeSpan.Zero, TimeSpan.FromSeconds(1));
+        Assert.True(lost.IsCancellationRequested);
     }
 
     [Fact]
@@ -70,15 +70,50 @@ public sealed class MachineSuspendTests
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
     }
 
-    /// <summary>The system's time plus suspensions, which its timers do not count.</summary>
+    /// <summary>The system's time plus suspensions. Its timer fires only when the test says so.</summary>
     private sealed class SuspendableTimeProvider : TimeProvider
     {
         private long _slept;
+        private Action? _callback;
+        private TimeSpan? _dueTime;
 
         public override long TimestampFrequency => TimeSpan.TicksPerSecond;
 
         public override long GetTimestamp() => (Environment.TickCount64 * TimeSpan.TicksPerMillisecond) + Interlocked.Read(ref _slept);
 
         public void Sleep(TimeSpan time) => Interlocked.Add(ref _slept, time.Ticks);
+
+        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
+        {
+            (_callback, _dueTime) = (() => callback(state), dueTime);
+            return new ManualTimer(this);
+        }
+
+        /// <summary>Fires the timer, which must be armed.</summary>
+        /// <returns>The time for which it was set.</returns>
+        public TimeSpan FireTimer()
+        {
+            var dueTime = Assert.NotNull(_dueTime);
+            _dueTime = null;
+            _callback!();
+            return dueTime;
+        }
+
+        private sealed class ManualTimer(SuspendableTimeProvider time) : ITimer
+        {
+            public bool Change(TimeSpan dueTime, TimeSpan period)
+            {
+                time._dueTime = dueTime;
+                return true;
+            }
+
+            public void Dispose() => time._dueTime = null;
+
+            public ValueTask DisposeAsync()
+            {
+                Dispose();
+                return ValueTask.CompletedTask;
+            }
+        }
     }
 }
