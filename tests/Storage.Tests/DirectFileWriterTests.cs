@@ -82,6 +82,15 @@ public sealed class DirectFileWriterTests : IDisposable
         Assert.Throws<InvariantViolationException>(() => writer.Write(1, "x"u8));
     }
 
+    [Fact]
+    public void Disposed_writer_does_not_use_its_freed_buffer()
+    {
+        var writer = DirectFileWriter.TryCreate(new SimFileSystem().Create("/log"), 0)!;
+        writer.Dispose();
+        Assert.Throws<ObjectDisposedException>(() => writer.Write(0, "x"u8));
+        Assert.Throws<ObjectDisposedException>(writer.FlushData);
+    }
+
     private static byte[] RandomBytes(int length)
     {
         var bytes = new byte[length];

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using GrainKeeper.Core;
-using GrainKeeper.Core.Wire;
+using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Storage.Files;
 
@@ -13,11 +13,10 @@ internal sealed class DirectFileWriter : IFileWriter
     /// <summary>A multiple of the sector sizes of common disks.</summary>
     public const int BlockSize = 4096;
 
-    private const int MinBufferSize = 16 * BlockSize;
-    private const int MaxBufferSize = 256 * BlockSize;
+    private const int BufferSize = 256 * BlockSize;
 
     private readonly IStorageFile _file;
-    private Memory<byte> _buffer = AllocateAligned(MinBufferSize);
+    private readonly AlignedBuffer _buffer = new();
     private long _bufferOffset;
     private int _buffered;
 
@@ -26,14 +25,6 @@ internal sealed class DirectFileWriter : IFileWriter
         _file = file;
         _buffered = (int)(offset % BlockSize);
         _bufferOffset = offset - _buffered;
-        var block = _buffer.Span[..BlockSize];
-        if (file.Read(_bufferOffset, block) < _buffered)
-        {
-            throw new StorageException($"cannot append to {file.Path}: it has fewer than {offset} bytes. Make sure that no other program changes the data directory");
-        }
-
-        block[_buffered..].Clear();
-        file.Write(_bufferOffset, block);
     }
 
     /// <summary>Creates a writer that continues at an offset, and verifies that the file accepts its reads and writes.</summary>
@@ -43,18 +34,20 @@ internal sealed class DirectFileWriter : IFileWriter
     /// <exception cref="StorageException">The disk is full or has failed.</exception>
     public static DirectFileWriter? TryCreate(IStorageFile file, long offset)
     {
+        var writer = new DirectFileWriter(file, offset);
         try
         {
-            return new DirectFileWriter(file, offset);
+            writer.RewriteFirstBlock();
+            return writer;
         }
         catch (StorageException e) when (DiskErrorTranslator.IsInvalidArgument(e))
         {
-            file.Dispose();
+            writer.Dispose();
             return null;
         }
         catch
         {
-            file.Dispose();
+            writer.Dispose();
             throw;
         }
     }
@@ -62,21 +55,14 @@ internal sealed class DirectFileWriter : IFileWriter
     public void Write(long offset, ReadOnlySpan<byte> data)
     {
         Invariant.That(offset == _bufferOffset + _buffered, $"a write at offset {offset} of {_file.Path} does not follow the previous one");
-        if (data.Length > _buffer.Length - _buffered && _buffer.Length < MaxBufferSize)
-        {
-            var larger = AllocateAligned(MaxBufferSize);
-            _buffer[.._buffered].CopyTo(larger);
-            _buffer = larger;
-        }
-
         while (!data.IsEmpty)
         {
-            if (_buffered == _buffer.Length)
+            if (_buffered == BufferSize)
             {
                 WriteBlocks();
             }
 
-            var length = Math.Min(data.Length, _buffer.Length - _buffered);
+            var length = Math.Min(data.Length, BufferSize - _buffered);
             data[..length].CopyTo(_buffer.Span[_buffered..]);
             _buffered += length;
             data = data[length..];
@@ -91,12 +77,22 @@ internal sealed class DirectFileWriter : IFileWriter
         _file.FlushData();
     }
 
-    public void Dispose() => _file.Dispose();
-
-    private static Memory<byte> AllocateAligned(int size)
+    public void Dispose()
     {
-        var array = RetryingAllocator.Allocate(() => GC.AllocateUninitializedArray<byte>(size + BlockSize, pinned: true));
-        return array.AsMemory((int)(-Marshal.UnsafeAddrOfPinnedArrayElement(array, 0) & (BlockSize - 1)), size);
+        _file.Dispose();
+        _buffer.Dispose();
+    }
+
+    private void RewriteFirstBlock()
+    {
+        var block = _buffer.Span[..BlockSize];
+        if (_file.Read(_bufferOffset, block) < _buffered)
+        {
+            throw new StorageException($"cannot append to {_file.Path}: it has fewer than {_bufferOffset + _buffered} bytes. Make sure that no other program changes the data directory");
+        }
+
+        block[_buffered..].Clear();
+        _file.Write(_bufferOffset, block);
     }
 
     /// <summary>Writes the buffer, and keeps its last block if that is incomplete.</summary>
@@ -111,5 +107,20 @@ internal sealed class DirectFileWriter : IFileWriter
         buffer.Slice(complete, partial).CopyTo(buffer);
         _bufferOffset += complete;
         _buffered = partial;
+    }
+
+    /// <summary>Native memory, because a pinned array for each segment doubled the number of full garbage collections.</summary>
+    private sealed unsafe class AlignedBuffer : SafeHandleZeroOrMinusOneIsInvalid
+    {
+        public AlignedBuffer()
+            : base(ownsHandle: true) => SetHandle((nint)NativeMemory.AlignedAlloc(BufferSize, BlockSize));
+
+        public Span<byte> Span => IsClosed ? throw new ObjectDisposedException(nameof(DirectFileWriter)) : new((void*)handle, BufferSize);
+
+        protected override bool ReleaseHandle()
+        {
+            NativeMemory.AlignedFree((void*)handle);
+            return true;
+        }
     }
 }
