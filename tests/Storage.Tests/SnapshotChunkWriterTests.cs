@@ -111,7 +111,7 @@ public sealed class SnapshotChunkWriterTests : IDisposable
             Assert.True(done.TryTake(out _, TimeSpan.FromSeconds(30)));
         }
 
-        Assert.Equal([48, 24, 200], time.Pauses.Select(p => p.TotalMilliseconds));
+        Assert.Equal([64, 32, 200], time.Pauses.Select(p => p.TotalMilliseconds));
         Assert.Empty(failures);
     }
 

@@ -26,6 +26,16 @@ internal static class CacheLine
         }
     }
 
+    /// <summary>Prefetches a value of up to 64 bytes, which may lie in two cache lines.</summary>
+    /// <remarks>Do not prefetch the fields of a struct instead: to take the address of a field, the compiler reads the struct, and waits for it.</remarks>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static void PrefetchWhole<T>(ref readonly T value)
+        where T : unmanaged
+    {
+        Prefetch(in value);
+        Prefetch(in Unsafe.Add(ref Unsafe.As<T, byte>(ref Unsafe.AsRef(in value)), Unsafe.SizeOf<T>() - 1));
+    }
+
     /// <summary>Prefetches the first 129 bytes of a span. The processor prefetches the rest of a longer one while it is read.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static void PrefetchStart(ReadOnlySpan<byte> bytes)

@@ -63,7 +63,7 @@ internal sealed partial class NodeStore
     public static bool IsBelow(ReadOnlySpan<byte> path, ReadOnlySpan<byte> top) => path.Length > top.Length && path[top.Length] == (byte)'/' && path.StartsWith(top);
 
     /// <summary>Prefetches the paths and stat values of the nodes with these hashes; see <see cref="NodePrefetcher"/>.</summary>
-    /// <param name="hashes">The <see cref="PathHash"/> of each path.</param>
+    /// <param name="hashes">The <see cref="PathHash"/> of up to <see cref="NodePrefetcher.BatchSize"/> paths.</param>
     /// <param name="withData">Whether the first bytes of their data are prefetched too.</param>
     public void Prefetch(ReadOnlySpan<uint> hashes, bool withData)
     {
@@ -74,30 +74,43 @@ internal sealed partial class NodeStore
 
         foreach (var hash in hashes)
         {
-            ref var likely = ref _nodes[_paths.PrefetchEntry(hash)];
-            CacheLine.Prefetch(in likely.Data);
-            CacheLine.Prefetch(in likely.Extra);
+            CacheLine.PrefetchWhole(in _nodes[_paths.PrefetchEntry(hash)]);
         }
 
+        // Cache misses overlap only if few instructions lie between them, so each part has its own loop.
+        Span<int> found = stackalloc int[NodePrefetcher.BatchSize];
+        var count = 0;
         foreach (var hash in hashes)
         {
-            if (_paths.FindByHash(hash) is not (>= 0 and var index))
+            if (_paths.FindByHash(hash) is >= 0 and var index)
             {
-                continue;
+                found[count++] = index;
             }
+        }
 
+        foreach (var index in found[..count])
+        {
             CacheLine.PrefetchStart(_paths.PathOf(index));
-            if (_nodes[index].Extra is > 0 and var extra)
-            {
-                ref var extension = ref _changed[extra];
-                CacheLine.Prefetch(in extension.Mzxid);
-                CacheLine.Prefetch(in extension.FirstChild);
-            }
+        }
 
-            if (withData)
-            {
-                CacheLine.PrefetchStart(DataOf(index));
-            }
+        foreach (var index in found[..count])
+        {
+            PrefetchExtension(index);
+        }
+
+        foreach (var index in found[..(withData ? count : 0)])
+        {
+            CacheLine.PrefetchStart(DataOf(index));
+        }
+    }
+
+    /// <summary>Prefetches the stat values that are not stored in the node itself. The number may be free.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public void PrefetchExtension(int index)
+    {
+        if (_nodes[index].Extra is > 0 and var extra)
+        {
+            CacheLine.PrefetchWhole(in _changed[extra]);
         }
     }
 

@@ -17,6 +17,9 @@ public sealed class TreeStateReader
     /// <summary>The estimated size of a node in bytes without path, data and ACL. It determines the end of a slice.</summary>
     private const int TypicalOverhead = 32;
 
+    /// <summary>The number of nodes that are prefetched together. In a large tree that has changed, cache misses would otherwise take most of the time.</summary>
+    private const int PrefetchedNodes = 64;
+
     private readonly DataTree _tree;
     private readonly NodeStore _store;
     private readonly int _end;
@@ -49,6 +52,11 @@ public sealed class TreeStateReader
         _slice.Begin(output);
         for (var size = 0; _next < _end && size < targetBytes; _next++)
         {
+            if (_next % PrefetchedNodes == 0)
+            {
+                PrefetchNextNodes();
+            }
+
             if (!_store.IsLive(_next))
             {
                 // Long runs of free numbers must not prolong one slice.
@@ -73,6 +81,15 @@ public sealed class TreeStateReader
         }
 
         return !_done;
+    }
+
+    /// <summary>Extensions are stored in the order in which their nodes first changed, so the processor cannot predict their addresses.</summary>
+    private void PrefetchNextNodes()
+    {
+        for (int index = _next, end = _next + Math.Min(PrefetchedNodes, _end - _next); index < end; index++)
+        {
+            _store.PrefetchExtension(index);
+        }
     }
 }
 

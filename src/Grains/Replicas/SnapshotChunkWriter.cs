@@ -12,8 +12,8 @@ namespace GrainKeeper.Grains.Replicas;
 /// <param name="time">Measures the chunks and the pauses between them.</param>
 internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action<bool> done, Action<Exception> failed, Func<bool> isDiskShort, TimeProvider time)
 {
-    /// <summary>A pause is this many times as long as copying and writing its chunk, so a snapshot works for 4 % of the time.</summary>
-    private const int PauseFactor = 24;
+    /// <summary>A pause is this many times as long as copying and writing its chunk, so a snapshot works for 3 % of the time.</summary>
+    private const int PauseFactor = 32;
 
     /// <summary>Limits the pause after a chunk that was delayed by something else.</summary>
     private static readonly TimeSpan MaxPause = TimeSpan.FromMilliseconds(200);
