@@ -81,7 +81,7 @@ internal sealed class StorageRecovery
         var last = _log.Last ?? start;
         CheckEpochs(accepted, current, last);
         _state.ExpectReplay(_log.BytesAfter(start));
-        _log.Replay(start, Replay);
+        _log.Replay(start, Replay, _state.Prefetch);
         SetAsideDamaged();
         var catalog = new LogCatalog(_log.Segments, start);
         _logger.LogInformation(
@@ -334,6 +334,11 @@ public interface IRecoveryTarget
     {
     }
 
+    /// <summary>Announces a transaction that will soon be replayed, so that the state can load what it needs into the processor's cache. It must not change the state.</summary>
+    /// <param name="payload">The payload, valid until the method returns. Its checksum is not yet verified, so it may contain any bytes.</param>
+    /// <returns>Whether another transaction may be announced before the next one is replayed.</returns>
+    bool Prefetch(ReadOnlySpan<byte> payload) => false;
+
     /// <summary>
     /// Applies a transaction of the log. Called in zxid order, once for each transaction after the snapshot's zxid. A fuzzy snapshot may already contain
     /// some of them. The payload belongs to this transaction and may be kept.
@@ -365,6 +370,8 @@ internal sealed class ReplicaRecoveryTarget(ReplicaState state) : IRecoveryTarge
     public IStateWriter BeginRestore() => State.BeginRestore();
 
     public void ExpectReplay(long bytes) => State.ExpectReplay(bytes);
+
+    public bool Prefetch(ReadOnlySpan<byte> payload) => State.Prefetch(payload);
 
     public void Replay(Txn txn) => State.Replay(txn);
 

@@ -150,6 +150,21 @@ public sealed class TransactionLogTests
     }
 
     [Fact]
+    public void Recovery_announces_each_transaction_once_in_batches_before_it_is_replayed()
+    {
+        using (var storageHarness = Open(_files))
+        {
+            storageHarness.WriteEpochs(1, 1);
+            storageHarness.Append(1, 1, 10);
+        }
+
+        using var again = Open(_files);
+        Assert.Equal(
+            Range(1, 1, 10).Select((txn, i) => (Encoding.UTF8.GetString(txn.Payload.Span), i - (i % FakeState.PrefetchBatch))),
+            again.State.Prefetched);
+    }
+
+    [Fact]
     public void Each_restart_begins_a_new_log_segment_with_a_new_salt()
     {
         for (uint i = 1; i <= 4; i++)

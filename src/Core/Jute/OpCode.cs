@@ -204,3 +204,9 @@ public enum OpCode
     /// <summary>Between the ensembles of a pair: ask a server's replica of a tree.</summary>
     AskStandby = 10_135,
 }
+
+/// <summary>Classifies operation codes.</summary>
+internal static class OpCodeExtensions
+{
+    public static bool IsCreate(this OpCode type) => type is OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl;
+}

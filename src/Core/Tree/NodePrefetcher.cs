@@ -41,6 +41,31 @@ internal sealed class NodePrefetcher
         }
     }
 
+    /// <summary>Adds the paths of the existing nodes that a transaction uses. The payload need not be valid.</summary>
+    /// <returns>False if the batch is full.</returns>
+    public bool AddOperations(ReadOnlySpan<byte> payload)
+    {
+        try
+        {
+            var reader = new TxnReader(payload);
+            while (_count < BatchSize && !reader.Header.Type.IsCreate() && reader.MoveNext(out var operation))
+            {
+                if (!operation.Type.IsCreate())
+                {
+                    Add(operation.Path);
+                }
+            }
+        }
+        catch (FormatException)
+        {
+            // The error is reported when the transaction is verified or applied.
+            return false;
+        }
+
+        _needsData = true;
+        return _count < BatchSize;
+    }
+
     /// <summary>Loads the nodes of the paths that were added since the last call.</summary>
     public void Load(DataTree tree)
     {

@@ -43,14 +43,14 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
 
     /// <summary>Replays the transactions after a snapshot, and verifies every segment that contains one.</summary>
     /// <exception cref="StorageCorruptException">A segment is damaged.</exception>
-    public void Replay(Zxid after, Replayer replay)
+    public void Replay(Zxid after, Replayer replay, Func<ReadOnlySpan<byte>, bool> prefetch)
     {
         var left = BytesAfter(after);
         for (var i = 0; i < _segments.Count; i++)
         {
             if (_segments[i].Last > after)
             {
-                ReplaySegment(_segments[i], isLast: i == _segments.Count - 1, after, left, replay);
+                ReplaySegment(_segments[i], isLast: i == _segments.Count - 1, after, left, replay, prefetch);
                 left -= _segments[i].End;
             }
         }
@@ -174,11 +174,12 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
 
     // See RecordScanner.MoveNext.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private void ReplaySegment(LogSegment segment, bool isLast, Zxid after, long left, Replayer replay)
+    private void ReplaySegment(LogSegment segment, bool isLast, Zxid after, long left, Replayer replay, Func<ReadOnlySpan<byte>, bool> prefetch)
     {
         using var file = files.OpenRead(segment.Path);
         var scanner = new RecordScanner(file, segment.Header.Salt, LogFormat.HeaderSize, file.Length, segment.Header.After);
         var first = true;
+        var prefetchedUntil = 0L;
         while (scanner.MoveNext())
         {
             var record = scanner.Header;
@@ -190,6 +191,11 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
             first = false;
             if (!record.IsMark && record.Zxid > after)
             {
+                if (scanner.Offset >= prefetchedUntil)
+                {
+                    prefetchedUntil = scanner.Peek(prefetch);
+                }
+
                 try
                 {
                     replay(record.Zxid, record.Kind, scanner.Payload, left - scanner.NextOffset);

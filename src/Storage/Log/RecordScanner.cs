@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage.Log;
@@ -108,6 +109,34 @@ internal sealed class RecordScanner
         ProvenDurable = Math.Max(ProvenDurable, Offset - record.SinceDurable);
         NextOffset = Offset + LogFormat.RecordSize(record.Length);
         return true;
+    }
+
+    /// <summary>Passes the payloads of the application's transactions that are already in the buffer, beginning with the current record. Does not verify them, and does not move.</summary>
+    /// <param name="next">Receives a payload, and returns whether to continue.</param>
+    /// <returns>The offset after the last record that was read.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public long Peek(Func<ReadOnlySpan<byte>, bool> next)
+    {
+        var offset = Offset;
+        var rest = Available;
+        while (rest.Length >= LogFormat.RecordHeaderSize)
+        {
+            var record = LogRecordHeader.Read(rest);
+            if (record == default || record.ImpossibleAt(offset, offset + rest.Length) is not null)
+            {
+                break;
+            }
+
+            offset += LogFormat.RecordSize(record.Length);
+            if (record.Type == (uint)TxnKind.Application && !next(rest.Slice(LogFormat.RecordHeaderSize, record.Length)))
+            {
+                break;
+            }
+
+            rest = rest[LogFormat.RecordSize(record.Length)..];
+        }
+
+        return offset;
     }
 
     /// <summary>Makes the given number of bytes available, starting at <see cref="Offset"/>.</summary>

@@ -50,11 +50,42 @@ public class LogReplayTests
         Assert.Equal(2 * changes, state.Tree.Get("/a").Stat.Version);
     }
 
-    private static byte[][] Creates()
+    [Fact]
+    public void Prefetching_of_valid_and_damaged_transactions_does_not_change_the_result_of_replay()
+    {
+        byte[][] log = [.. Creates(100), .. Sets(100)];
+        var state = new ReplicaState();
+        var zxid = Zxid.Of(new Epoch(1), 0);
+        for (var i = 0; i < log.Length; i++)
+        {
+            var damaged = log[i].ToArray();
+            damaged[i % damaged.Length] ^= 0xff;
+            state.Prefetch(damaged);
+            state.Prefetch(log[i / 2]);
+            state.Prefetch(log[i].AsSpan(0, i % log[i].Length));
+            state.Replay(zxid = zxid.Next(), TxnKind.Application, log[i]);
+        }
+
+        Assert.Equal(CopyOf(Replay(log, 0)), CopyOf(state));
+    }
+
+    [Fact]
+    public void Each_replayed_transaction_allows_a_new_batch_of_prefetches()
+    {
+        var log = Sets(NodePrefetcher.BatchSize);
+        var state = new ReplicaState();
+        bool[] expected = [.. Enumerable.Repeat(true, log.Length - 1), false];
+
+        Assert.Equal(expected, log.Select(payload => state.Prefetch(payload)).ToArray());
+        state.Replay(Zxid.Of(new Epoch(1), 1), TxnKind.Application, Creates(1)[0]);
+        Assert.Equal(expected, log.Select(payload => state.Prefetch(payload)).ToArray());
+    }
+
+    private static byte[][] Creates(int count = Nodes)
     {
         var tree = new DataTree();
-        var log = new byte[Nodes][];
-        for (var i = 0; i < Nodes; i++)
+        var log = new byte[count][];
+        for (var i = 0; i < count; i++)
         {
             log[i] = TestTransactions.Create(tree, $"/instance-{i}", new byte[128]);
             tree.ApplyNext(log[i]);
@@ -62,6 +93,8 @@ public class LogReplayTests
 
         return log;
     }
+
+    private static byte[][] Sets(int count) => [.. Enumerable.Range(0, count).Select(i => TestTransactions.SetData($"/instance-{i}", new byte[i], 1))];
 
     private static ReplicaState Replay(byte[][] log, long expected)
     {

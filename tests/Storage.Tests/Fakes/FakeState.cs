@@ -10,6 +10,8 @@ namespace GrainKeeper.Storage.Tests.Fakes;
 /// <summary>A state that consists of the set of applied transactions, which reveals missing and repeated ones.</summary>
 internal sealed class FakeState : IRecoveryTarget
 {
+    public const int PrefetchBatch = 4;
+
     private SortedDictionary<long, string> _applied = [];
 
     public IReadOnlyDictionary<long, string> Applied => _applied;
@@ -22,6 +24,15 @@ internal sealed class FakeState : IRecoveryTarget
 
     /// <summary>The number of transactions replayed without a copy of their payload.</summary>
     public int ReplayedWithoutCopy { get; private set; }
+
+    /// <summary>The payloads that were announced, each with the number of transactions that were replayed before.</summary>
+    public List<(string Payload, int Replayed)> Prefetched { get; } = [];
+
+    public bool Prefetch(ReadOnlySpan<byte> payload)
+    {
+        Prefetched.Add((Encoding.UTF8.GetString(payload), Replayed.Count));
+        return Prefetched.Count % PrefetchBatch != 0;
+    }
 
     public void Apply(Txn txn)
     {

@@ -33,7 +33,7 @@ internal sealed class AuditTrail
                 return;
             }
 
-            Note(client, request.Type, ref reader, done && IsCreate(request.Type) ? answer.ReadBuffer() : default, done);
+            Note(client, request.Type, ref reader, done && request.Type.IsCreate() ? answer.ReadBuffer() : default, done);
             return;
         }
 
@@ -62,9 +62,9 @@ internal sealed class AuditTrail
             }
 
             MultiHeader.Read(ref answer);
-            var created = IsCreate(type) ? answer.ReadBuffer() : default;
+            var created = type.IsCreate() ? answer.ReadBuffer() : default;
             Note(client, type, ref parts, created, done: true);
-            if (type == OpCode.SetData || (IsCreate(type) && type != OpCode.Create))
+            if (type == OpCode.SetData || (type.IsCreate() && type != OpCode.Create))
             {
                 Stat.Read(ref answer);
             }
@@ -81,8 +81,6 @@ internal sealed class AuditTrail
         effects.AddRange(_noted);
         _noted.Clear();
     }
-
-    private static bool IsCreate(OpCode type) => type is OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl;
 
     private void Note(ConnectedClient client, OpCode type, ref JuteReader reader, ReadOnlySpan<byte> created, bool done)
     {

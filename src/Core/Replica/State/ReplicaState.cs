@@ -17,13 +17,14 @@ namespace GrainKeeper.Core.Replica.State;
 /// </summary>
 public sealed class ReplicaState
 {
-    /// <summary>The cost of a node or a transaction in addition to its bytes. Measured at a start: 2 µs to read a node, and 1 µs to apply a transaction.</summary>
+    /// <summary>The cost of a node or a transaction in addition to its bytes, for the decision when a snapshot is due.</summary>
     private const int RecordCost = 1024;
 
     /// <summary>After this many replayed bytes, the final number of nodes is estimated again.</summary>
     private const int ForecastStep = 1024 * 1024;
 
     private readonly ReplyBodyBuilder _replayed = new();
+    private readonly NodePrefetcher _prefetcher = new();
     private NodeCountEstimator _forecast;
     private int _sinceForecast;
     private int _nodesBefore;
@@ -77,6 +78,10 @@ public sealed class ReplicaState
         _nodesBefore = Tree.Count;
     }
 
+    /// <summary>Announces a transaction that will soon be replayed, so that its nodes are prefetched together with others. The payload need not be valid.</summary>
+    /// <returns>Whether another transaction may be announced before the next one is replayed.</returns>
+    public bool Prefetch(ReadOnlySpan<byte> payload) => !IsWitness && _prefetcher.AddOperations(payload);
+
     /// <summary>
     /// Applies a transaction from the log. After a fuzzy snapshot, the state may already include it: then the result is the same. A transaction at or
     /// below <see cref="LastApplied"/> is ignored.
@@ -92,6 +97,7 @@ public sealed class ReplicaState
     /// <exception cref="FormatException">The payload is not a transaction.</exception>
     public void Replay(Zxid zxid, TxnKind kind, ReadOnlySpan<byte> payload)
     {
+        _prefetcher.Load(Tree);
         if (zxid > LastApplied)
         {
             Apply(zxid, kind, payload, null, null);
@@ -140,10 +146,10 @@ public sealed class ReplicaState
     /// <summary>The number of times that the whole content was replaced.</summary>
     internal int Restores { get; private set; }
 
-    /// <summary>The time that a start needs to read the nodes from a snapshot, expressed as the number of bytes that a disk reads in that time.</summary>
+    /// <summary>A measure of the work to read the nodes from a snapshot: their bytes, and a fixed cost for each.</summary>
     internal long ReadingCost => (Tree.Count * (long)RecordCost) + Tree.DataBytes;
 
-    /// <summary>The time that a start needs to apply the log after the last snapshot, in the same unit.</summary>
+    /// <summary>The same measure for the transactions in the log after the last snapshot.</summary>
     internal long ReplayCost { get; private set; }
 
     /// <summary>The size of that log in bytes.</summary>
