@@ -207,6 +207,8 @@ public class ReplicaMaintenanceTests
     [InlineData(1_000, 5_000, 1_000, 63_000, 128_000)]
     [InlineData(1_000, 5_000, 100_000, 670, 1_350)]
     [InlineData(200_000, 10_000, 128, 98_000, 200_000)]
+    [InlineData(700_000, 300_000, 1_000, 198_000, 398_000)]
+    [InlineData(700_000, 600_000, 1_000, 39_500, 80_000)]
     [InlineData(0, 1, 100_000, 660, 1_340, true)]
     public void Default_interval_between_snapshots_grows_with_the_size_of_the_tree_and_the_load(int nodes, int milliseconds, int bytes, int least, int most, bool isWitness = false)
     {

@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Replica.State;
 /// only committed transactions are applied.
 /// </summary>
 /// <param name="state">The state to copy.</param>
-/// <param name="every">The number of transactions after which a snapshot is due. If null, one is due when the log takes as long to replay as the tree to read, so a write costs the same with any size of the tree.</param>
+/// <param name="every">The number of transactions after which a snapshot is due. If null, the interval grows with the size of the tree, so a write costs the same with any size.</param>
 /// <param name="sliceBytes">The approximate number of bytes that are copied in a step.</param>
 /// <param name="random">Randomizes the interval, so that not all servers write snapshots at the same time.</param>
 internal sealed class SnapshotScheduler(ReplicaState state, int? every, int sliceBytes, Random random)
@@ -29,6 +29,15 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     /// <summary>The size of the log in bytes at which a snapshot does not wait for <see cref="Interval"/>. Small transactions do not reach it in that time, and a small disk has room for it.</summary>
     private const long MaxLogOfInterval = MinReplayCost;
 
+    /// <summary>
+    /// After this time in ms, less a random part of up to half, a snapshot is due as soon as the log takes as long to replay as the tree to read. Until then the log may grow <see cref="LongLogFactor"/> times as long. So a
+    /// restart is fast under ordinary load, and snapshots cost little under full load.
+    /// </summary>
+    private const int LongInterval = 600_000;
+
+    /// <summary>Measured with 10,000,000 nodes: 0.35 µs to read a node, and 1.6 µs to replay a transaction.</summary>
+    private const int LongLogFactor = 5;
+
     /// <summary>The first bytes of a snapshot are written without pauses. They take only milliseconds, and small trees have no more.</summary>
     private const int UnpacedBytes = 4 * 1024 * 1024;
 
@@ -37,6 +46,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     private int _applied;
     private int _due = Draw(every, random);
     private long _intervalEnds = long.MinValue;
+    private long _longIntervalEnds = long.MinValue;
     private long _copiedBytes;
     private bool _isUrgent;
     private bool _isRepeated;
@@ -54,7 +64,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     /// <summary>Whether a snapshot is due.</summary>
     /// <param name="now">Monotonic ms.</param>
     public bool IsDue(long now) => _slice is null
-        && (_isRepeated || (every is null ? state.ReplayCost >= Part(MaxReplayCost) && MayFollow(now) : _applied >= _due));
+        && (_isRepeated || (every is null ? state.ReplayCost >= Part(DueReplayCost(now)) && MayFollow(now) : _applied >= _due));
 
     /// <summary>Records that a transaction is applied.</summary>
     public void CountApplied() => _applied++;
@@ -77,6 +87,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
             _applied = 0;
             _due = Draw(every, random);
             _intervalEnds = now + Part(Interval);
+            _longIntervalEnds = now + Part(LongInterval);
             Continue(effects);
         }
     }
@@ -106,6 +117,8 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
         _copiedBytes += Math.Max(sliceBytes, _slice.WrittenCount);
         effects.Add(new ReplicaEffect.SnapshotChunk(zxid, _slice.WrittenMemory, !more) { MayPause = more && !_isUrgent && _copiedBytes > UnpacedBytes && IsAheadOfLog });
     }
+
+    private long DueReplayCost(long now) => now < _longIntervalEnds ? MaxReplayCost : Math.Max(MinReplayCost, state.ReadingCost / LongLogFactor);
 
     private bool MayFollow(long now) => now >= _intervalEnds || state.IsWitness || state.ReplayBytes >= Part(MaxLogOfInterval);
 
