@@ -1,5 +1,5 @@
+using System.Numerics;
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
@@ -9,14 +9,25 @@ namespace GrainKeeper.Core.Tree;
 /// elements are invalid after a growth. Each chunk is large enough for the large object heap, where the garbage collector does not move objects. With
 /// smaller, long-lived chunks it copied each of them twice and reserved more memory for young objects.
 /// </summary>
+/// <remarks>
+/// In a large table several chunks share one array. The bounds check of each access reads the length at the beginning of an array, and with
+/// thousands of arrays that read would be a second cache miss.
+/// </remarks>
 internal sealed class ChunkedArray<T>
     where T : unmanaged
 {
     private const int Smallest = 16;
-    private T[][] _chunks = [[]];
+
+    /// <summary>The maximum number of chunks in one array. Allocating them delays a request by 1 to 3 ms.</summary>
+    private const int MaxChunksPerArray = 16;
+
+    /// <summary>The capacity is at least this multiple of a new array with several chunks.</summary>
+    private const int GrowthDivisor = 32;
+
+    private Chunk[] _chunks = [new([], Mask)];
     private int _chunkCount = 1;
 
-    public int Capacity => _chunkCount == 1 ? _chunks[0].Length : _chunkCount << Shift;
+    public int Capacity => _chunkCount == 1 ? _chunks[0].Items.Length : _chunkCount << Shift;
 
     /// <summary>The size of all chunks in bytes.</summary>
     public long Bytes => (long)Capacity * Unsafe.SizeOf<T>();
@@ -36,7 +47,11 @@ internal sealed class ChunkedArray<T>
     public ref T this[int index]
     {
         [MethodImpl(MethodImplOptions.AggressiveInlining)]
-        get => ref _chunks[index >> Shift][index & Mask];
+        get
+        {
+            ref var chunk = ref _chunks[index >> Shift];
+            return ref chunk.Items[index & chunk.IndexMask];
+        }
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
@@ -52,9 +67,9 @@ internal sealed class ChunkedArray<T>
     {
         while (count > Capacity)
         {
-            if (_chunks[0].Length <= Mask)
+            if (_chunks[0].Items.Length <= Mask)
             {
-                Array.Resize(ref _chunks[0], Math.Max(Smallest, _chunks[0].Length * 2));
+                Array.Resize(ref _chunks[0].Items, Math.Max(Smallest, _chunks[0].Items.Length * 2));
                 continue;
             }
 
@@ -63,41 +78,42 @@ internal sealed class ChunkedArray<T>
                 Array.Resize(ref _chunks, Math.Max(4, _chunks.Length * 2));
             }
 
-            _chunks[_chunkCount++] = MemoryPrefaulter.Prefault(RetryingAllocator.Allocate(static () => new T[Mask + 1]));
+            // A power of 2 that divides the number of chunks, so the low bits of an index are its position in the array.
+            var chunks = Math.Min(1 << BitOperations.Log2((uint)(_chunkCount / GrowthDivisor)), MaxChunksPerArray);
+            var items = Allocate(chunks << Shift);
+            _chunks.AsSpan(_chunkCount, chunks).Fill(new Chunk(items, items.Length - 1));
+            _chunkCount += chunks;
         }
+
+        static T[] Allocate(int length) => MemoryPrefaulter.Prefault(RetryingAllocator.Allocate(() => new T[length]));
+    }
+
+    private struct Chunk(T[] items, int indexMask)
+    {
+        public readonly int IndexMask = indexMask;
+        public T[] Items = items;
     }
 }
 
 /// <summary>
-/// Makes the operating system allocate the memory pages of a new array at once. Otherwise it allocates each page at the first write. In a virtual
-/// machine such a page fault can take ten microseconds, and the faults of a million nodes a third of the time to load them.
+/// Makes the operating system allocate the memory pages of a new array at once. This is faster than page faults between other work.
 /// </summary>
-internal static partial class MemoryPrefaulter
+/// <remarks>
+/// <c>MADV_POPULATE_WRITE</c> would lock the address space, so the two threads that load a snapshot would wait for each other.
+/// </remarks>
+internal static class MemoryPrefaulter
 {
-    private const int PopulateForWriting = 23;
+    private const int SmallestPage = 4096;
 
-    // Linux supports this since version 5.14, and some sandboxes refuse it.
-    private static bool _isRefused = !OperatingSystem.IsLinux();
-
-    /// <summary>Returns the array with unchanged content. Use it only for large arrays that will soon be full.</summary>
-    public static unsafe T[] Prefault<T>(T[] array)
+    /// <summary>Writes a default value to each page of an array, and returns the array. Use it only for large arrays without content.</summary>
+    public static T[] Prefault<T>(T[] array)
         where T : unmanaged
     {
-        if (!_isRefused)
+        for (var i = 0; i < array.Length; i += Math.Max(1, SmallestPage / Unsafe.SizeOf<T>()))
         {
-            fixed (T* first = array)
-            {
-                var page = (nuint)Environment.SystemPageSize;
-                var begin = ((nuint)first + page - 1) / page * page;
-                var end = ((nuint)first + ((nuint)array.Length * (nuint)Unsafe.SizeOf<T>())) / page * page;
-                _isRefused = end > begin && Advise(begin, end - begin, PopulateForWriting) != 0;
-            }
+            array[i] = default;
         }
 
         return array;
     }
-
-    [LibraryImport("libc", EntryPoint = "madvise")]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int Advise(nuint address, nuint length, int advice);
 }

@@ -9,13 +9,15 @@ namespace GrainKeeper.Core.Tree;
 /// multiples of 4 bytes. Freed blocks are reused, the best fitting first. Strings longer than <see cref="MaxBlock"/> get their own array. So do all
 /// new strings once handles cannot address more large arrays, which costs memory but never fails.
 /// </summary>
-/// <param name="mostChunks">The maximum number of large arrays; by default 8 GiB of them.</param>
+/// <param name="mostChunks">The maximum number of large arrays; by default almost 8 GiB of them.</param>
 internal sealed class PathArena(int mostChunks = int.MaxValue / PathArena.ChunkUnits)
 {
     public const int MaxBlock = 512;
 
     private const int Unit = 4;
-    private const int ChunkUnits = 32 * 1024;
+    private const int ChunkUnits = 256 * 1024;
+    private const int SmallChunkUnits = 32 * 1024;
+    private const int GrowthUnits = 2 * 1024;
     private const int FirstChunkUnits = 1024;
     private const int Classes = MaxBlock / Unit;
     private readonly int[] _free = new int[Classes + 1];
@@ -142,8 +144,8 @@ internal sealed class PathArena(int mostChunks = int.MaxValue / PathArena.ChunkU
             Array.Resize(ref _chunks, Math.Max(4, _chunks.Length * 2));
         }
 
-        // The first chunk is small, to keep small trees small. Its handles are those of a full chunk.
-        var units = _chunkCount == 0 ? FirstChunkUnits : ChunkUnits;
+        // Early chunks are short, to keep small trees small, and have the handles of a full chunk. Large trees need few arrays; see ChunkedArray.
+        var units = _chunkCount == 0 ? FirstChunkUnits : Math.Clamp(_chunkCount * GrowthUnits, SmallChunkUnits, ChunkUnits);
         _chunks[_chunkCount] = _chunkCount == 0 ? new byte[units * Unit] : MemoryPrefaulter.Prefault(RetryingAllocator.AllocateBytes(units * Unit));
         _bump = _chunkCount * ChunkUnits;
         _bumpEnd = _bump + units;

@@ -7,6 +7,20 @@ public sealed class PathArenaTests
 {
     private const int OneChunk = 4 * 1024;
 
+    [Fact]
+    public void Paths_are_preserved_in_chunks_of_all_lengths_with_little_unused_memory()
+    {
+        const int Length = 500;
+        const int Count = 150_000;
+        var arena = new PathArena();
+        var handles = Enumerable.Range(0, Count).Select(i => arena.Add(PathOf(i))).ToList();
+
+        Assert.InRange(arena.Capacity / (double)(Count * Length), 1, 1.02);
+        Assert.Equal(-1, Enumerable.Range(0, handles.Count).FirstOrDefault(i => !arena.Get(handles[i], Length).SequenceEqual(PathOf(i)), -1));
+
+        static byte[] PathOf(int number) => [.. BitConverter.GetBytes(number), .. new byte[Length - (2 * sizeof(int))], .. BitConverter.GetBytes(~number)];
+    }
+
     [Theory]
     [InlineData(1)]
     [InlineData(2)]
