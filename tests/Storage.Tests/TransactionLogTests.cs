@@ -63,6 +63,31 @@ public sealed class TransactionLogTests
         Assert.Equal(200, again.State.Replayed.Count);
     }
 
+    [Theory]
+    [InlineData(1_048_552)]
+    [InlineData(1_048_553)]
+    [InlineData(2_500_001)]
+    public void Records_that_fill_or_exceed_the_write_buffer_are_recovered_between_small_ones(int size)
+    {
+        var options = Options with { SegmentBytes = 8 << 20, FirstSegmentBytes = 8 << 20 };
+        int[] sizes = [41, size, size, 43];
+        using (var storageHarness = Open(_files, options))
+        {
+            storageHarness.WriteEpochs(1, 1);
+            for (uint counter = 1; counter <= sizes.Length; counter++)
+            {
+                storageHarness.AppendUnsynced(1, counter, counter, sizes[counter - 1]);
+            }
+
+            storageHarness.Storage.Sync();
+        }
+
+        using var again = Open(_files, options);
+        Assert.Equal(
+            sizes.Select((length, i) => Encoding.UTF8.GetString(Txn(Z(1, (uint)i + 1), length).Payload.Span)),
+            again.Reader.Read(Zxid.Zero, Z(1, 9), int.MaxValue)!.Select(t => Encoding.UTF8.GetString(t.Payload.Span)));
+    }
+
     [Fact]
     public void A_record_larger_than_a_segment_gets_a_segment_of_its_own()
     {

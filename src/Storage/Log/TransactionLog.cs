@@ -16,15 +16,11 @@ internal sealed class TransactionLog : IDisposable
     private const int BufferSize = 1024 * 1024;
     private const int Growth = 4;
 
-    /// <summary>Payloads of at least this size are written directly, without being copied to the buffer.</summary>
-    private const int Long = 64 * 1024;
-
     private readonly IFileSystem _files;
     private readonly StorageOptions _options;
     private readonly Action<int>? _prepareSpare;
     private readonly SegmentPreallocator _spare;
-    private readonly int _bufferSize;
-    private byte[] _buffer;
+    private readonly byte[] _buffer;
     private int _buffered;
     private LogSegment? _active;
     private IFileWriter? _file;
@@ -46,7 +42,7 @@ internal sealed class TransactionLog : IDisposable
         _options = options;
         Catalog = catalog;
         LastAppended = catalog.LastDurable;
-        _buffer = new byte[_bufferSize = Math.Min(BufferSize, options.SegmentBytes)];
+        _buffer = new byte[Math.Min(BufferSize, options.SegmentBytes)];
         _spare = new SegmentPreallocator(files, options.Directory, options.DirectIo);
         _prepareSpare = prepareSpare is null ? null : size => prepareSpare(_spare, size);
         PrepareSpare(options.FirstSegmentBytes);
@@ -203,20 +199,16 @@ internal sealed class TransactionLog : IDisposable
 
     private void Write(Zxid zxid, uint type, ReadOnlySpan<byte> payload)
     {
-        if (payload.Length >= Long)
-        {
-            WriteLong(zxid, type, payload);
-            return;
-        }
-
         var size = LogFormat.RecordSize(payload.Length);
         if (_buffered + size > _buffer.Length)
         {
             WriteOut();
-            if (size > _buffer.Length)
-            {
-                _buffer = new byte[size];
-            }
+        }
+
+        if (size > _buffer.Length)
+        {
+            WriteOversized(zxid, type, payload);
+            return;
         }
 
         var offset = _writeOffset + _buffered;
@@ -225,16 +217,11 @@ internal sealed class TransactionLog : IDisposable
         _buffered += size;
     }
 
-    private void WriteLong(Zxid zxid, uint type, ReadOnlySpan<byte> payload)
+    /// <summary>Writes a record that is longer than the buffer. The buffer must be empty.</summary>
+    private void WriteOversized(Zxid zxid, uint type, ReadOnlySpan<byte> payload)
     {
-        if (_buffered + LogFormat.RecordHeaderSize > _buffer.Length)
-        {
-            WriteOut();
-        }
-
-        var offset = _writeOffset + _buffered;
-        LogFormat.WriteHeader(_buffer.AsSpan(_buffered), _active!.Header.Salt, offset, zxid.Value, type, (uint)(offset - _durableOffset), payload);
-        _buffered += LogFormat.RecordHeaderSize;
+        LogFormat.WriteHeader(_buffer, _active!.Header.Salt, _writeOffset, zxid.Value, type, (uint)(_writeOffset - _durableOffset), payload);
+        _buffered = LogFormat.RecordHeaderSize;
         WriteOut();
         _file!.Write(_writeOffset, payload);
         _writeOffset += payload.Length;
@@ -252,10 +239,6 @@ internal sealed class TransactionLog : IDisposable
         _file!.Write(_writeOffset, _buffer.AsSpan(0, _buffered));
         _writeOffset += _buffered;
         _buffered = 0;
-        if (_buffer.Length > _bufferSize)
-        {
-            _buffer = new byte[_bufferSize];
-        }
     }
 
     /// <summary>Starts the next segment. Makes the previous one durable first, so that damage in it is never mistaken for a torn tail.</summary>
