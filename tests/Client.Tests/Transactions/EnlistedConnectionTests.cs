@@ -184,7 +184,11 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await using var orders = shop.Orders.CreateConnection();
         await using var stock = shop.Stock.CreateConnection();
         await OrderAsync(transaction, orders, stock);
+
+        // A commit that is already complete returns its outcome despite the cancellation.
+        Replica.SwitchOff(1, 2, 3);
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction.CommitAsync(new CancellationToken(canceled: true)));
+        Replica.SwitchOn(1, 2, 3);
         Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
         Assert.Equal((true, true), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
