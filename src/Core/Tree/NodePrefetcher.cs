@@ -18,6 +18,7 @@ internal sealed class NodePrefetcher
     private readonly uint[] _hashes = new uint[BatchSize];
     private int _count;
     private bool _needsData;
+    private bool _willChange;
 
     /// <summary>Adds the path with which the body of a request begins. The body need not be valid.</summary>
     public void AddRequest(ReadOnlySpan<byte> body, bool needsData)
@@ -37,7 +38,7 @@ internal sealed class NodePrefetcher
         if (payload is [_, (byte)OpCode.SetData, ..] && new TxnReader(payload).MoveNext(out var operation))
         {
             Add(operation.Path);
-            _needsData = true;
+            _needsData = _willChange = true;
         }
     }
 
@@ -62,7 +63,7 @@ internal sealed class NodePrefetcher
             return false;
         }
 
-        _needsData = true;
+        _needsData = _willChange = true;
         return _count < BatchSize;
     }
 
@@ -71,8 +72,8 @@ internal sealed class NodePrefetcher
     {
         if (_count > 0)
         {
-            tree.Store.Prefetch(_hashes.AsSpan(0, _count), _needsData);
-            (_count, _needsData) = (0, false);
+            tree.Store.Prefetch(_hashes.AsSpan(0, _count), _needsData, _willChange);
+            (_count, _needsData, _willChange) = (0, false, false);
         }
     }
 

@@ -65,7 +65,8 @@ internal sealed partial class NodeStore
     /// <summary>Prefetches the paths and stat values of the nodes with these hashes; see <see cref="NodePrefetcher"/>.</summary>
     /// <param name="hashes">The <see cref="PathHash"/> of up to <see cref="NodePrefetcher.BatchSize"/> paths.</param>
     /// <param name="withData">Whether the first bytes of their data are prefetched too.</param>
-    public void Prefetch(ReadOnlySpan<uint> hashes, bool withData)
+    /// <param name="willChange">Whether the entries that nodes get at their first change are prefetched too.</param>
+    public void Prefetch(ReadOnlySpan<uint> hashes, bool withData, bool willChange)
     {
         foreach (var hash in hashes)
         {
@@ -95,7 +96,14 @@ internal sealed partial class NodeStore
 
         foreach (var index in found[..count])
         {
-            PrefetchExtension(index);
+            if (willChange && _nodes[index].Extra <= 0)
+            {
+                _changed.PrefetchUnused(index);
+            }
+            else
+            {
+                PrefetchExtension(index);
+            }
         }
 
         foreach (var index in found[..(withData ? count : 0)])
@@ -188,7 +196,7 @@ internal sealed partial class NodeStore
         ref var node = ref _nodes[index];
         if (node.Extra <= 0)
         {
-            node.Extra = _changed.Add(ExtensionOf(index));
+            node.Extra = _changed.Add(index, ExtensionOf(index));
         }
 
         return ref _changed[node.Extra];
@@ -399,7 +407,7 @@ internal sealed partial class NodeStore
         _acls.Release(node.Acl);
         if (node.Extra > 0)
         {
-            _changed.Remove(node.Extra);
+            _changed.Remove(index, node.Extra);
         }
 
         _paths.Remove(index);
@@ -431,60 +439,6 @@ internal sealed partial class NodeStore
 
         siblings.NumChildren--;
         _lists?.Forget(node.Parent);
-    }
-}
-
-/// <summary>Additional values of a node with changed data, ACL or children: 48 bytes, which most nodes do not need.</summary>
-internal struct NodeExtension
-{
-    public long Mzxid;
-    public long Pzxid;
-    public long Mtime;
-    public int Version;
-    public int CVersion;
-    public int AVersion;
-    public int NumChildren;
-
-    /// <summary>The entry in <see cref="AutoDeletedNodes"/>; 0 for a persistent node.</summary>
-    public int AutoDeletedEntry;
-
-    /// <summary>The child that was added last, or −1; in a free entry, the next free one.</summary>
-    public int FirstChild;
-}
-
-/// <summary>The entries of nodes that have changed since their creation, by numbers from 1.</summary>
-internal sealed class NodeExtensionTable
-{
-    private readonly ChunkedArray<NodeExtension> _entries = new();
-    private int _highWater = 1;
-    private int _freeHead;
-
-    /// <summary>The size of all arrays in bytes.</summary>
-    public long ReservedBytes => _entries.Bytes;
-
-    public ref NodeExtension this[int number] => ref _entries[number];
-
-    public int Add(in NodeExtension changes)
-    {
-        var number = _freeHead;
-        if (number == 0)
-        {
-            number = _highWater++;
-            _entries.EnsureCapacity(_highWater);
-        }
-        else
-        {
-            _freeHead = _entries[number].FirstChild;
-        }
-
-        _entries[number] = changes;
-        return number;
-    }
-
-    public void Remove(int number)
-    {
-        _entries[number].FirstChild = _freeHead;
-        _freeHead = number;
     }
 }
 
