@@ -1,8 +1,11 @@
+using System.Buffers;
 using System.IO.Pipelines;
 using System.Net;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Limits;
+using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Endpoint;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
@@ -26,16 +29,7 @@ public sealed class ClientConnectionTests
         var (input, output) = (new Pipe(), new Pipe());
         using var handshakeLimiter = new HandshakeLimiter(1, options.HandshakeTimeout);
         using var pendingHandshake = handshakeLimiter.TryBegin(input.Reader);
-        var client = new ClientConnection(
-            new DuplexPipe(input.Reader, output.Writer),
-            IPAddress.Loopback,
-            null,
-            options,
-            new ConnectionStatistics(null, false, server.Services.GetRequiredService<EndpointStatistics>()),
-            server.Services.GetRequiredService<IReplicaConnections>(),
-            server.Services.GetRequiredService<ServerCallHandler>(),
-            server.Services.GetRequiredService<ClientMemoryLimiter>(),
-            pendingHandshake!);
+        var client = Create(server, input, output, options, pendingHandshake!);
         var running = client.RunAsync(CancellationToken.None);
         if (aborted is { } abort)
         {
@@ -46,4 +40,41 @@ public sealed class ClientConnectionTests
         Assert.Equal(reason, await running.WaitAsync(TimeSpan.FromMilliseconds(WireClient.ResponseTimeout)));
         Assert.Equal(silent, client.HandshakeTimedOut);
     }
+
+    [Fact]
+    public async Task Native_client_is_informed_of_a_failed_read()
+    {
+        await using var server = await EndpointServer.StartAsync();
+        var (input, output) = (new Pipe(), new Pipe());
+        using var handshakeLimiter = new HandshakeLimiter(1, 60_000);
+        using var pendingHandshake = handshakeLimiter.TryBegin(input.Reader);
+        await input.Writer.WriteAsync(WireClient.Framed(WireClient.Bytes(w => new HandshakeRequest("endpoint", "root", "a test", 16).Write(w))));
+        var native = await NativeClientHandshake.TryReadAsync(input.Reader, server.Services.GetRequiredService<ServerConfiguration>());
+        await input.Writer.CompleteAsync(new IOException("reset"));
+
+        await Assert.ThrowsAsync<IOException>(() => Create(server, input, output, new ClientEndpointOptions(), pendingHandshake!, native).RunAsync(CancellationToken.None));
+
+        await output.Writer.CompleteAsync();
+        var accepted = WireClient.Framed(WireClient.Bytes(w => new HandshakeResponse(1, string.Empty).Write(w)));
+        var closing = WireClient.Framed(WireClient.Bytes(w =>
+        {
+            w.WriteInt(ReservedXid.Closing);
+            w.WriteString("the connection has failed");
+        }));
+        var sent = await output.Reader.ReadAsync();
+        Assert.Equal([.. accepted, .. closing], sent.Buffer.ToArray());
+    }
+
+    private static ClientConnection Create(
+        EndpointServer server, Pipe input, Pipe output, ClientEndpointOptions options, PendingHandshake pendingHandshake, NativeClientHandshake? native = null) => new(
+            new DuplexPipe(input.Reader, output.Writer),
+            IPAddress.Loopback,
+            null,
+            options,
+            new ConnectionStatistics(null, false, server.Services.GetRequiredService<EndpointStatistics>()),
+            server.Services.GetRequiredService<IReplicaConnections>(),
+            server.Services.GetRequiredService<ServerCallHandler>(),
+            server.Services.GetRequiredService<ClientMemoryLimiter>(),
+            pendingHandshake,
+            native: native);
 }

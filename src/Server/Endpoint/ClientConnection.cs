@@ -55,13 +55,13 @@ internal sealed class ClientConnection(
         var output = _output = new ConnectionOutput(transport.Output, options.MaxPendingOutput, record, memory, use, End);
         var tree = native?.Tree ?? "root";
         var refusal = native?.FindRefusal(replica.OtherEnsemble);
-        var reason = refusal ?? $"tree '{tree}' does not run on this server (yet)";
         var connection = native switch
         {
             _ when refusal is not null => null,
             { IsForCalls: true } => calls.Open(output),
             _ => replica.Open(tree, address, certificate, output, native?.ReplyCacheSize ?? 0),
         };
+        var reason = connection is null ? refusal ?? $"tree '{tree}' does not run on this server (yet)" : "the connection has failed";
         if (native is not null)
         {
             // The output is not in use yet: the replica writes nothing before it receives a request.
