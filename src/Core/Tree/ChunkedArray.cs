@@ -18,7 +18,7 @@ internal sealed class ChunkedArray<T>
 {
     private const int Smallest = 16;
 
-    /// <summary>The maximum number of chunks in one array. Allocating them delays a request by 1 to 3 ms.</summary>
+    /// <summary>The maximum number of chunks in one array. Allocating them delays a request by 0.6 to 3 ms, depending on the cost of new pages.</summary>
     private const int MaxChunksPerArray = 16;
 
     /// <summary>The capacity is at least this multiple of a new array with several chunks.</summary>
