@@ -10,52 +10,65 @@ public static class Invariant
 {
     /// <summary>Throws if <paramref name="condition"/> is false.</summary>
     /// <exception cref="InvariantViolationException">The condition is false.</exception>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static void That(
         [DoesNotReturnIf(false)] bool condition,
         [CallerArgumentExpression(nameof(condition))] string? what = null)
     {
         if (!condition)
         {
-            throw new InvariantViolationException(what ?? "invariant violated");
+            Fail(what ?? "invariant violated");
         }
     }
 
     /// <summary>Throws if <paramref name="condition"/> is false. The message is formatted only in that case.</summary>
     /// <exception cref="InvariantViolationException">The condition is false.</exception>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static void That(
         [DoesNotReturnIf(false)] bool condition,
         [InterpolatedStringHandlerArgument(nameof(condition))] ref InvariantMessage message)
     {
         if (!condition)
         {
-            throw new InvariantViolationException(message.ToString());
+            Fail(message.ToString());
         }
     }
+
+    [DoesNotReturn]
+    private static void Fail(string message) => throw new InvariantViolationException(message);
 }
 
 /// <summary>Formats the message of <see cref="Invariant"/> only when the check has failed, so that a passing check costs one branch.</summary>
+/// <remarks>
+/// Each check has such a variable on the stack of its method. So the type has only one field, and formatting is never inlined: a passing check
+/// would otherwise clear and copy the formatter's state, and its method would be several times as large.
+/// </remarks>
 [InterpolatedStringHandler]
 public ref struct InvariantMessage
 {
-    private DefaultInterpolatedStringHandler _inner;
-    private readonly bool _enabled;
+    private string? _text;
 
     /// <summary>Called by the compiler.</summary>
-    public InvariantMessage(int literalLength, int formattedCount, bool condition, out bool shouldAppend)
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public InvariantMessage(int literalLength, int formattedCount, bool condition, out bool shouldAppend) => shouldAppend = !condition;
+
+    /// <summary>Called by the compiler.</summary>
+    [MethodImpl(MethodImplOptions.NoInlining)]
+    public void AppendLiteral(string value) => _text += value;
+
+    /// <summary>Called by the compiler.</summary>
+    [MethodImpl(MethodImplOptions.NoInlining)]
+    public void AppendFormatted<T>(T value) => AppendFormatted(value, format: null);
+
+    /// <summary>Called by the compiler.</summary>
+    [MethodImpl(MethodImplOptions.NoInlining)]
+    public void AppendFormatted<T>(T value, string? format)
     {
-        _enabled = shouldAppend = !condition;
-        _inner = _enabled ? new DefaultInterpolatedStringHandler(literalLength, formattedCount) : default;
+        var formatter = new DefaultInterpolatedStringHandler(literalLength: 0, formattedCount: 1);
+        formatter.AppendFormatted(value, format);
+        _text += formatter.ToStringAndClear();
     }
 
-    /// <summary>Called by the compiler.</summary>
-    public void AppendLiteral(string value) => _inner.AppendLiteral(value);
-
-    /// <summary>Called by the compiler.</summary>
-    public void AppendFormatted<T>(T value) => _inner.AppendFormatted(value);
-
-    /// <summary>Called by the compiler.</summary>
-    public void AppendFormatted<T>(T value, string? format) => _inner.AppendFormatted(value, format);
-
     /// <summary>The message; empty if the check has passed.</summary>
-    public override string ToString() => _enabled ? _inner.ToStringAndClear() : string.Empty;
+    public override readonly string ToString() => _text ?? string.Empty;
 }
