@@ -283,7 +283,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     private static bool IsInline(Effect effect) => effect is ZabEffect.Send or ZabEffect.Append
         or ReplicaEffect.SendToClient or ReplicaEffect.PauseReading or ReplicaEffect.NotifyWhenDrained or ReplicaEffect.CloseConnection;
 
-    /// <summary>Whether all inputs come from peers, or from clients that send one request at a time, and are small.</summary>
+    /// <summary>Whether all inputs come from peers or clients, and are small.</summary>
     private static bool CanRunInline(IReadOnlyList<object> inputs)
     {
         var bytes = 0L;
@@ -292,7 +292,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             bytes += inputs[i] switch
             {
                 PeerMessageBatch received => received.Bytes,
-                ReplicaInput.ClientFrames { Frames: [var only] } => only.Length,
+                ReplicaInput.ClientFrames frames => ReplicaConnection.BytesOf(frames.Frames),
                 _ => MaxInlineBytes + 1,
             };
         }
