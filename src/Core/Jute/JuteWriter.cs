@@ -59,6 +59,13 @@ public readonly struct JuteWriter(IBufferWriter<byte> output)
     /// <summary>Writes the length −1, for a null buffer, string or vector.</summary>
     public void WriteNull() => WriteInt(-1);
 
+    /// <summary>Returns memory for a record of fixed size. Call <see cref="Advance"/> when it is filled.</summary>
+    /// <remarks>To fill a buffer on the stack and copy it is slower: the processor cannot read several recent writes at once.</remarks>
+    internal Span<byte> GetSpan(int size) => _output.GetSpan(size)[..size];
+
+    /// <summary>Appends the bytes that were written to the memory from <see cref="GetSpan"/>.</summary>
+    internal void Advance(int size) => _output.Advance(size);
+
     /// <summary>Writes a string as UTF-8 with its length in bytes.</summary>
     public void WriteString(string value)
     {

@@ -46,11 +46,11 @@ public readonly record struct ReplyHeader(int Xid, long Zxid, ErrorCode Error)
     /// <summary>Writes the record.</summary>
     public void Write(in JuteWriter writer)
     {
-        Span<byte> bytes = stackalloc byte[Size];
+        var bytes = writer.GetSpan(Size);
         BinaryPrimitives.WriteInt32BigEndian(bytes, Xid);
         BinaryPrimitives.WriteInt64BigEndian(bytes[4..], Zxid);
         BinaryPrimitives.WriteInt32BigEndian(bytes[12..], (int)Error);
-        writer.WriteRaw(bytes);
+        writer.Advance(Size);
     }
 
     /// <summary>Reads a record.</summary>

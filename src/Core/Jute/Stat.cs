@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using System.Runtime.CompilerServices;
 
 namespace GrainKeeper.Core.Jute;
 
@@ -34,8 +33,7 @@ public readonly record struct Stat(
     /// <summary>Writes the record.</summary>
     public void Write(in JuteWriter writer)
     {
-        var bytes = new StatBytes();
-        Span<byte> span = bytes;
+        var span = writer.GetSpan(Size);
         BinaryPrimitives.WriteInt64BigEndian(span, Czxid);
         BinaryPrimitives.WriteInt64BigEndian(span[8..], Mzxid);
         BinaryPrimitives.WriteInt64BigEndian(span[16..], Ctime);
@@ -47,7 +45,7 @@ public readonly record struct Stat(
         BinaryPrimitives.WriteInt32BigEndian(span[52..], DataLength);
         BinaryPrimitives.WriteInt32BigEndian(span[56..], NumChildren);
         BinaryPrimitives.WriteInt64BigEndian(span[60..], Pzxid);
-        writer.WriteRaw(span);
+        writer.Advance(Size);
     }
 
     /// <summary>Reads a record.</summary>
@@ -64,10 +62,4 @@ public readonly record struct Stat(
         reader.ReadInt(),
         reader.ReadInt(),
         reader.ReadLong());
-
-    [InlineArray(Size)]
-    private struct StatBytes
-    {
-        private byte _first;
-    }
 }

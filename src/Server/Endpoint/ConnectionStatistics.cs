@@ -239,7 +239,7 @@ internal sealed class ConnectionStatistics(EndPoint? remote, bool secure, Endpoi
         }
 
         var took = Stopwatch.GetElapsedTime(request.Start, now);
-        _latency.Add((long)took.TotalMilliseconds);
+        _latency.Add(took.Ticks / TimeSpan.TicksPerMillisecond);
         _lastOperation = request.Type;
         _isSessionClosed |= request.Type == OpCode.CloseSession;
         _lastXid = request.Xid >= 0 ? request.Xid : _lastXid;

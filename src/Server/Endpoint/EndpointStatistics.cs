@@ -110,7 +110,7 @@ public sealed class EndpointStatistics
     /// <summary>Counts the last sent frame as a response. The caller must hold <see cref="Gate"/>.</summary>
     internal void AddAnswer(int bytes, OpCode type, TimeSpan took)
     {
-        _latency.Add((long)took.TotalMilliseconds);
+        _latency.Add(took.Ticks / TimeSpan.TicksPerMillisecond);
         _lastResponse = bytes;
         _leastResponse = _leastResponse < 0 ? bytes : Math.Min(_leastResponse, bytes);
         _mostResponse = Math.Max(_mostResponse, bytes);

@@ -109,7 +109,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         {
             if (i % NodePrefetcher.BatchSize == 0 && frames.Count - i >= NodePrefetcher.MinBatchSize)
             {
-                _reads.Prefetch(frames, i, Leader is { IsLocal: true });
+                _reads.Prefetch(client, frames, i, Leader is { IsLocal: true });
             }
 
             ProcessFrame(client, frames[i], now);
@@ -338,7 +338,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     private bool MustWait(ConnectedClient client) => client.AwaitsHost || _connections.IsOutputFull(client);
 
-    private void ProcessRequest(ConnectedClient client, ReadOnlyMemory<byte> frame)
+    private void ProcessRequest(ConnectedClient client, in ReadOnlyMemory<byte> frame)
     {
         try
         {
@@ -352,6 +352,10 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             {
                 ReadLinearizable(client, header.Xid, header.Type, frame[HeaderSize..]);
             }
+            else if (client.Pipeline.Count == 0 && ReadProcessor.IsRead(header.Type))
+            {
+                Read(client, header.Xid, header.Type, ref reader);
+            }
             else
             {
                 Dispatch(client, header.Xid, header.Type, frame[HeaderSize..]);
@@ -363,23 +367,14 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
+    /// <summary>Handles a request other than a read that can be answered at once.</summary>
     private void Dispatch(ConnectedClient client, int xid, OpCode type, ReadOnlyMemory<byte> body)
     {
         if (ReadProcessor.IsRead(type))
         {
-            if (client.Pipeline.Count > 0)
-            {
-                _connections.Enqueue(client, new PendingReply(PendingReplyKind.Read, xid, type, Body: body), body.Length);
-            }
-            else
-            {
-                Read(client, xid, type, body.Span);
-            }
-
-            return;
+            _connections.Enqueue(client, new PendingReply(PendingReplyKind.Read, xid, type, Body: body), body.Length);
         }
-
-        if (type is OpCode.ResumeWatches or OpCode.GetHistory)
+        else if (type is OpCode.ResumeWatches or OpCode.GetHistory)
         {
             client.AwaitsHost = true;
             _connections.Enqueue(client, new PendingReply(PendingReplyKind.Log, xid, type, Body: body), body.Length);
@@ -571,6 +566,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     /// <summary>Sends a client's pending replies in order, until one must wait, or until the client must first receive the earlier ones.</summary>
     private void SendReady(ConnectedClient client)
     {
+        var answered = 0;
         while (client.Pipeline.Count > 0
             && !_connections.IsOutputFull(client)
             && client.Pipeline[0] is { Kind: not (PendingReplyKind.Leader or PendingReplyKind.Authentication) } first
@@ -586,6 +582,11 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
                 return;
             }
 
+            if (answered++ % NodePrefetcher.BatchSize == 0 && client.Pipeline.Count >= NodePrefetcher.MinBatchSize)
+            {
+                _reads.PrefetchPending(client);
+            }
+
             AnswerFirst(client);
         }
     }
@@ -599,7 +600,8 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
                 AnswerWithOutcome(client, pending, pending.Error);
                 break;
             case PendingReplyKind.Read or PendingReplyKind.LinearizableRead:
-                Read(client, pending.Xid, pending.Type, pending.Body.Span);
+                var reader = new JuteReader(pending.Body.Span);
+                Read(client, pending.Xid, pending.Type, ref reader);
                 break;
             default:
                 Finish(client, pending.Kind, pending.Xid, pending.Type, pending.Error, pending.Body.Span);
@@ -709,17 +711,17 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         return true;
     }
 
-    private void Read(ConnectedClient client, int xid, OpCode type, ReadOnlySpan<byte> body)
+    private void Read(ConnectedClient client, int xid, OpCode type, ref JuteReader reader)
     {
         try
         {
-            if (client.MayBeClickHouse && IsStandby && _opener.ClickHouse.Recognizes(client, type, body))
+            if (client.MayBeClickHouse && IsStandby && _opener.ClickHouse.Recognizes(client, type, reader))
             {
                 _connections.Close(client, "this server follows another ensemble, and ClickHouse needs a session that can write; try another server");
                 return;
             }
 
-            _reads.Answer(client, xid, type, body);
+            _reads.Answer(client, xid, type, ref reader);
         }
         catch (JuteFormatException)
         {

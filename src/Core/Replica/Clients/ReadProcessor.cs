@@ -27,19 +27,39 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         or OpCode.GetEphemerals or OpCode.GetAllChildrenNumber or OpCode.WhoAmI or OpCode.GetChildrenPage or OpCode.GetSubtreePage or OpCode.GetNode
         or OpCode.FilteredList or OpCode.FilteredListWithStatsAndData or OpCode.ListRecursive;
 
-    /// <summary>Prefetches the nodes of the next requests. The frames are not validated yet.</summary>
+    /// <summary>Prefetches the nodes of the next requests, except for reads that must wait: their nodes would leave the cache again. The frames are not validated yet.</summary>
+    /// <param name="client">The client that has sent them.</param>
     /// <param name="frames">Requests without their length prefixes.</param>
     /// <param name="first">The index of the next one.</param>
     /// <param name="isLeader">Whether this server checks writes, which also reads their nodes.</param>
-    public void Prefetch(IReadOnlyList<ReadOnlyMemory<byte>> frames, int first, bool isLeader)
+    public void Prefetch(ConnectedClient client, IReadOnlyList<ReadOnlyMemory<byte>> frames, int first, bool isLeader)
     {
+        var readsWait = client.Pipeline.Count > 0;
         for (int i = first, end = Math.Min(frames.Count, first + NodePrefetcher.BatchSize); i < end; i++)
         {
             var frame = frames[i].Span;
             var type = frame.Length > RequestHeader.Size ? (OpCode)BinaryPrimitives.ReadInt32BigEndian(frame[sizeof(int)..]) : OpCode.Notification;
-            if (type is OpCode.GetData or OpCode.Exists || (isLeader && type == OpCode.SetData))
+            var isLookup = type is OpCode.GetData or OpCode.Exists;
+            if (isLookup ? !readsWait : isLeader && type == OpCode.SetData)
             {
                 _prefetcher.AddRequest(frame[RequestHeader.Size..], needsData: type == OpCode.GetData);
+            }
+
+            readsWait |= !isLookup && WriteRequestFormat.IsWrite(type);
+        }
+
+        _prefetcher.Load(state.Tree);
+    }
+
+    /// <summary>Prefetches the nodes of a client's first pending requests, up to one that waits for the leader.</summary>
+    public void PrefetchPending(ConnectedClient client)
+    {
+        for (int i = 0, end = Math.Min(client.Pipeline.Count, NodePrefetcher.BatchSize); i < end && client.Pipeline[i].Kind != PendingReplyKind.Leader; i++)
+        {
+            ref var pending = ref client.Pipeline[i];
+            if (pending.Type is OpCode.GetData or OpCode.Exists)
+            {
+                _prefetcher.AddRequest(pending.Body.Span, needsData: pending.Type == OpCode.GetData);
             }
         }
 
@@ -48,9 +68,8 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
 
     /// <summary>Executes a read and sends the reply.</summary>
     /// <exception cref="JuteFormatException">The request is malformed. Nothing was sent.</exception>
-    public void Answer(ConnectedClient client, int xid, OpCode type, ReadOnlySpan<byte> body)
+    public void Answer(ConnectedClient client, int xid, OpCode type, ref JuteReader reader)
     {
-        var reader = new JuteReader(body);
         if (type is OpCode.SetWatches or OpCode.SetWatches2)
         {
             // The events are separate frames, and precede the reply.
@@ -225,7 +244,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     }
 
     /// <summary>The stat of a node as clients see it: hidden children are not counted.</summary>
-    internal static Stat StatOf(NodeRef node, ReadOnlySpan<byte> path) => SystemPaths.WithoutHidden(node.Stat, path);
+    internal static Stat StatOf(NodeRef node, ReadOnlySpan<byte> path) => SystemPaths.HidesChild(path) ? SystemPaths.WithoutHidden(node.Stat, path) : node.Stat;
 
     private ErrorCode GetAcl(ConnectedClient client, ReadOnlySpan<byte> path, JuteWriter writer)
     {

@@ -227,9 +227,8 @@ internal sealed class ClickHouseFilter
 
     /// <summary>Whether a read shows that an admitted client is ClickHouse.</summary>
     /// <exception cref="JuteFormatException">The request is malformed.</exception>
-    public bool Recognizes(ConnectedClient client, OpCode type, ReadOnlySpan<byte> body)
+    public bool Recognizes(ConnectedClient client, OpCode type, JuteReader reader)
     {
-        var reader = new JuteReader(body);
         if (type != OpCode.GetData || !KeeperFeatures.IsPath(PathWatchRequest.Read(ref reader).Path))
         {
             return false;
