@@ -24,6 +24,9 @@ internal sealed class PeerConnection : IDisposable
     /// <summary>Bytes that are written at a time. A message that another tree adds later waits for these and for what the socket holds.</summary>
     private const int MaxWrite = 64 * 1024;
 
+    /// <summary>The minimum time in ms between two restarts of the timer that detects a silent peer. To restart it for each read takes over 1 % of the processor time of single writes.</summary>
+    private const int SilenceTimerInterval = 50;
+
     private const int LengthBytes = 2;
     private const int ExpiryInterval = 100;
     private const int PartialMessageInterval = 200;
@@ -287,11 +290,17 @@ internal sealed class PeerConnection : IDisposable
     public async Task<string?> ReceiveAsync(
         PeerSocket socket, PipeReader input, int maxFrame, TimeSpan silenceLimit, Func<byte, ReadOnlyMemory<byte>, ValueTask<string?>> handle, CancellationToken cancellationToken)
     {
-        using var silence = new CancellationTokenSource(silenceLimit, CoalescingTimeProvider.Instance);
+        using var silence = new CancellationTokenSource(Timeout.InfiniteTimeSpan, CoalescingTimeProvider.Instance);
         using var either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, silence.Token);
+        var nextRestart = 0L;
         while (true)
         {
-            silence.CancelAfter(silenceLimit);
+            if (MonotonicClock.Milliseconds is var now && now >= nextRestart)
+            {
+                silence.CancelAfter(silenceLimit + TimeSpan.FromMilliseconds(SilenceTimerInterval));
+                nextRestart = now + SilenceTimerInterval;
+            }
+
             ReadResult result;
             try
             {
