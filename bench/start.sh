@@ -3,8 +3,8 @@
 # Server i: client port BASEPORT+i-1, silo port BASEPORT+100+i, gateway port BASEPORT+200+i, administration over HTTP ADMINBASE+i; data in DIR/i/data, pid in DIR/i/pid, log in DIR/i/out.log.
 # The same DIR again starts only the servers that are down; their data is kept. Waits until every server serves, then prints: PIDS=… HOSTS=…
 # Environment: SERVER (grainkeeper, zookeeper, etcd or floor), NOWAIT=1 (do not wait), ONLY=i (only server i), ADMINBASE (BASEPORT+300), SUPER_DIGEST (user:base64(sha1(user:password))
-# of a super user), LOGLEVEL (Warning), GK_PROGRAM (the built program; default: the Release build of src/Silo, built when missing). GK_SERVER does the same when it names a program: gk
-# connects to what it names else. FLOOR (the built floor; default: in artifacts/bench).
+# of a super user), LOGLEVEL (Warning), GK_PROGRAM (the built program; default: the Release build of src/Silo, built when missing). GK_SERVER is an alias if it names a program;
+# otherwise it is the server address for gk. FLOOR (the built floor; default: in artifacts/bench).
 set -uo pipefail
 usage='usage: start.sh N(1..7) BASEPORT(1024..32000) DIR [TICKMS] [CONFIG_LINE...]'
 [ $# -ge 3 ] && [ "$1" -ge 1 ] && [ "$1" -le 7 ] && [ "$2" -ge 1024 ] && [ "$2" -le 32000 ] || { echo "$usage" >&2; exit 2; }
@@ -67,13 +67,13 @@ floor)
 *) echo "SERVER=$side: grainkeeper, zookeeper, etcd or floor is expected" >&2; exit 2 ;;
 esac
 
-runs() { # whether a process has not ended; one that nobody has asked about its end yet answers to kill -0, but is a zombie
+runs() { # whether a process is running; kill -0 also succeeds for a zombie
   kill -0 "$1" 2>/dev/null && ! grep -qs '^State:.Z' "/proc/$1/status"
 }
 
 in_use() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-mode() { # what a server says it is; nothing while it does not serve
+mode() { # prints the role that a server reports; nothing while it does not serve
   exec 3<>"/dev/tcp/127.0.0.1/$1" || return 1
   if [ "$side" = etcd ]; then printf 'GET /health HTTP/1.0\r\n\r\n' >&3; else printf srvr >&3; fi
   timeout 2 cat <&3 | sed -n 's/^Mode: //p; s/.*"health":"true".*/member/p'

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# start.sh grainkeeper|zookeeper PORT DIR: starts three servers in the namespaces of relay.c that are down, and waits until all serve. Prints PIDS=… HOSTS=…
-# Clients come at PORT. GK_PROGRAM: the built program (default: the Release build of src/Silo).
+# start.sh grainkeeper|zookeeper PORT DIR: starts those of the three servers in the namespaces of relay.c that are not running, and waits until all serve. Prints PIDS=… HOSTS=…
+# Clients connect to PORT. GK_PROGRAM: the built program (default: the Release build of src/Silo).
 set -uo pipefail
 [ $# -eq 3 ] && [[ $1 =~ ^(grainkeeper|zookeeper)$ ]] || { echo 'usage: start.sh grainkeeper|zookeeper PORT DIR' >&2; exit 2; }
 side=$1 port=$2

@@ -76,7 +76,7 @@ class SnapshotWatch(threading.Thread):
 
     def __init__(self, directory):
         super().__init__(daemon=True)
-        self._directory, self._over = directory, threading.Event()
+        self._directory, self._stopped = directory, threading.Event()
         self._before = self._names()
         self._seen = set()
 
@@ -84,7 +84,7 @@ class SnapshotWatch(threading.Thread):
         return {os.path.join(folder, f) for folder, _, files in os.walk(self._directory) for f in files if re.fullmatch(r'snapshot\.[0-9a-f]+', f)}
 
     def run(self):
-        while not self._over.wait(0.1):
+        while not self._stopped.wait(0.1):
             self._seen |= self._names()
 
     def __enter__(self):
@@ -92,7 +92,7 @@ class SnapshotWatch(threading.Thread):
         return self
 
     def __exit__(self, *_):
-        self._over.set()
+        self._stopped.set()
         self.join()
 
     def count(self):

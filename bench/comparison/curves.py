@@ -122,7 +122,7 @@ class TreesBlock(CurveBlock):
     quick_points = (1, 4)
 
     def run(self, setting, recorder):
-        # Creating trees is an administrator's act; this one's ensemble lives for a minute, on loopback.
+        # Only the administrator may create trees. A fixed password suffices: this ensemble runs for a minute, on loopback.
         digest = base64.b64encode(hashlib.sha1(ADMINISTRATOR.encode()).digest()).decode()
         with Ensemble(setting, recorder.side, 3, env={'SUPER_DIGEST': f'super:{digest}'}) as ensemble:
             recorder.version = ensemble.version

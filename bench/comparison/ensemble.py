@@ -125,7 +125,7 @@ class Ensemble:
         left = set(processes_under(self.directory))
         self._signal(left, how)
         deadline = time.monotonic() + 15
-        # A process that is ending has lost its command line before it closes its sockets: it is waited for by its number.
+        # An exiting process loses its command line before it closes its sockets, so the wait uses its process id.
         while left := {p for p in left if is_running(p)} | set(processes_under(self.directory)):
             if time.monotonic() > deadline:
                 self._signal(left, signal.SIGKILL)

@@ -137,12 +137,12 @@ class Witness(threading.Thread):
 
     def __init__(self, ensemble):
         super().__init__(daemon=True)
-        self._ensemble, self._over = ensemble, threading.Event()
+        self._ensemble, self._stopped = ensemble, threading.Event()
         self.events, self.polls, self.silent = [], 0, 0
         self._known, self._epochs = {}, set()
 
     def run(self):
-        while not self._over.wait(1):
+        while not self._stopped.wait(1):
             self.look()
 
     def look(self):
@@ -162,7 +162,7 @@ class Witness(threading.Thread):
         return max(max(epochs, default=0) - min(epochs, default=0), min(1, len(self.events)))
 
     def stop(self):
-        self._over.set()
+        self._stopped.set()
         self.join()
 
 

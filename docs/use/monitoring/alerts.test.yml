@@ -1,4 +1,4 @@
-# promtool test rules docs/use/monitoring/alerts.test.yml: alarms whose causes are hard to bring about, in their real times.
+# promtool test rules docs/use/monitoring/alerts.test.yml: tests alarms that are hard to trigger on real servers, with their actual durations.
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:

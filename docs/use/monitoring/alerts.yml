@@ -1,4 +1,4 @@
-# Rules for Prometheus. docs/use/operations.md, Alarms, says what each means and what to do.
+# Rules for Prometheus. docs/use/operations.md, Alarms, explains each one and its remedy.
 groups:
   - name: grainkeeper
     rules:
@@ -37,7 +37,7 @@ groups:
         labels: { severity: warn }
         annotations: { summary: "If {{ $labels.instance }} fails, tree {{ $labels.tree }} has no leader: the witness has dropped what the other servers lack" }
       - alert: GrainKeeperElections
-        # Each leader begins an epoch, and no restart of a process hides that. A switch to a standby skips thousands.
+        # Each new leader increases the epoch, and unlike a counter the epoch survives restarts. A switch to a standby skips thousands.
         expr: max by (ensemble, tree) (max_over_time(grainkeeper_tree_epoch[10m]) - min_over_time(grainkeeper_tree_epoch[10m])) > 3 < 1000
         labels: { severity: warn }
         annotations: { summary: "Tree {{ $labels.tree }} changes its leader repeatedly" }

@@ -27,7 +27,7 @@ internal static class ServerKeys
             ClusterId,
             DataDir,
             DataLogDir,
-            KeyFactories.Server.Number("maxTrees", "trees", 1, GrainKeeperServerOptions.MostTrees, c => c.MaxTrees, "most trees, including `root`",
+            KeyFactories.Server.Number("maxTrees", "trees", 1, GrainKeeperServerOptions.MostTrees, c => c.MaxTrees, "maximum number of trees, including `root`",
                 (c, v) => c with { MaxTrees = (int)v }),
             KeyFactories.Server.Switch("balanceLeaders", c => c.BalanceLeaders, "transfers leadership to servers that lead fewer trees", (c, on) => c with { BalanceLeaders = on }),
             KeyFactories.Server.Number("shutdownTimeout", "ms", 100, 600_000, c => c.ShutdownTimeout, "limit of a graceful stop", (c, v) => c with { ShutdownTimeout = (int)v }),
