@@ -8,7 +8,7 @@ internal sealed class SessionLoad(Func<int, CancellationToken, Task> ask)
 {
     private readonly List<double> _latencies = [];
     private volatile bool _measuring;
-    private volatile bool _over;
+    private volatile bool _isStopped;
 
     /// <summary>The latencies in ms of the requests that started and ended during the measurement.</summary>
     public IReadOnlyList<double> Latencies => _latencies;
@@ -21,7 +21,7 @@ internal sealed class SessionLoad(Func<int, CancellationToken, Task> ask)
     public void End()
     {
         _measuring = false;
-        _over = true;
+        _isStopped = true;
     }
 
     public Task RunAsync(int pipeline, CancellationToken cancellationToken) => Task.WhenAll(Enumerable.Range(0, pipeline).Select(place => AskAsync(place, pipeline, cancellationToken)));
@@ -29,7 +29,7 @@ internal sealed class SessionLoad(Func<int, CancellationToken, Task> ask)
     private async Task AskAsync(int place, int pipeline, CancellationToken cancellationToken)
     {
         var start = Stopwatch.GetTimestamp();
-        for (long number = place; !_over; number += pipeline)
+        for (long number = place; !_isStopped; number += pipeline)
         {
             if (Interval > TimeSpan.Zero && (Interval * number) - Stopwatch.GetElapsedTime(start) is { Ticks: > 0 } early)
             {

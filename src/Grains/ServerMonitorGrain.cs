@@ -23,8 +23,8 @@ internal sealed class ServerMonitorGrain(
     LocalServer local, DelegatedCredentialsSigner signer, TreeHosts trees, TransactionQueries transactions, TreeLeadershipTransfer moves, RebalanceCooldown rest, MigrationManager migrations,
     ILoadHistory? load = null, IMachineMonitor? machine = null) : Grain, IServerMonitorGrain
 {
-    private const int MostSessions = 1_000;
-    private const int MostPaths = 20;
+    private const int MaxSessions = 1_000;
+    private const int MaxPaths = 20;
 
     /// <inheritdoc/>
     public override Task OnActivateAsync(CancellationToken cancellationToken)
@@ -38,7 +38,7 @@ internal sealed class ServerMonitorGrain(
     /// <inheritdoc/>
     public async Task<ConnectedSession[]> FindSessions(DelegatedCredentials call, string tree, long[] sessions) =>
         signer.Verify(call) is { } caller && sessions is not null && trees.Find(tree ?? string.Empty)?.Replica is { } replica
-            && await replica.InspectAsync(core => core.Queries.ListClients(caller, sessions.Take(MostSessions).ToArray(), MostPaths)) is { } clients
+            && await replica.InspectAsync(core => core.Queries.ListClients(caller, sessions.Take(MaxSessions).ToArray(), MaxPaths)) is { } clients
             ? [.. clients.Select(c => new ConnectedSession(c.Session, local.Id.Value, c.Address, c.Waiting, c.Watches, [.. c.Paths]))]
             : [];
 

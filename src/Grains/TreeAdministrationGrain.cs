@@ -22,7 +22,7 @@ internal sealed class TreeAdministrationGrain(
     LocalServer local, EnsembleAuthorization rights, WritePauser pauses, ConsistentCutFinder moments, TreeLeadershipTransfer moves, EnsembleDirectory ensemble, RebalanceCooldown rest, MigrationManager migrations, StandbyService standby)
     : Grain, ITreeAdministrationGrain
 {
-    private const int MostTrees = 10_000;
+    private const int MaxTrees = 10_000;
 
     private ServerGrainKey _key;
 
@@ -57,7 +57,7 @@ internal sealed class TreeAdministrationGrain(
 
     /// <inheritdoc/>
     public async Task<ConsistentCutResponse> FindMoment(string[] trees, TransactionProof[] transactionProof) =>
-        trees is null || trees.Length > MostTrees || !Array.TrueForAll(trees, TreeName.IsValid) ? new ConsistentCutResponse([], $"name at most {MostTrees} trees")
+        trees is null || trees.Length > MaxTrees || !Array.TrueForAll(trees, TreeName.IsValid) ? new ConsistentCutResponse([], $"name at most {MaxTrees} trees")
         : await rights.IsAuthorizedAsync(transactionProof) ? await moments.FindAsync(trees, transactionProof)
         : new ConsistentCutResponse([], EnsembleAuthorization.AccessDeniedMessage);
 

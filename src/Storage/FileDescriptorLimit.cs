@@ -8,10 +8,10 @@ namespace GrainKeeper.Storage;
 /// </summary>
 public static class FileDescriptorLimit
 {
-    private const int MostKept = 64;
+    private const int MaxReserved = 64;
 
     /// <summary>With a small limit, a server without clients already uses most of it: 1/32 is reserved.</summary>
-    private const int KeptShare = 32;
+    private const int ReservedDivisor = 32;
 
     private static int Limit => NativeMethods.MostOpenFiles;
 
@@ -34,7 +34,7 @@ public static class FileDescriptorLimit
         }
     }
 
-    internal static bool IsNearLimit(nint descriptor, int limit) => descriptor >= limit - Math.Min(MostKept, limit / KeptShare);
+    internal static bool IsNearLimit(nint descriptor, int limit) => descriptor >= limit - Math.Min(MaxReserved, limit / ReservedDivisor);
 
     private static string Describe(int limit) => FormattableString.Invariant($"this server may have {limit} open files and connections, and the last of them are reserved for running trees: raise the limit (ulimit -n, LimitNOFILE)");
 }

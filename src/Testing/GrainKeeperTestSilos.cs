@@ -31,7 +31,7 @@ namespace GrainKeeper.Testing;
 /// </example>
 public sealed class GrainKeeperTestSilos : IDisposable
 {
-    private const int MostSilos = 25;
+    private const int MaxSilos = 25;
     private const int DirectoryCache = 10_000;
     private static readonly byte[] _secret = Encoding.ASCII.GetBytes("the secret of a test");
     private readonly TestFolder _data = new();
@@ -48,7 +48,7 @@ public sealed class GrainKeeperTestSilos : IDisposable
         ArgumentOutOfRangeException.ThrowIfLessThan(silos, 1);
         ArgumentOutOfRangeException.ThrowIfGreaterThan(silos, TestServers.MostServers);
         _voters = [.. Enumerable.Range(1, silos).Select(i => new ServerId(i))];
-        _quorum = new QuorumConfiguration(Zxid.Zero, Enumerable.Range(1, MostSilos).Select(i => new Member(new ServerId(i), i <= silos ? MemberRole.Participant : MemberRole.Observer, 1, null)));
+        _quorum = new QuorumConfiguration(Zxid.Zero, Enumerable.Range(1, MaxSilos).Select(i => new Member(new ServerId(i), i <= silos ? MemberRole.Participant : MemberRole.Observer, 1, null)));
     }
 
     /// <summary>Changes the options of the grains.</summary>
@@ -105,7 +105,7 @@ public sealed class GrainKeeperTestSilos : IDisposable
         lock (_lock)
         {
             var self = _quorum.Members.Select(m => m.Id).Order().FirstOrDefault(id => !_running.Contains(id));
-            return self.IsServer && _running.Add(self) ? self : throw new InvalidOperationException($"a test cluster may have {MostSilos} silos that are servers of GrainKeeper");
+            return self.IsServer && _running.Add(self) ? self : throw new InvalidOperationException($"a test cluster may have {MaxSilos} silos that are servers of GrainKeeper");
         }
     }
 

@@ -40,16 +40,16 @@ public sealed class ShellHistoryTests : IDisposable
     public void History_file_has_a_maximum_number_of_lines()
     {
         var history = ShellHistory.Load(File);
-        for (var i = 0; i < (2 * ShellHistory.MostLines) + 1; i++)
+        for (var i = 0; i < (2 * ShellHistory.MaxLines) + 1; i++)
         {
             history.Add($"get /{i}");
         }
 
         history.Add(new string('x', ShellHistory.LongestLine + 1));
         var kept = System.IO.File.ReadAllLines(File);
-        Assert.Equal(ShellHistory.MostLines, kept.Length);
+        Assert.Equal(ShellHistory.MaxLines, kept.Length);
         Assert.Equal(kept, history.Lines);
-        Assert.Equal($"get /{2 * ShellHistory.MostLines}", kept[^1]);
+        Assert.Equal($"get /{2 * ShellHistory.MaxLines}", kept[^1]);
     }
 
     [Fact]

@@ -9,7 +9,7 @@ namespace GrainKeeper.Benchmarks.Transactions;
 internal sealed class TxLoad(TransactionClient client, TransactionSettings settings, IReadOnlyList<string> trees, int slow, int number, byte[] value)
 {
     private volatile bool _measuring;
-    private volatile bool _over;
+    private volatile bool _isStopped;
 
     /// <summary>The latencies in ms of the commits that started and ended during the measurement.</summary>
     public List<double> Latencies { get; } = [];
@@ -26,12 +26,12 @@ internal sealed class TxLoad(TransactionClient client, TransactionSettings setti
     public void End()
     {
         _measuring = false;
-        _over = true;
+        _isStopped = true;
     }
 
     public async Task RunAsync(CancellationToken cancellationToken)
     {
-        while (!_over)
+        while (!_isStopped)
         {
             var measured = _measuring;
             var transaction = await client.BeginAsync(settings, cancellationToken);

@@ -7,7 +7,7 @@ namespace Aspire.Hosting;
 /// <summary>Adds GrainKeeper servers to an Aspire application.</summary>
 public static class GrainKeeperBuilderExtensions
 {
-    private const int MostServers = 9;
+    private const int MaxServers = 9;
     private const string Tool = "GrainKeeper.Server.Tool";
 
     /// <summary>
@@ -27,7 +27,7 @@ public static class GrainKeeperBuilderExtensions
     public static IResourceBuilder<GrainKeeperResource> AddGrainKeeper(this IDistributedApplicationBuilder builder, [ResourceName] string name, int servers = 1, int port = 21_800)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(servers, 1);
-        ArgumentOutOfRangeException.ThrowIfGreaterThan(servers, MostServers);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(servers, MaxServers);
         ArgumentOutOfRangeException.ThrowIfLessThan(port, 1_024);
         ArgumentOutOfRangeException.ThrowIfGreaterThan(port, 65_000);
         var resource = new GrainKeeperResource(name, builder.AppHostDirectory, servers, port);

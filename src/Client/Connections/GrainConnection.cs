@@ -5,7 +5,7 @@ namespace GrainKeeper.Client.Connections;
 /// <summary>A virtual connection to a replica: numbered batches of frames over grain calls.</summary>
 internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNodeTreeGrain replica, int server, long number) : IServerConnection
 {
-    private const int MostRepeats = 3;
+    private const int MaxRepeats = 3;
     private static readonly TimeSpan FirstPause = TimeSpan.FromMilliseconds(5);
     private static readonly TimeSpan LongestPause = TimeSpan.FromMilliseconds(200);
 
@@ -108,7 +108,7 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
             }
             catch (TimeoutException e)
             {
-                if (repeat == MostRepeats)
+                if (repeat == MaxRepeats)
                 {
                     clusterConnection.Discard();
                     throw new ServerConnectionException($"server {server} does not answer", e);

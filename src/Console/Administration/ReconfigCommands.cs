@@ -97,7 +97,7 @@ internal static class ReconfigCommands
     /// <summary>Sends the change, and retries while the ensemble cannot apply it yet: new servers may still be starting.</summary>
     private static async Task<NodeData> SendAsync(Terminal terminal, GrainKeeperClient client, ReconfigArguments reconfigArguments, CancellationToken token)
     {
-        for (var isTold = false; ; isTold = true)
+        for (var isReported = false; ; isReported = true)
         {
             try
             {
@@ -105,7 +105,7 @@ internal static class ReconfigCommands
             }
             catch (GrainKeeperException e) when (e.Code is ErrorCode.NewConfigNoQuorum or ErrorCode.ReconfigInProgress)
             {
-                if (!isTold)
+                if (!isReported)
                 {
                     await terminal.Error.WriteLineAsync($"gk: {e.Message}; retrying");
                 }

@@ -11,7 +11,7 @@ internal static class CertsCommand
 {
     private const int AuthorityDays = 3650;
     private const int Days = 365;
-    private const int MostDays = 36_500;
+    private const int MaxDays = 36_500;
 
     /// <summary>Certificates that expire within this number of days should be renewed.</summary>
     private const int SoonDays = 30;
@@ -143,7 +143,7 @@ internal static class CertsCommand
 
     private static Option<string> FolderOption() => new("--dir") { Description = "The folder of the authority and its certificates", DefaultValueFactory = _ => "certs" };
 
-    private static Option<int> DaysOption(int usual) => new("--days") { Description = $"Validity in days, 1 to {MostDays}; limited by the validity of the authority", DefaultValueFactory = _ => usual, CustomParser = NumberParser.Between(1, MostDays) };
+    private static Option<int> DaysOption(int usual) => new("--days") { Description = $"Validity in days, 1 to {MaxDays}; limited by the validity of the authority", DefaultValueFactory = _ => usual, CustomParser = NumberParser.Between(1, MaxDays) };
 
     private static string PasswordFor(string file) => Environment.GetEnvironmentVariable(TlsOptions.Password) is { Length: >= JavaKeyStore.ShortestPassword } password
         ? password

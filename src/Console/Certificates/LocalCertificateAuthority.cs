@@ -84,7 +84,7 @@ internal enum CertificatePurpose
 /// <summary>The host names and addresses of a server in its certificate.</summary>
 internal static class SubjectAlternativeNames
 {
-    private const int MostNames = 100;
+    private const int MaxNames = 100;
     private const string AnyFirstPart = "*.";
 
     // Clients on the server's own machine connect to these names.
@@ -95,9 +95,9 @@ internal static class SubjectAlternativeNames
     {
         var names = new SubjectAlternativeNameBuilder();
         var all = hosts.Concat(_ownMachine).Distinct(StringComparer.OrdinalIgnoreCase).ToArray();
-        if (all.Length > MostNames)
+        if (all.Length > MaxNames)
         {
-            throw new UsageException($"{all.Length} names and addresses exceed the limit of {MostNames} for one certificate: create several certificates, or use '*.DOMAIN'");
+            throw new UsageException($"{all.Length} names and addresses exceed the limit of {MaxNames} for one certificate: create several certificates, or use '*.DOMAIN'");
         }
 
         foreach (var host in all)

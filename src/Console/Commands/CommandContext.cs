@@ -18,7 +18,7 @@ internal sealed class CommandContext
     /// <summary>A running server answers within this time, even under load.</summary>
     private static readonly TimeSpan _grace = TimeSpan.FromSeconds(1);
 
-    private static readonly TimeSpan _look = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan _pollInterval = TimeSpan.FromMilliseconds(250);
 
     private readonly Option<string?> _server;
     private readonly Option<string> _tree;
@@ -197,7 +197,7 @@ internal sealed class CommandContext
     {
         var connected = client.ConnectedAsync(token);
         var begun = Stopwatch.GetTimestamp();
-        for (var isTold = false; await Task.WhenAny(connected, Task.Delay(_look, token)) != connected;)
+        for (var isReported = false; await Task.WhenAny(connected, Task.Delay(_pollInterval, token)) != connected;)
         {
             var waited = Stopwatch.GetElapsedTime(begun);
             if (waited >= _grace && client.ConnectionRefusal is { } refusal)
@@ -217,9 +217,9 @@ internal sealed class CommandContext
                 break;
             }
 
-            if (!isTold && waited >= Terminal.LongWait && (client.ConnectFailures ?? (Terminal.ErrorIsScreen ? "no server has answered yet" : null)) is { } trouble)
+            if (!isReported && waited >= Terminal.LongWait && (client.ConnectFailures ?? (Terminal.ErrorIsScreen ? "no server has answered yet" : null)) is { } trouble)
             {
-                isTold = true;
+                isReported = true;
                 await Terminal.Error.WriteLineAsync($"gk: still connecting ({trouble}); retrying for up to {TimeoutOf(parsed).TotalSeconds:0} s");
             }
         }
@@ -348,7 +348,7 @@ internal sealed class TlsOptions
 internal static class PathCompletion
 {
     /// <summary>Maximum number of suggestions.</summary>
-    internal const int Most = 200;
+    internal const int MaxCompletions = 200;
 
     /// <summary>Characters with a special meaning in shells.</summary>
     private const string Special = "'\"\\`$;&|<>(){}[]*?!";
@@ -400,7 +400,7 @@ internal static class PathCompletion
     private static async Task<IEnumerable<string>> NamesAsync(GrainKeeperClient client, string folder, string begin, CancellationToken token)
     {
         var path = folder.Length > 1 ? folder.TrimEnd('/') : folder;
-        var names = (await client.GetChildrenPageAsync(path, limit: Most, prefix: begin.Length == 0 ? null : begin, cancellationToken: token)).Names.Where(n => !n.Any(IsUnfit)).ToList();
+        var names = (await client.GetChildrenPageAsync(path, limit: MaxCompletions, prefix: begin.Length == 0 ? null : begin, cancellationToken: token)).Names.Where(n => !n.Any(IsUnfit)).ToList();
         var stats = await Task.WhenAll(names.Select(n => client.ExistsAsync(path == "/" ? "/" + n : $"{path}/{n}", cancellationToken: token)));
         return names.Zip(stats, (name, stat) => stat is { NumChildren: > 0 } ? name + "/" : name);
     }

@@ -8,7 +8,7 @@ namespace GrainKeeper.Console.Commands;
 internal static class NumberParser
 {
     /// <summary>Keeps the product of a number and its unit within the range of <see cref="decimal"/>.</summary>
-    private const decimal Largest = 1_000_000_000_000_000_000_000m;
+    private const decimal MaxNumber = 1_000_000_000_000_000_000_000m;
 
     /// <summary>Creates the parser of an option or argument that always has a value.</summary>
     /// <param name="least">The smallest value.</param>
@@ -50,7 +50,7 @@ internal static class NumberParser
         }
 
         return decimal.TryParse(text.AsSpan(0, end), NumberStyles.AllowLeadingSign | NumberStyles.AllowDecimalPoint | NumberStyles.AllowTrailingWhite, CultureInfo.InvariantCulture, out var number)
-            && Math.Abs(number) < Largest
+            && Math.Abs(number) < MaxNumber
             && (end == text.Length ? 1 : unit!.FactorOf(text[end..])) is { } factor
             ? number * factor
             : null;

@@ -8,8 +8,8 @@ namespace GrainKeeper.Console.Commands;
 /// </summary>
 internal sealed class SubtreeDeletion(GrainKeeperClient client, string top, int batch, Action<long> reported)
 {
-    private const int MostInFlight = 8;
-    private const int MostInVain = 5;
+    private const int MaxInFlight = 8;
+    private const int MaxAttemptsWithoutProgress = 5;
 
     private readonly Queue<(IReadOnlyList<string> Paths, Task<MultiResult> Done)> _inFlight = new();
 
@@ -19,17 +19,17 @@ internal sealed class SubtreeDeletion(GrainKeeperClient client, string top, int 
     /// <exception cref="GrainKeeperException">A node could not be deleted; the message names it.</exception>
     internal async Task RunAsync(CancellationToken token)
     {
-        for (var vain = 0; ;)
+        for (var attemptsWithoutProgress = 0; ;)
         {
             var before = Deleted;
             var isLast = await DeletePageAsync(token);
-            var isRetried = vain < MostInVain;
+            var isRetried = attemptsWithoutProgress < MaxAttemptsWithoutProgress;
             if ((isLast || !isRetried) && await TryDeleteAsync(top, isRetried, token))
             {
                 return;
             }
 
-            vain = Deleted > before ? 0 : vain + 1;
+            attemptsWithoutProgress = Deleted > before ? 0 : attemptsWithoutProgress + 1;
         }
     }
 
@@ -58,7 +58,7 @@ internal sealed class SubtreeDeletion(GrainKeeperClient client, string top, int 
     {
         foreach (var part in paths.Chunk(batch))
         {
-            if (_inFlight.Count == MostInFlight)
+            if (_inFlight.Count == MaxInFlight)
             {
                 await CompleteOldestAsync(token);
             }

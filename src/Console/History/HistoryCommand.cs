@@ -146,7 +146,7 @@ internal static class HistoryCommand
 /// <param name="upTo">Reads only changes up to this zxid; 0 for no limit.</param>
 internal sealed class HistoryPageReader(GrainKeeperClient client, string path, bool recursive, long after = 0, long upTo = 0)
 {
-    private const int MostInVain = 200;
+    private const int MaxAttemptsWithoutProgress = 200;
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(20);
 
     private bool _hasBegun;
@@ -160,7 +160,7 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
     /// <exception cref="IOException">The log was purged during the reading, or cannot be read.</exception>
     internal async IAsyncEnumerable<NodeChange> ReadAsync(Action<long, long> reported, [EnumeratorCancellation] CancellationToken token)
     {
-        var (position, end, vain) = (after, upTo, 0);
+        var (position, end, attemptsWithoutProgress) = (after, upTo, 0);
         while (true)
         {
             var page = await NextAsync(position, end, token);
@@ -184,14 +184,14 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
                 yield break;
             }
 
-            vain = page.Position > position ? 0 : vain + 1;
-            if (vain > 0)
+            attemptsWithoutProgress = page.Position > position ? 0 : attemptsWithoutProgress + 1;
+            if (attemptsWithoutProgress > 0)
             {
                 // The server may not have written the end of the log to its disk yet.
                 await Task.Delay(_pause, token);
             }
 
-            position = vain <= MostInVain ? page.Position : throw new IOException($"server {client.Server} cannot read its log after 0x{position:x}: check its log file, or connect to another server");
+            position = attemptsWithoutProgress <= MaxAttemptsWithoutProgress ? page.Position : throw new IOException($"server {client.Server} cannot read its log after 0x{position:x}: check its log file, or connect to another server");
         }
     }
 

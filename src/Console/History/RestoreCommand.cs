@@ -11,8 +11,8 @@ namespace GrainKeeper.Console.History;
 /// <summary>The command that restores a node or a subtree to its state at an earlier zxid, or restores a backup.</summary>
 internal static class RestoreCommand
 {
-    private const int MostOperations = 500;
-    private const int MostBytes = 256 * 1024;
+    private const int MaxOperations = 500;
+    private const int MaxBytes = 256 * 1024;
     private const int Width = 200;
 
     internal static Command Make(CommandContext context)
@@ -133,7 +133,7 @@ internal static class RestoreCommand
         foreach (var operation in plan.Operations)
         {
             var size = operation switch { TreeOperation.Create c => c.Data.Length + (c.Acl?.Encoded.Length ?? 0), TreeOperation.SetData s => s.Data.Length, _ => 0 };
-            if (batch.Count == MostOperations || (batch.Count > 0 && bytes + size > MostBytes))
+            if (batch.Count == MaxOperations || (batch.Count > 0 && bytes + size > MaxBytes))
             {
                 await SendAsync(client, batch, token);
                 (batch, bytes) = ([], 0);

@@ -10,7 +10,7 @@ namespace GrainKeeper.Console.Migration;
 internal static class MigrateCompareCommand
 {
     /// <summary>How long the servers may take to receive and check one more transaction.</summary>
-    private static readonly TimeSpan _patience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan _progressTimeout = TimeSpan.FromSeconds(10);
 
     internal static Command Make(CommandContext context)
     {
@@ -51,7 +51,7 @@ internal static class MigrateCompareCommand
     private static async Task<(MigrationProgress Progress, bool IsEqual)> CompareHashesAsync(MigrationClient client, Terminal terminal, long zxid, CancellationToken token)
     {
         // ZooKeeper 3.5 sends no hashes, so nothing is ever verified there.
-        var (progress, _) = await MigrationProgress.WaitAsync(client, terminal, p => p.Answers.All(s => s.LastZxid >= zxid && (s.VerifiedZxid >= zxid || s.VerifiedZxid == 0)), _patience, token);
+        var (progress, _) = await MigrationProgress.WaitAsync(client, terminal, p => p.Answers.All(s => s.LastZxid >= zxid && (s.VerifiedZxid >= zxid || s.VerifiedZxid == 0)), _progressTimeout, token);
         return (progress, progress.Answers.All(s => s.VerifiedZxid >= zxid));
     }
 

@@ -10,7 +10,7 @@ internal static class MigrateFollowCommands
     private const string PeerVariable = "GK_SOURCE_PEER_AUTH";
 
     /// <summary>How long a command waits without progress. The servers continue after the command has exited.</summary>
-    private static readonly TimeSpan _patience = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan _progressTimeout = TimeSpan.FromMinutes(1);
 
     internal static Command Follow(CommandContext context)
     {
@@ -42,7 +42,7 @@ internal static class MigrateFollowCommands
                     Password = peer.Length > 1 ? peer[1] : string.Empty,
                 },
                 token);
-            var (progress, isReached) = await MigrationProgress.WaitAsync(client, context.Terminal, p => p.HasReached(MigrationState.Following), _patience, token, isCopying: true);
+            var (progress, isReached) = await MigrationProgress.WaitAsync(client, context.Terminal, p => p.HasReached(MigrationState.Following), _progressTimeout, token, isCopying: true);
             return await ReportAsync(context.Terminal, progress, isReached);
         });
         return command;
@@ -87,7 +87,7 @@ internal static class MigrateFollowCommands
 
             await using var client = MigrationProgress.Connect(context, parsed);
             await client.SendAsync(new MigrationRequest { Action = MigrationAction.Cancel }, token);
-            var (progress, isReached) = await MigrationProgress.WaitAsync(client, context.Terminal, p => p.Answers.All(s => s.State == MigrationState.None), _patience, token);
+            var (progress, isReached) = await MigrationProgress.WaitAsync(client, context.Terminal, p => p.Answers.All(s => s.State == MigrationState.None), _progressTimeout, token);
             return await ReportAsync(context.Terminal, progress, isReached);
         });
         return command;
@@ -106,7 +106,7 @@ internal static class MigrateFollowCommands
         Print(terminal, progress);
         if (!isReached)
         {
-            await terminal.Error.WriteLineAsync($"gk: no progress for {_patience.TotalSeconds:0} s; the servers continue to try: see 'gk migrate status'");
+            await terminal.Error.WriteLineAsync($"gk: no progress for {_progressTimeout.TotalSeconds:0} s; the servers continue to try: see 'gk migrate status'");
         }
 
         return isReached ? ExitCode.Ok : ExitCode.Failed;

@@ -18,7 +18,7 @@ namespace GrainKeeper.Console.Migration;
 /// </summary>
 internal static class MigrateSwitchCommand
 {
-    private static readonly TimeSpan _patience = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan _defaultTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(200);
 
     internal static Command Make(CommandContext context)
@@ -48,7 +48,7 @@ internal static class MigrateSwitchCommand
                 throw new IOException("the new servers do not follow ZooKeeper: use 'gk migrate follow', and wait until it returns");
             }
 
-            return await ReplaceAsync(context.Terminal, client, progress, parsed.GetValue(auth), parsed.GetValue(yes), context.ExplicitTimeoutOf(parsed) ?? _patience, token);
+            return await ReplaceAsync(context.Terminal, client, progress, parsed.GetValue(auth), parsed.GetValue(yes), context.ExplicitTimeoutOf(parsed) ?? _defaultTimeout, token);
         });
         return command;
     }
@@ -185,7 +185,7 @@ internal static class MigrateSwitchCommand
         }
 
         await client.SendAsync(new MigrationRequest { Action = MigrationAction.Finish, LastZxid = progress.SourceZxid }, token);
-        (progress, var isComplete) = await MigrationProgress.WaitAsync(client, terminal, p => p.HasReached(MigrationState.Completed), _patience, token, isWithoutSource: true);
+        (progress, var isComplete) = await MigrationProgress.WaitAsync(client, terminal, p => p.HasReached(MigrationState.Completed), _defaultTimeout, token, isWithoutSource: true);
         return isComplete ? Report(terminal, progress) : throw new IOException("the switch is not complete yet: repeat the command; see 'gk migrate status'");
     }
 

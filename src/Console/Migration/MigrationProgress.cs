@@ -54,18 +54,18 @@ internal sealed record MigrationProgress(IReadOnlyList<(ServerDescription Server
     /// <param name="client">The new servers.</param>
     /// <param name="terminal">The terminal.</param>
     /// <param name="condition">The condition.</param>
-    /// <param name="patience">How long to wait.</param>
+    /// <param name="timeout">How long to wait.</param>
     /// <param name="token">Cancels the wait.</param>
     /// <param name="isWithoutSource">Whether ZooKeeper is stopped, so that the new servers cannot reach it.</param>
     /// <param name="isCopying">Whether to wait longer while servers receive their first copy.</param>
     /// <returns>The last progress, and whether the condition holds.</returns>
     internal static Task<(MigrationProgress Progress, bool IsReached)> WaitAsync(
-        MigrationClient client, Terminal terminal, Func<MigrationProgress, bool> condition, TimeSpan patience, CancellationToken token, bool isWithoutSource = false, bool isCopying = false) =>
-        WaitAsync(() => ReadAsync(client, token), terminal, condition, patience, token, isWithoutSource, isCopying);
+        MigrationClient client, Terminal terminal, Func<MigrationProgress, bool> condition, TimeSpan timeout, CancellationToken token, bool isWithoutSource = false, bool isCopying = false) =>
+        WaitAsync(() => ReadAsync(client, token), terminal, condition, timeout, token, isWithoutSource, isCopying);
 
     /// <inheritdoc cref="WaitAsync(MigrationClient, Terminal, Func{MigrationProgress, bool}, TimeSpan, CancellationToken, bool, bool)"/>
     internal static async Task<(MigrationProgress Progress, bool IsReached)> WaitAsync(
-        Func<Task<MigrationProgress>> read, Terminal terminal, Func<MigrationProgress, bool> condition, TimeSpan patience, CancellationToken token, bool isWithoutSource = false, bool isCopying = false)
+        Func<Task<MigrationProgress>> read, Terminal terminal, Func<MigrationProgress, bool> condition, TimeSpan timeout, CancellationToken token, bool isWithoutSource = false, bool isCopying = false)
     {
         var reported = new HashSet<string>(StringComparer.Ordinal);
         var copied = new Dictionary<int, long>();
@@ -98,7 +98,7 @@ internal sealed record MigrationProgress(IReadOnlyList<(ServerDescription Server
                 advanced.ForEach(s => copied[s.Server] = s.Nodes);
                 last = Stopwatch.GetTimestamp();
             }
-            else if (Stopwatch.GetElapsedTime(last) > patience)
+            else if (Stopwatch.GetElapsedTime(last) > timeout)
             {
                 return (progress, false);
             }

@@ -5,8 +5,8 @@ namespace GrainKeeper.Console.Migration;
 /// <param name="copy">A read-only session at the new server.</param>
 internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnection copy)
 {
-    private const int MostAttempts = 50;
-    private const int MostDifferences = 100;
+    private const int MaxAttempts = 50;
+    private const int MaxDifferences = 100;
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(100);
 
     /// <summary>Nodes that describe the ensemble itself, and are not compared.</summary>
@@ -31,7 +31,7 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
     internal async Task RunAsync(Action<long, long> report, CancellationToken token)
     {
         var pending = new Stack<string>(["/"]);
-        while (pending.Count > 0 && Differences.Count < MostDifferences)
+        while (pending.Count > 0 && Differences.Count < MaxDifferences)
         {
             var batch = ZooKeeperTreeReader.TakeBatch(pending);
             var (sources, copies) = (await _source.ReadAsync(batch, token), await _copy.ReadAsync(batch, token));
@@ -67,7 +67,7 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
     /// </summary>
     private async Task CompareAgainAsync(string path, CancellationToken token)
     {
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             var before = (await _source.ReadAsync([path], token))[0];
             var copied = (await _copy.ReadAsync([path], token))[0];

@@ -14,7 +14,7 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
 {
     /// <summary>In ms; equal to the request timeout. If the switch disconnects the session, it remains on the new servers until this time has passed.</summary>
     private const int SessionTimeout = 15_000;
-    private static readonly TimeSpan _patience = TimeSpan.FromSeconds(15);
+    private static readonly TimeSpan _responseTimeout = TimeSpan.FromSeconds(15);
     private readonly TcpClient _socket;
     private readonly FrameReader _input;
     private readonly ArrayBufferWriter<byte> _output = new(4_096);
@@ -71,7 +71,7 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
             await connection.DisposeAsync();
             throw e switch
             {
-                OperationCanceledException when !token.IsCancellationRequested => new IOException($"no answer within {_patience.TotalSeconds:0} s", e),
+                OperationCanceledException when !token.IsCancellationRequested => new IOException($"no answer within {_responseTimeout.TotalSeconds:0} s", e),
                 ServerConnectionException => new IOException(e.Message, e),
                 _ => e,
             };
@@ -92,7 +92,7 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
         }
         catch (OperationCanceledException) when (!token.IsCancellationRequested)
         {
-            throw new IOException($"no answer within {_patience.TotalSeconds:0} s");
+            throw new IOException($"no answer within {_responseTimeout.TotalSeconds:0} s");
         }
     }
 
@@ -152,7 +152,7 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
         }
         catch (OperationCanceledException) when (!token.IsCancellationRequested)
         {
-            throw new IOException($"{Server}: no answer within {_patience.TotalSeconds:0} s");
+            throw new IOException($"{Server}: no answer within {_responseTimeout.TotalSeconds:0} s");
         }
     }
 
@@ -187,7 +187,7 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
     private static CancellationTokenSource Limit(CancellationToken token)
     {
         var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
-        limit.CancelAfter(_patience);
+        limit.CancelAfter(_responseTimeout);
         return limit;
     }
 

@@ -4,7 +4,7 @@ namespace GrainKeeper.Console.Shell;
 internal sealed class ShellHistory
 {
     /// <summary>Maximum number of lines.</summary>
-    internal const int MostLines = 1_000;
+    internal const int MaxLines = 1_000;
 
     /// <summary>Longer lines are not saved, because they contain data rather than commands.</summary>
     internal const int LongestLine = 2_000;
@@ -91,7 +91,7 @@ internal sealed class ShellHistory
     private void Remember(string line)
     {
         _lines.Add(line);
-        if (_lines.Count > MostLines)
+        if (_lines.Count > MaxLines)
         {
             _lines.RemoveAt(0);
         }
@@ -105,19 +105,19 @@ internal sealed class ShellHistory
         }
 
         Directory.CreateDirectory(Path.GetDirectoryName(Path.GetFullPath(_file))!);
-        var anew = _inFile >= 2 * MostLines;
-        var options = new FileStreamOptions { Mode = anew ? FileMode.Create : FileMode.Append, Access = FileAccess.Write, Share = FileShare.ReadWrite };
+        var mustRewrite = _inFile >= 2 * MaxLines;
+        var options = new FileStreamOptions { Mode = mustRewrite ? FileMode.Create : FileMode.Append, Access = FileAccess.Write, Share = FileShare.ReadWrite };
         if (!OperatingSystem.IsWindows())
         {
             options.UnixCreateMode = UnixFileMode.UserRead | UnixFileMode.UserWrite;
         }
 
         using var writer = new StreamWriter(_file, options) { NewLine = "\n" };
-        foreach (var kept in anew ? _lines : [line])
+        foreach (var kept in mustRewrite ? _lines : [line])
         {
             writer.WriteLine(kept);
         }
 
-        _inFile = anew ? _lines.Count : _inFile + 1;
+        _inFile = mustRewrite ? _lines.Count : _inFile + 1;
     }
 }

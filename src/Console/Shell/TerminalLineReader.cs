@@ -10,7 +10,7 @@ namespace GrainKeeper.Console.Shell;
 /// <param name="notifications">Takes the pending messages, which are shown above the line.</param>
 internal sealed class TerminalLineReader(ShellHistory history, Func<string> prompt, Func<string, LineCompletion> complete, Func<IReadOnlyList<string>> notifications) : ILineReader
 {
-    private const int MostShown = 100;
+    private const int MaxShown = 100;
 
     /// <summary>The polling interval of the keyboard: unnoticeable to the user, but long enough to need no processor time.</summary>
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
@@ -138,7 +138,7 @@ internal sealed class TerminalLineReader(ShellHistory history, Func<string> prom
         else
         {
             Show(line);
-            var listed = string.Join("  ", found.Words.Take(MostShown)) + (found.Words.Count > MostShown ? $"  … {found.Words.Count - MostShown} more" : string.Empty);
+            var listed = string.Join("  ", found.Words.Take(MaxShown)) + (found.Words.Count > MaxShown ? $"  … {found.Words.Count - MaxShown} more" : string.Empty);
             System.Console.Out.Write($"\n{listed}\n");
         }
     }

@@ -7,7 +7,7 @@ namespace GrainKeeper.Console.Shell;
 internal sealed class WatchNotifications
 {
     /// <summary>Maximum number of pending lines; further events are only counted.</summary>
-    private const int MostLines = 1_000;
+    private const int MaxLines = 1_000;
 
     private readonly Lock _lock = new();
     private readonly Queue<string> _lines = new();
@@ -32,7 +32,7 @@ internal sealed class WatchNotifications
     {
         lock (_lock)
         {
-            if (_lines.Count < MostLines)
+            if (_lines.Count < MaxLines)
             {
                 _lines.Enqueue(line);
             }

@@ -13,7 +13,7 @@ namespace GrainKeeper.Console.Standby;
 internal static class StandbyCommands
 {
     /// <summary>The delay above which no switch begins, in ms: clients would wait for too long.</summary>
-    private const long MostDelay = 1_000;
+    private const long MaxDelay = 1_000;
 
     /// <summary>Milliseconds. The servers measure the time themselves.</summary>
     private const int LeaseMargin = 500;
@@ -22,7 +22,7 @@ internal static class StandbyCommands
 
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan _catchUp = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan _patience = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan _commandTimeout = TimeSpan.FromSeconds(30);
 
     internal static Command Make(CommandContext context) => new("standby", "Keep a second ensemble, for example in another region, that can take over")
     {
@@ -177,7 +177,7 @@ internal static class StandbyCommands
     /// <returns>Whether the ensemble certainly does not belong to it.</returns>
     private static async Task<bool> TryEndAsync(StandbyConnection ensemble, long pair)
     {
-        using var limit = new CancellationTokenSource(_patience);
+        using var limit = new CancellationTokenSource(_commandTimeout);
         while (!limit.IsCancellationRequested)
         {
             try
@@ -249,7 +249,7 @@ internal static class StandbyCommands
         var to = report.IsActive ? report.RemoteName : report.Name;
         var state = report.IsActive ? report.IsStandbyConnected ? "the standby copies, but does not answer this command" : "the standby does not answer"
             : !report.IsComplete ? "the first copy is in progress"
-            : report.ContactAge is < 0 or > 2 * MostDelay ? $"no contact since {Time(report.LastContact)}; everything acknowledged before {Time(report.CompleteUntil)} is here"
+            : report.ContactAge is < 0 or > 2 * MaxDelay ? $"no contact since {Time(report.LastContact)}; everything acknowledged before {Time(report.CompleteUntil)} is here"
             : report.Delay < 0 ? "the standby begins to copy"
             : string.Create(CultureInfo.InvariantCulture, $"{report.Delay} ms behind, at 0x{report.LastCommitted:x}");
         var problem = report.ServerListProblem.Length > 0 ? report.ServerListProblem : report.Problem;
@@ -269,9 +269,9 @@ internal static class StandbyCommands
             await using var remote = await OpenRemoteAsync(context, parsed, leader, token);
             var (active, standby) = leader.IsActive ? (own, remote) : (remote, own);
             await AwaitCopyAsync(standby, token);
-            if (active.Leader is not { IsActive: true, Serves: true } before || standby.Leader is not { IsComplete: true } after || after.Delay is < 0 or > MostDelay)
+            if (active.Leader is not { IsActive: true, Serves: true } before || standby.Leader is not { IsComplete: true } after || after.Delay is < 0 or > MaxDelay)
             {
-                throw new GrainKeeperException(ErrorCode.SystemError, $"the standby must have a leader, be complete and at most {MostDelay} ms behind: check 'gk standby status'");
+                throw new GrainKeeperException(ErrorCode.SystemError, $"the standby must have a leader, be complete and at most {MaxDelay} ms behind: check 'gk standby status'");
             }
 
             if (active.Servers.Concat(standby.Servers).FirstOrDefault(s => s.Report?.ServerListProblem.Length > 0)?.Report is { } changed)
@@ -467,7 +467,7 @@ internal static class StandbyCommands
     /// <summary>Waits a moment for a standby that has just begun to follow, for example after another switch.</summary>
     private static async Task AwaitCopyAsync(StandbyConnection standby, CancellationToken token)
     {
-        for (var left = _catchUp; left > TimeSpan.Zero && standby.Leader is not { IsComplete: true, Delay: >= 0 and <= MostDelay }; left -= _pause)
+        for (var left = _catchUp; left > TimeSpan.Zero && standby.Leader is not { IsComplete: true, Delay: >= 0 and <= MaxDelay }; left -= _pause)
         {
             await Task.Delay(_pause, token);
             await standby.RefreshAsync(token);
@@ -477,7 +477,7 @@ internal static class StandbyCommands
     private static async Task AwaitServiceAsync(StandbyConnection ensemble, CancellationToken token)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
-        limit.CancelAfter(_patience);
+        limit.CancelAfter(_commandTimeout);
         try
         {
             do
@@ -489,7 +489,7 @@ internal static class StandbyCommands
         }
         catch (OperationCanceledException) when (!token.IsCancellationRequested)
         {
-            throw new TimeoutException($"the ensemble does not serve after {_patience.TotalSeconds:0} s: check 'gk standby status'");
+            throw new TimeoutException($"the ensemble does not serve after {_commandTimeout.TotalSeconds:0} s: check 'gk standby status'");
         }
     }
 

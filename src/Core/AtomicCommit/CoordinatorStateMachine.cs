@@ -13,8 +13,8 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     private bool[] _acknowledged = [];
     private string _reason = string.Empty;
     private int _repetitions;
-    private long _toldAt;
-    private bool _someAreGone;
+    private long _sentAt;
+    private bool _hasRemovedParticipants;
 
     private protected CoordinatorStateMachine(TransactionId id, TransactionRole self, CommitOptions options, bool mayBegin)
         : base(id, self, options) => _mayBegin = mayBegin;
@@ -124,7 +124,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     private protected override void OnLeaderAvailable()
     {
         // A message that was sent less than a resend interval ago is not repeated. For example, a coordinator that was just restored from the log has already sent its decision.
-        if (!IsEnded && IsSet(TransactionTimer.Resend) && Now.Monotonic - _toldAt >= Options.ResendInterval)
+        if (!IsEnded && IsSet(TransactionTimer.Resend) && Now.Monotonic - _sentAt >= Options.ResendInterval)
         {
             _repetitions = 0;
             Resend();
@@ -155,7 +155,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         }
 
         Note($"{participant} no longer exists and is not contacted again: {reason}");
-        _acknowledged[index] = _someAreGone = true;
+        _acknowledged[index] = _hasRemovedParticipants = true;
         EndIfAcknowledged();
     }
 
@@ -226,7 +226,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
 
     private protected void ScheduleResend(int first)
     {
-        _toldAt = Now.Monotonic;
+        _sentAt = Now.Monotonic;
         Set(TransactionTimer.Resend, Options.Pause(first, _repetitions++));
     }
 
@@ -358,7 +358,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         {
             IsEnded = true;
             Clear(TransactionTimer.Resend);
-            Trace(new TimelineEntry(Now.Wall, Self, TimelineKind.Ended, Note: _someAreGone ? "done: all that still exist have acknowledged" : "done: all have acknowledged"));
+            Trace(new TimelineEntry(Now.Wall, Self, TimelineKind.Ended, Note: _hasRemovedParticipants ? "done: all that still exist have acknowledged" : "done: all have acknowledged"));
             OnAllAcknowledged();
         }
     }

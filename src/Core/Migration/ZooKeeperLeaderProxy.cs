@@ -66,7 +66,7 @@ public sealed class ZooKeeperLeaderProxy
     private long _bytesInTransit;
     private int _chunks;
     private int _chunksReceived;
-    private long _lastHeard;
+    private long _lastReceivedAt;
     private long _nextTick;
 
     /// <summary>Creates a proxy. The replica has no leader yet.</summary>
@@ -168,11 +168,11 @@ public sealed class ZooKeeperLeaderProxy
                 break;
             case LeaderProxyInput.Connected when _source == Connection.Requested:
                 _source = Connection.AwaitingEpoch;
-                _lastHeard = now.Monotonic;
+                _lastReceivedAt = now.Monotonic;
                 Introduce(effects);
                 break;
             case LeaderProxyInput.Received(var bytes) when _source >= Connection.AwaitingEpoch:
-                _lastHeard = now.Monotonic;
+                _lastReceivedAt = now.Monotonic;
                 _received.Append(bytes.Span);
                 Decode(effects);
                 break;
@@ -225,9 +225,9 @@ public sealed class ZooKeeperLeaderProxy
             Send(new ZabMessage.Ping(_commitSent), effects);
         }
 
-        if (_source >= Connection.AwaitingEpoch && AcceptsInput && now.Monotonic - _lastHeard > _options.SourceTimeout)
+        if (_source >= Connection.AwaitingEpoch && AcceptsInput && now.Monotonic - _lastReceivedAt > _options.SourceTimeout)
         {
-            var reason = $"ZooKeeper's leader was silent for {now.Monotonic - _lastHeard} ms";
+            var reason = $"ZooKeeper's leader was silent for {now.Monotonic - _lastReceivedAt} ms";
             effects.Add(new LeaderProxyEffect.Problem(reason, _isCopying));
             Disconnect(reason, effects);
         }
@@ -393,8 +393,8 @@ public sealed class ZooKeeperLeaderProxy
                 ReportSource(new Zxid(packet.Zxid));
                 Status = Status with
                 {
-                    LastPing = _lastHeard,
-                    PingInterval = Status.LastPing > 0 ? _lastHeard - Status.LastPing : 0,
+                    LastPing = _lastReceivedAt,
+                    PingInterval = Status.LastPing > 0 ? _lastReceivedAt - Status.LastPing : 0,
                 };
                 SendToSource(QuorumPacketType.Ping, packet.Zxid, default, effects);
                 break;

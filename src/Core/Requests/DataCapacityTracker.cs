@@ -45,10 +45,10 @@ internal sealed class DataCapacityTracker
 public readonly record struct AvailableCapacity(long PersistentData, long EphemeralData, long Log)
 {
     /// <summary>Effectively no limit. Sums of it do not overflow.</summary>
-    private const long Most = long.MaxValue / 4;
+    private const long MaxCapacity = long.MaxValue / 4;
 
     /// <summary>No limit.</summary>
-    public static AvailableCapacity Unlimited { get; } = new(Most, Most, Most);
+    public static AvailableCapacity Unlimited { get; } = new(MaxCapacity, MaxCapacity, MaxCapacity);
 
     /// <summary>The minimum of each value.</summary>
     public static AvailableCapacity Min(AvailableCapacity one, AvailableCapacity other) => new(Math.Min(one.PersistentData, other.PersistentData), Math.Min(one.EphemeralData, other.EphemeralData), Math.Min(one.Log, other.Log));

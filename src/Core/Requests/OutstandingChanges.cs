@@ -26,7 +26,7 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
     private readonly Deque<(Zxid Zxid, ReadOnlyMemory<byte> Top)> _removalOrder = new();
     private readonly List<(ReadOnlyMemory<byte> Top, SubtreeRemoval Before)> _undoRemovals = [];
     private long _lastNumber;
-    private int _mostViews;
+    private int _peakViewCount;
     private bool _inMulti;
 
     /// <summary>The usage of subtrees with a quota, including outstanding proposals.</summary>
@@ -71,7 +71,7 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
 
         known = view;
         known.Number = ++_lastNumber;
-        _mostViews = Math.Max(_mostViews, _views.Count);
+        _peakViewCount = Math.Max(_peakViewCount, _views.Count);
         var owner = created && view.Kind == NodeKind.Ephemeral ? view.Lifetime : 0;
         _order.Add(new Change(view.Zxid, path, owner));
         if (owner != 0)
@@ -219,10 +219,10 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
             }
         }
 
-        if (_mostViews > MaxUntrimmedViews && _views.Count < _mostViews / 4)
+        if (_peakViewCount > MaxUntrimmedViews && _views.Count < _peakViewCount / 4)
         {
             _views.TrimExcess();
-            _mostViews = _views.Count;
+            _peakViewCount = _views.Count;
         }
 
         while (_removalOrder.Count > 0 && _removalOrder[0].Zxid <= upTo)

@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.Requests;
 /// <summary>Derives the server list that a reconfiguration requests from the present one, in the same way as ZooKeeper.</summary>
 internal static class ReconfigurationPlan
 {
-    private const int FewestParticipants = 2;
+    private const int MinParticipants = 2;
 
     /// <summary>Creates the new list.</summary>
     /// <param name="request">The request.</param>
@@ -89,7 +89,7 @@ internal static class ReconfigurationPlan
             && ((known.SiloPort, known.GatewayPort) != (s.SiloPort, s.GatewayPort) || (known.Host != s.Host && !known.HasWildcardHost)));
         return !moved
             && next.FindSharedPort() is null
-            && next.Servers.Count(s => s.Role == MemberRole.Participant) >= FewestParticipants
+            && next.Servers.Count(s => s.Role == MemberRole.Participant) >= MinParticipants
             && Encoding.UTF8.GetByteCount(MembershipListFormat.Format(next.Servers, next.Version)) <= MembershipListFormat.MaxBytes;
     }
 }

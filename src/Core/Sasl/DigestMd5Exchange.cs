@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Sasl;
 public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISaslExchange
 {
     private const int LongestResponse = 4_096;
-    private const int LongestTold = 100;
+    private const int MaxLoggedNameLength = 100;
     private const string Uri = "zookeeper/" + DigestMd5Users.Realm;
     private static readonly byte[][] Nobody = [new byte[MD5.HashSizeInBytes]];
     private int _step;
@@ -72,7 +72,7 @@ public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISas
             }
         }
 
-        return Fail(known is null ? $"there is no user {(name.Length > LongestTold ? name[..LongestTold] + '…' : name)}" : $"the password of {name} is wrong");
+        return Fail(known is null ? $"there is no user {(name.Length > MaxLoggedNameLength ? name[..MaxLoggedNameLength] + '…' : name)}" : $"the password of {name} is wrong");
     }
 
     private byte[] Digest(byte[] key, byte[] clientNonce, string method, byte[] uri) => Hex(

@@ -36,8 +36,8 @@ public sealed class QuorumPeer
                 (_role, _phase) = (change.Role, change.Phase);
                 if (_role == ReplicaRole.Looking)
                 {
-                    var ledInVain = change.FailedToLead || _failedLeaderships >= MaxFailedLeaderships;
-                    StartElection(new ElectionInput.StartLooking(change.LastLogged, change.CurrentEpoch, FailedToLead: ledInVain), isHistoryLost, effects);
+                    var failedToLead = change.FailedToLead || _failedLeaderships >= MaxFailedLeaderships;
+                    StartElection(new ElectionInput.StartLooking(change.LastLogged, change.CurrentEpoch, FailedToLead: failedToLead), isHistoryLost, effects);
                 }
                 else if (_phase == ZabPhase.Broadcast)
                 {

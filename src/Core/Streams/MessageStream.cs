@@ -144,11 +144,11 @@ public sealed class MessageStream
     /// <summary>A queue of messages as bytes, each after its length. Long payloads are referred to, and copied only when they are read.</summary>
     private sealed class MessageBuffer : IGatheringWriter
     {
-        private const int Smallest = 1024;
-        private const int LargestKept = 1024 * 1024;
+        private const int InitialBufferSize = 1024;
+        private const int MaxRetainedCapacity = 1024 * 1024;
 
         private readonly List<(int At, ReadOnlyMemory<byte> Bytes)> _long = [];
-        private ArrayBufferWriter<byte> _short = new(Smallest);
+        private ArrayBufferWriter<byte> _short = new(InitialBufferSize);
         private int _at;
         private int _nextLong;
         private int _atOfLong;
@@ -206,9 +206,9 @@ public sealed class MessageStream
         {
             _long.Clear();
             (_at, _nextLong, _atOfLong, _longLeft) = (0, 0, 0, 0);
-            if (_short.Capacity > LargestKept)
+            if (_short.Capacity > MaxRetainedCapacity)
             {
-                _short = new ArrayBufferWriter<byte>(Smallest);
+                _short = new ArrayBufferWriter<byte>(InitialBufferSize);
             }
             else
             {

@@ -16,7 +16,7 @@ namespace GrainKeeper.Core.Tree;
 internal sealed class ChunkedArray<T>
     where T : unmanaged
 {
-    private const int Smallest = 16;
+    private const int InitialCapacity = 16;
 
     /// <summary>The maximum number of chunks in one array. Allocating them delays a request by 0.6 to 3 ms, depending on the cost of new pages.</summary>
     private const int MaxChunksPerArray = 16;
@@ -69,7 +69,7 @@ internal sealed class ChunkedArray<T>
         {
             if (_chunks[0].Items.Length <= Mask)
             {
-                Array.Resize(ref _chunks[0].Items, Math.Max(Smallest, _chunks[0].Items.Length * 2));
+                Array.Resize(ref _chunks[0].Items, Math.Max(InitialCapacity, _chunks[0].Items.Length * 2));
                 continue;
             }
 

@@ -17,7 +17,7 @@ public sealed class DataTree
     private const int CollectorStep = 250_000;
 
     /// <summary>The number of nodes that <see cref="FreeDeleted"/> frees, in less than half a millisecond.</summary>
-    private const int FreedAtOnce = 1_000;
+    private const int FreeBatchSize = 1_000;
 
     private readonly NodeStore _store;
     private readonly TxnApplier _applier;
@@ -205,7 +205,7 @@ public sealed class DataTree
     }
 
     /// <summary>Frees a part of the memory of deleted subtrees. Call it until <see cref="HasFreeableNodes"/> is false.</summary>
-    internal void FreeDeleted() => _store.FreeDetached(FreedAtOnce);
+    internal void FreeDeleted() => _store.FreeDetached(FreeBatchSize);
 
     /// <summary>Starts a fuzzy snapshot.</summary>
     public TreeStateReader OpenState() => new(this);

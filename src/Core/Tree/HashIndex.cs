@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Tree;
 internal sealed class HashIndex
 {
     private const int FirstBuckets = 16;
-    private const int MostBuckets = 1 << 30;
+    private const int MaxBuckets = 1 << 30;
 
     /// <summary>The number of items by which <see cref="AddRange"/> prefetches ahead.</summary>
     private const int Lookahead = 24;
@@ -102,7 +102,7 @@ internal sealed class HashIndex
     /// <summary>Reserves capacity for more items, so that their inserts cause no growth.</summary>
     public void Reserve(long items)
     {
-        var buckets = (int)Math.Min(2 * items, MostBuckets);
+        var buckets = (int)Math.Min(2 * items, MaxBuckets);
         if (buckets / 2 > _bucketCount)
         {
             Rebuild(buckets);

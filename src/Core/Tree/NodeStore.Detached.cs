@@ -7,10 +7,10 @@ namespace GrainKeeper.Core.Tree;
 internal sealed partial class NodeStore
 {
     /// <summary>If more nodes are detached, the next removal first frees the excess.</summary>
-    private const int MostDetached = 100_000;
+    private const int MaxDetached = 100_000;
 
     /// <summary>If they have more data, the next removal first frees all of them.</summary>
-    private const long MostDetachedBytes = 64L << 20;
+    private const long MaxDetachedBytes = 64L << 20;
 
     private readonly List<int> _detached = [];
     private int _detachedNodes;
@@ -41,7 +41,7 @@ internal sealed partial class NodeStore
     public void Detach(int top, in SubtreeContent content)
     {
         Invariant.That(Hash is null, "a subtree is detached from a tree with a hash");
-        FreeDetached(_detachedBytes > MostDetachedBytes ? int.MaxValue : _detachedNodes - MostDetached);
+        FreeDetached(_detachedBytes > MaxDetachedBytes ? int.MaxValue : _detachedNodes - MaxDetached);
         for (var at = content.IsPlain ? None : top; at != None; at = Next(at, top))
         {
             if (SpecialOf(at) != 0)

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Tree;
 /// </summary>
 internal sealed class SortedChildren
 {
-    private const int Longest = 1_024;
+    private const int MaxChunkLength = 1_024;
     private const int Filled = 768;
     private readonly List<Chunk> _chunks = [];
     private readonly NodeStore _store;
@@ -24,7 +24,7 @@ internal sealed class SortedChildren
         for (var start = 0; start < children.Length; start += Filled)
         {
             var length = Math.Min(Filled, children.Length - start);
-            var chunk = new Chunk { Items = new int[children.Length < Filled ? length : Longest], Count = length };
+            var chunk = new Chunk { Items = new int[children.Length < Filled ? length : MaxChunkLength], Count = length };
             children.AsSpan(start, length).CopyTo(chunk.Items);
             _chunks.Add(chunk);
         }
@@ -88,7 +88,7 @@ internal sealed class SortedChildren
 
         var place = From(NameOf(child));
         var chunk = _chunks[place.Chunk];
-        if (chunk.Count == Longest)
+        if (chunk.Count == MaxChunkLength)
         {
             Split(place.Chunk);
             place = From(NameOf(child));
@@ -97,7 +97,7 @@ internal sealed class SortedChildren
 
         if (chunk.Count == chunk.Items.Length)
         {
-            chunk.Items = [.. chunk.Items, .. new int[Longest - chunk.Count]];
+            chunk.Items = [.. chunk.Items, .. new int[MaxChunkLength - chunk.Count]];
         }
 
         Array.Copy(chunk.Items, place.Index, chunk.Items, place.Index + 1, chunk.Count - place.Index);
@@ -146,7 +146,7 @@ internal sealed class SortedChildren
     private void Split(int at)
     {
         var full = _chunks[at];
-        var half = new Chunk { Items = new int[Longest], Count = full.Count / 2 };
+        var half = new Chunk { Items = new int[MaxChunkLength], Count = full.Count / 2 };
         full.Count -= half.Count;
         Array.Copy(full.Items, full.Count, half.Items, 0, half.Count);
         _chunks.Insert(at + 1, half);
@@ -221,7 +221,7 @@ internal sealed class SortedChildren
 /// </summary>
 internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, int most = 8_000_000)
 {
-    private const int LeastPatience = 4_096;
+    private const int MinUnusedChanges = 4_096;
     private readonly Dictionary<int, SortedChildren> _orders = [];
     private long _clock;
 
@@ -271,7 +271,7 @@ internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, i
 
     private void DropUnused(int parent, SortedChildren order)
     {
-        if (order.Count < smallest / 2 || order.Changes > order.Count + LeastPatience)
+        if (order.Count < smallest / 2 || order.Changes > order.Count + MinUnusedChanges)
         {
             _orders.Remove(parent);
         }

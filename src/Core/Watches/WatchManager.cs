@@ -242,7 +242,7 @@ public sealed class WatchManager : ITreeChangeListener
             var next = e.NextOfPath;
             if ((e.Kinds & hit) != 0)
             {
-                Tell(e.Watcher, type, path, at, acl);
+                NotifyWatcher(e.Watcher, type, path, at, acl);
                 if ((e.Kinds & consumed) != 0)
                 {
                     _table.SetKinds(entry, e.Kinds & ~consumed);
@@ -264,13 +264,13 @@ public sealed class WatchManager : ITreeChangeListener
             {
                 if ((_table[entry].Kinds & WatchKind.PersistentRecursive) != 0)
                 {
-                    Tell(_table[entry].Watcher, type, path, at, acl);
+                    NotifyWatcher(_table[entry].Watcher, type, path, at, acl);
                 }
             }
         }
     }
 
-    private void Tell(int watcher, WatchEventType type, ReadOnlySpan<byte> path, WatchEventPosition at, AclList acl)
+    private void NotifyWatcher(int watcher, WatchEventType type, ReadOnlySpan<byte> path, WatchEventPosition at, AclList acl)
     {
         if (!_table.Mark(watcher, _mark))
         {

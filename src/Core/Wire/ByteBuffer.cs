@@ -5,9 +5,9 @@ namespace GrainKeeper.Core.Wire;
 /// <summary>A growing, reusable buffer. The written bytes can be copied out or truncated.</summary>
 internal sealed class ByteBuffer : IBufferWriter<byte>
 {
-    private const int LargestKept = 256 * 1024;
-    private const int Smallest = 256;
-    private byte[] _bytes = new byte[Smallest];
+    private const int MaxRetainedCapacity = 256 * 1024;
+    private const int InitialCapacity = 256;
+    private byte[] _bytes = new byte[InitialCapacity];
 
     public int Length { get; private set; }
 
@@ -48,13 +48,13 @@ internal sealed class ByteBuffer : IBufferWriter<byte>
     }
 
     /// <summary>Whether the array is too large to be kept, and at least half full. Then it is best detached together with the written bytes.</summary>
-    public bool IsLarge => _bytes.Length > LargestKept && Length >= _bytes.Length / 2;
+    public bool IsLarge => _bytes.Length > MaxRetainedCapacity && Length >= _bytes.Length / 2;
 
     /// <summary>Returns the written bytes with their array, and continues with a new array.</summary>
     public ReadOnlyMemory<byte> Detach()
     {
         var written = _bytes.AsMemory(0, Length);
-        _bytes = new byte[Smallest];
+        _bytes = new byte[InitialCapacity];
         Length = 0;
         return written;
     }
@@ -63,9 +63,9 @@ internal sealed class ByteBuffer : IBufferWriter<byte>
     public void Clear()
     {
         Length = 0;
-        if (_bytes.Length > LargestKept)
+        if (_bytes.Length > MaxRetainedCapacity)
         {
-            _bytes = new byte[Smallest];
+            _bytes = new byte[InitialCapacity];
         }
     }
 
@@ -76,7 +76,7 @@ internal sealed class ByteBuffer : IBufferWriter<byte>
         {
             // Short data follows a large value. With some extra space, it does not double the array. The array is not cleared: everything up to the
             // length is overwritten, and nothing beyond it is read.
-            var larger = RetryingAllocator.AllocateBytes(Math.Max(needed + Smallest, _bytes.Length * 2));
+            var larger = RetryingAllocator.AllocateBytes(Math.Max(needed + InitialCapacity, _bytes.Length * 2));
             Written.CopyTo(larger);
             _bytes = larger;
         }

@@ -16,7 +16,7 @@ internal ref struct FixedWidthWriter(IBufferWriter<byte> output)
     private const int LongPayload = 32 * 1024;
 
     /// <summary>The default size of a requested span, which is enough for most messages.</summary>
-    private const int Room = 64;
+    private const int DefaultSpanSize = 64;
 
     private readonly IGatheringWriter? _gathering = output as IGatheringWriter;
     private Span<byte> _span;
@@ -31,7 +31,7 @@ internal ref struct FixedWidthWriter(IBufferWriter<byte> output)
             Flush();
         }
 
-        _span = output.GetSpan(Math.Max(bytes, Room));
+        _span = output.GetSpan(Math.Max(bytes, DefaultSpanSize));
     }
 
     /// <summary>The number of bytes of a payload that would be copied.</summary>

@@ -165,10 +165,10 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
 
         // Joining needs only messages. Once a quorum has joined, progress depends on disks, which may be slow. A learner that has disconnected looks
         // for a leader, and does not accept one without a quorum.
-        var isQuorumInTouch = learners.IsQuorumInTouch(acknowledged: false);
-        if (now.Monotonic - _progressAt > (choice.Chosen is not null && isQuorumInTouch ? Options.InitTimeout : Options.JoinTimeout))
+        var isQuorumConnected = learners.IsQuorumInTouch(acknowledged: false);
+        if (now.Monotonic - _progressAt > (choice.Chosen is not null && isQuorumConnected ? Options.InitTimeout : Options.JoinTimeout))
         {
-            peer.Leave(choice.Obstacle ?? $"no quorum joined in {peer.Phase} for {now.Monotonic - _progressAt} ms", ledInVain: isQuorumInTouch);
+            peer.Leave(choice.Obstacle ?? $"no quorum joined in {peer.Phase} for {now.Monotonic - _progressAt} ms", failedToLead: isQuorumConnected);
         }
     }
 }

@@ -7,8 +7,8 @@ namespace GrainKeeper.Core.Zab;
 internal sealed class LearnerTable(ZabPeer peer)
 {
     private readonly SortedList<ServerId, LearnerProgress> _links = [];
-    private readonly List<ServerId> _inTouch = [];
-    private readonly HashSet<ServerId> _gone = [];
+    private readonly List<ServerId> _connected = [];
+    private readonly HashSet<ServerId> _lost = [];
     private readonly Dictionary<ServerId, Zxid> _lastOfRemoved = [];
 
     public int Count => _links.Count;
@@ -69,7 +69,7 @@ internal sealed class LearnerTable(ZabPeer peer)
     public void Add(LearnerProgress link)
     {
         Durable[link.ServerIndex] = DurablePositions.None;
-        _gone.Remove(link.Id);
+        _lost.Remove(link.Id);
         _links[link.Id] = link;
     }
 
@@ -156,10 +156,10 @@ internal sealed class LearnerTable(ZabPeer peer)
             return;
         }
 
-        _gone.Add(server);
-        if (!Configurations.IsQuorumWithout(_gone))
+        _lost.Add(server);
+        if (!Configurations.IsQuorumWithout(_lost))
         {
-            peer.Leave($"servers {string.Join(", ", _gone.Order())} are gone: no quorum can join in {peer.Phase}");
+            peer.Leave($"servers {string.Join(", ", _lost.Order())} are gone: no quorum can join in {peer.Phase}");
         }
     }
 
@@ -168,7 +168,7 @@ internal sealed class LearnerTable(ZabPeer peer)
     {
         if (!IsQuorumInTouch(acknowledged: true))
         {
-            peer.Leave($"only servers {string.Join(", ", _inTouch)} are connected: no quorum");
+            peer.Leave($"only servers {string.Join(", ", _connected)} are connected: no quorum");
         }
     }
 
@@ -187,17 +187,17 @@ internal sealed class LearnerTable(ZabPeer peer)
     /// <param name="except">A learner to exclude, or null.</param>
     public bool IsQuorumInTouch(bool acknowledged, LearnerProgress? except = null)
     {
-        _inTouch.Clear();
-        _inTouch.Add(peer.Self);
+        _connected.Clear();
+        _connected.Add(peer.Self);
         for (var i = 0; i < Count; i++)
         {
             if (this[i] != except && (!acknowledged || this[i].HasAcknowledgedEpoch))
             {
-                _inTouch.Add(this[i].Id);
+                _connected.Add(this[i].Id);
             }
         }
 
-        return Configurations.IsQuorum(_inTouch);
+        return Configurations.IsQuorum(_connected);
     }
 }
 

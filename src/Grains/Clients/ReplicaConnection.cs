@@ -13,7 +13,7 @@ namespace GrainKeeper.Grains.Clients;
 internal sealed class ReplicaConnection(
     ReplicaEventLoop loop, ConnectionId id, IPAddress address, string? certificate, int keptResults, IConnectionSink sink, LargeRequestLimiter largeRequestLimiter, (int Requests, long Bytes) mostQueued) : IReplicaConnection
 {
-    private const int LifeInterval = 500;
+    private const int KeepAliveInterval = 500;
 
     private readonly InputBudget _queuedRequests = new(mostQueued.Requests);
     private readonly InputBudget _queuedBytes = new(mostQueued.Bytes);
@@ -95,7 +95,7 @@ internal sealed class ReplicaConnection(
         {
             if (_large?.PendingAdmission is { } turn)
             {
-                await Task.WhenAny(turn, Task.Delay(LifeInterval, cancellationToken)).ConfigureAwait(false);
+                await Task.WhenAny(turn, Task.Delay(KeepAliveInterval, cancellationToken)).ConfigureAwait(false);
                 cancellationToken.ThrowIfCancellationRequested();
                 largeRequestLimiter.ReleaseStalled();
                 KeepAlive();
@@ -109,7 +109,7 @@ internal sealed class ReplicaConnection(
             }
 
             await Task.Delay(2, cancellationToken).ConfigureAwait(false);
-            if (Environment.TickCount64 - touchedAt >= LifeInterval)
+            if (Environment.TickCount64 - touchedAt >= KeepAliveInterval)
             {
                 // The client's pings are not read during this time.
                 touchedAt = Environment.TickCount64;

@@ -11,15 +11,15 @@ namespace GrainKeeper.Grains.Clients;
 /// </summary>
 internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionSink sink) : IReplicaConnection
 {
-    private const int MostUnderWay = 64;
+    private const int MaxInFlight = 64;
     private const int LongestReason = 500;
 
     /// <summary>Longer than the longest wait for the outcome of a transaction.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(30);
 
     private readonly Lock _gate = new();
     private TaskCompletionSource? _capacity;
-    private int _underWay;
+    private int _inFlight;
     private bool _ended;
 
     /// <inheritdoc/>
@@ -30,12 +30,12 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
     {
         lock (_gate)
         {
-            if (_ended || (_underWay > 0 && _underWay + frames.Count > MostUnderWay))
+            if (_ended || (_inFlight > 0 && _inFlight + frames.Count > MaxInFlight))
             {
                 return false;
             }
 
-            _underWay += frames.Count;
+            _inFlight += frames.Count;
         }
 
         foreach (var frame in frames)
@@ -53,7 +53,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
         Task capacity;
         lock (_gate)
         {
-            if (_ended || _underWay == 0)
+            if (_ended || _inFlight == 0)
             {
                 return !_ended;
             }
@@ -83,7 +83,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
         {
             var (number, type) = Header(frame.Span);
             xid = number;
-            answer = await calls.AnswerAsync(type, frame[RequestHeader.Size..]).WaitAsync(Patience).ConfigureAwait(false);
+            answer = await calls.AnswerAsync(type, frame[RequestHeader.Size..]).WaitAsync(CallTimeout).ConfigureAwait(false);
             if (answer is null)
             {
                 (error, answer) = (ErrorCode.Unimplemented, Reason($"this server does not know call {(int)type}"));
@@ -108,7 +108,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
         TaskCompletionSource? capacity;
         lock (_gate)
         {
-            _underWay--;
+            _inFlight--;
             capacity = _capacity;
             _capacity = null;
             if (!_ended && sink.TryWrite(frame.WrittenSpan))

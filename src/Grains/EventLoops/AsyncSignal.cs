@@ -8,13 +8,13 @@ namespace GrainKeeper.Grains.EventLoops;
 internal sealed class AsyncSignal : IDisposable
 {
     /// <summary>Milliseconds by which an armed timer may be late.</summary>
-    private const int Late = 1;
+    private const int TimerTolerance = 1;
 
     /// <summary>The interval of a busy loop's timer in milliseconds. Such a loop gets new deadlines constantly: setting the timer for each would wake a thread each time.</summary>
     private const int BusyInterval = 2;
 
     /// <summary>A loop that waits for less than this many milliseconds is busy.</summary>
-    private const int Soon = 20;
+    private const int BusyWaitThreshold = 20;
 
     private readonly Lock _gate = new();
 
@@ -26,7 +26,7 @@ internal sealed class AsyncSignal : IDisposable
     private long _armed = long.MaxValue;
     private long _due = long.MaxValue;
     private bool _set;
-    private bool _standIn;
+    private bool _isRunningInline;
     private bool _isBusy;
     private bool _disposed;
 
@@ -78,7 +78,7 @@ internal sealed class AsyncSignal : IDisposable
     /// <param name="limit">The maximum wait for another thread.</param>
     public bool TryEnterInline(TimeSpan limit)
     {
-        if (TryStandIn())
+        if (TryMarkInline())
         {
             _inline.Enter();
             return true;
@@ -89,7 +89,7 @@ internal sealed class AsyncSignal : IDisposable
             return false;
         }
 
-        if (TryStandIn())
+        if (TryMarkInline())
         {
             return true;
         }
@@ -105,7 +105,7 @@ internal sealed class AsyncSignal : IDisposable
         TaskCompletionSource? waiter = null;
         lock (_gate)
         {
-            _standIn = false;
+            _isRunningInline = false;
             if (_set || milliseconds <= 0)
             {
                 _set = false;
@@ -144,28 +144,28 @@ internal sealed class AsyncSignal : IDisposable
         {
             lock (_gate)
             {
-                return _standIn;
+                return _isRunningInline;
             }
         }
     }
 
-    private bool TryStandIn()
+    private bool TryMarkInline()
     {
         lock (_gate)
         {
-            if (_waiter is null || _standIn)
+            if (_waiter is null || _isRunningInline)
             {
                 return false;
             }
 
-            _standIn = true;
+            _isRunningInline = true;
             return true;
         }
     }
 
     private TaskCompletionSource? TakeWaiter()
     {
-        if (_standIn)
+        if (_isRunningInline)
         {
             return null;
         }
@@ -179,8 +179,8 @@ internal sealed class AsyncSignal : IDisposable
     {
         // A timer that is due at about that time or earlier stays armed, and checks the deadline when it elapses.
         _due = milliseconds is { } limit ? MonotonicClock.Milliseconds + limit : long.MaxValue;
-        _isBusy |= milliseconds < Soon;
-        if (_due < _armed - Late)
+        _isBusy |= milliseconds < BusyWaitThreshold;
+        if (_due < _armed - TimerTolerance)
         {
             SetTimer(milliseconds!.Value);
         }

@@ -10,16 +10,16 @@ namespace GrainKeeper.Grains.EventLoops;
 internal sealed class CoalescingTimeProvider : TimeProvider
 {
     /// <summary>The maximum delay, in milliseconds, of timers that tolerate one.</summary>
-    private const int Patience = 250;
+    private const int MaxDelay = 250;
 
     /// <summary>Timers with a shorter time, in milliseconds, tolerate no delay: their callers would notice it.</summary>
-    private const int Long = 500;
+    private const int MinDelayableTime = 500;
 
     private static readonly Comparer<CoalescedTimer> ByTime = Comparer<CoalescedTimer>.Create(static (a, b) => a.Due != b.Due ? a.Due.CompareTo(b.Due) : a.Number.CompareTo(b.Number));
 
     private readonly object _gate = new();
     private readonly SortedSet<CoalescedTimer> _armed = new(ByTime);
-    private readonly SortedSet<CoalescedTimer> _patient = new(ByTime);
+    private readonly SortedSet<CoalescedTimer> _delayable = new(ByTime);
     private long _lastNumber;
     private long _sleepsUntil;
 
@@ -51,7 +51,7 @@ internal sealed class CoalescingTimeProvider : TimeProvider
         {
             if (timer.Due != long.MaxValue)
             {
-                (timer.CanWait ? _patient : _armed).Remove(timer);
+                (timer.CanWait ? _delayable : _armed).Remove(timer);
             }
 
             timer.Due = due;
@@ -61,8 +61,8 @@ internal sealed class CoalescingTimeProvider : TimeProvider
                 return;
             }
 
-            (canWait ? _patient : _armed).Add(timer);
-            var latest = canWait ? due + Patience : due;
+            (canWait ? _delayable : _armed).Add(timer);
+            var latest = canWait ? due + MaxDelay : due;
             if (latest < _sleepsUntil)
             {
                 _sleepsUntil = latest;
@@ -87,13 +87,13 @@ internal sealed class CoalescingTimeProvider : TimeProvider
             while (true)
             {
                 var now = MonotonicClock.Milliseconds;
-                if ((TakeDue(_armed, now) ?? TakeDue(_patient, now)) is { } next)
+                if ((TakeDue(_armed, now) ?? TakeDue(_delayable, now)) is { } next)
                 {
                     _sleepsUntil = 0;
                     return next;
                 }
 
-                _sleepsUntil = Math.Min(_armed.Min?.Due ?? long.MaxValue, _patient.Min?.Due + Patience ?? long.MaxValue);
+                _sleepsUntil = Math.Min(_armed.Min?.Due ?? long.MaxValue, _delayable.Min?.Due + MaxDelay ?? long.MaxValue);
                 Monitor.Wait(_gate, _sleepsUntil == long.MaxValue ? Timeout.Infinite : (int)Math.Min(_sleepsUntil - now, int.MaxValue));
             }
         }
@@ -151,7 +151,7 @@ internal sealed class CoalescingTimeProvider : TimeProvider
             return ValueTask.CompletedTask;
         }
 
-        private void Set(long milliseconds) => _timer.Change(milliseconds, canWait: milliseconds >= Long);
+        private void Set(long milliseconds) => _timer.Change(milliseconds, canWait: milliseconds >= MinDelayableTime);
 
         private static long Milliseconds(TimeSpan time)
         {

@@ -6,7 +6,7 @@ namespace GrainKeeper.Grains.Hosting;
 internal sealed class BootstrapLoggerFactory : ILoggerFactory
 {
     /// <summary>The maximum number of buffered entries. Usually there are only a few; if there are more, the first ones show the cause.</summary>
-    private const int Most = 1_000;
+    private const int MaxBufferedEntries = 1_000;
 
     private readonly Lock _gate = new();
     private readonly List<BootstrapLogger> _made = [];
@@ -59,7 +59,7 @@ internal sealed class BootstrapLoggerFactory : ILoggerFactory
             {
                 write(real);
             }
-            else if (_lines.Count < Most)
+            else if (_lines.Count < MaxBufferedEntries)
             {
                 _lines.Add((logger, write));
             }

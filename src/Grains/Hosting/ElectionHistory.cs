@@ -7,8 +7,8 @@ namespace GrainKeeper.Grains.Hosting;
 /// <summary>The last elections of a tree as recorded by this server. The election's executor writes it; reads are thread-safe.</summary>
 internal sealed class ElectionHistory(string tree, ServerId self)
 {
-    private const int MostElections = 3;
-    private const int MostEvents = 150;
+    private const int MaxElections = 3;
+    private const int MaxEvents = 150;
 
     private readonly Lock _gate = new();
     private readonly Queue<List<ProtocolEvent>> _elections = new();
@@ -35,7 +35,7 @@ internal sealed class ElectionHistory(string tree, ServerId self)
         {
             (_round, _vote) = (0, default);
             _elections.Enqueue(_present = []);
-            if (_elections.Count > MostElections)
+            if (_elections.Count > MaxElections)
             {
                 _elections.Dequeue();
             }
@@ -77,7 +77,7 @@ internal sealed class ElectionHistory(string tree, ServerId self)
         lock (_gate)
         {
             // A server without a quorum continues to send votes. The first events and the result are sufficient.
-            if (isLast || _present!.Count < MostEvents)
+            if (isLast || _present!.Count < MaxEvents)
             {
                 _present!.Add(new ProtocolEvent(at, tree, self.Value, from?.Value, true, false, what));
             }

@@ -12,10 +12,10 @@ namespace GrainKeeper.Grains.Hosting;
 /// </summary>
 internal sealed class MessageTrace(TimeProvider time)
 {
-    private const int MostKept = 2_000;
+    private const int MaxEvents = 2_000;
     private const long Window = 250_000;
-    private const int MostInWindow = 16;
-    private const int MostRoutineInWindow = 4;
+    private const int MaxInWindow = 16;
+    private const int MaxRoutineInWindow = 4;
 
     /// <summary>Recording stops after this time without a read. Watching clients read every second.</summary>
     private static readonly TimeSpan _longestPause = TimeSpan.FromSeconds(10);
@@ -88,7 +88,7 @@ internal sealed class MessageTrace(TimeProvider time)
                 (_window, _inWindow, _routineInWindow) = (now / Window, 0, 0);
             }
 
-            if (isRoutine ? _routineInWindow++ < MostRoutineInWindow : _inWindow++ < MostInWindow)
+            if (isRoutine ? _routineInWindow++ < MaxRoutineInWindow : _inWindow++ < MaxInWindow)
             {
                 return now;
             }
@@ -104,7 +104,7 @@ internal sealed class MessageTrace(TimeProvider time)
         {
             _events.Enqueue(item);
             _last++;
-            if (_events.Count > MostKept)
+            if (_events.Count > MaxEvents)
             {
                 _events.Dequeue();
             }

@@ -15,7 +15,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
     private const int LogInterval = 10_000;
 
     /// <summary>Milliseconds after which an idle client that delays others loses its connection.</summary>
-    private const int Patience = 1_000;
+    private const int IdleTimeout = 1_000;
 
     /// <summary>Milliseconds between two attempts to free memory while a client waits for it.</summary>
     private const int ReleaseInterval = 20;
@@ -130,7 +130,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
 
     private void Release()
     {
-        Close(Limit / 4, Patience);
+        Close(Limit / 4, IdleTimeout);
         TaskCompletionSource? released;
         lock (_gate)
         {

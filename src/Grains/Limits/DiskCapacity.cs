@@ -14,7 +14,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
     private long _trees;
     private long _written;
     private long _writtenThen;
-    private long _logRoom;
+    private long _logSpace;
     private long _prepared;
     private long _preparedUntil;
     private DiskUsage? _last;
@@ -68,7 +68,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
                 }
 
                 // Ephemeral nodes are deleted again, so they may use the space for the log although the trees are too large.
-                var log = _logRoom - (_written - _writtenThen);
+                var log = _logSpace - (_written - _writtenThen);
                 return new AvailableCapacity((SizeOf(disk) - limits.GetDiskReserve(SizeOf(disk))) / ServerLimits.DiskCopies - _trees, log / ServerLimits.DiskCopies, log);
             }
         }
@@ -118,7 +118,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
         lock (_gate)
         {
             _last = reading;
-            _logRoom = reading is { } disk ? disk.Free + _prepared - ServerLimits.GetLogReserve(SizeOf(disk)) : 0;
+            _logSpace = reading is { } disk ? disk.Free + _prepared - ServerLimits.GetLogReserve(SizeOf(disk)) : 0;
             _writtenThen = _written;
         }
     }

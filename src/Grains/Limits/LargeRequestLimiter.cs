@@ -16,7 +16,7 @@ internal sealed class LargeRequestLimiter
     private const int FastestLifetime = 15_000;
 
     /// <summary>Milliseconds after which others no longer wait for an admitted request: its client may not read its replies, or the tree has no leader.</summary>
-    private const int Patience = 1_000;
+    private const int AdmissionTimeout = 1_000;
 
     private const double MinWindow = 256 * 1024;
     private const double MaxWindow = 64 * 1024 * 1024;
@@ -92,7 +92,7 @@ internal sealed class LargeRequestLimiter
 
     /// <summary>Admits others instead of requests that have no reply for a long time. Clients call it regularly while they wait.</summary>
     /// <param name="patience">That time in milliseconds.</param>
-    public void ReleaseStalled(int patience = Patience)
+    public void ReleaseStalled(int patience = AdmissionTimeout)
     {
         lock (_gate)
         {

@@ -8,33 +8,33 @@ namespace GrainKeeper.Grains.Limits;
 internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
 {
     /// <summary>This part of the limit, or of the reserve, is a large change.</summary>
-    private const int Noteworthy = 16;
+    private const int LargeChangeDivisor = 16;
 
-    private const int Counted = 128;
+    private const int SignificantChangeDivisor = 128;
     private const int Interval = 500;
-    private const int FirstPatience = 1_000;
-    private const int LastPatience = 60_000;
+    private const int MinCollectionInterval = 1_000;
+    private const int MaxCollectionInterval = 60_000;
 
     /// <summary>The first collection that ends after a change may have started before it; the second one has not.</summary>
-    private const int CollectionsToBelieve = 2;
+    private const int CollectionsToConfirm = 2;
 
     /// <summary>Milliseconds between collections on a machine that has no memory left. Only a collection measures the free memory.</summary>
-    private const int MachinePatience = 2_000;
+    private const int LowMemoryCollectionInterval = 2_000;
 
     private readonly Lock _gate = new();
     private long _trees;
     private HeapUsage _last;
     private long _treesBefore;
     private long _treesThen;
-    private long _nextLook;
+    private long _nextMeasurement;
     private long _lastCollection;
     private long _nextCollection;
-    private int _patience = FirstPatience;
+    private int _collectionInterval = MinCollectionInterval;
     private bool _isMeasured = true;
     private bool _isFull;
-    private int _doubts;
-    private long _liveInDoubt;
-    private long _treesInDoubt;
+    private int _pendingConfirmations;
+    private long _unconfirmedLive;
+    private long _unconfirmedTrees;
 
     /// <summary>The memory of this process. Several servers in one process share its heap.</summary>
     public static MemoryCapacity OfProcess { get; } = new(
@@ -53,7 +53,7 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
     }
 
     /// <summary>A tree that has grown or shrunk by this many bytes should be counted at once: a change between two measurements of the heap may count twice.</summary>
-    public long SignificantChange => Math.Max(1, Limit / Counted);
+    public long SignificantChange => Math.Max(1, Limit / SignificantChangeDivisor);
 
     /// <summary>The estimated size of all trees.</summary>
     public long TreeBytes
@@ -83,11 +83,11 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
         {
             if (_last.Limit == 0)
             {
-                Look();
+                MeasureHeap();
             }
 
             (_trees, _treesThen, _treesBefore) = (_trees + bytes, _treesThen + bytes, _treesBefore + bytes);
-            if (bytes >= _last.Limit / Noteworthy)
+            if (bytes >= _last.Limit / LargeChangeDivisor)
             {
                 (_nextCollection, _isMeasured) = (0, false);
             }
@@ -100,20 +100,20 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
     {
         lock (_gate)
         {
-            if (now >= _nextLook || Math.Abs(_trees - _treesBefore) >= _last.Limit / Counted)
+            if (now >= _nextMeasurement || Math.Abs(_trees - _treesBefore) >= _last.Limit / SignificantChangeDivisor)
             {
-                _nextLook = now + Interval;
-                Look();
+                _nextMeasurement = now + Interval;
+                MeasureHeap();
             }
 
             var live = _last.Live + _trees - _treesThen;
-            var (capacity, passing) = (OfHeap(live, 1), OfHeap(live, 2));
-            Doubt(live, passing <= 0);
-            if (_isMeasured && capacity >= _last.Limit / Noteworthy)
+            var (capacity, ephemeralCapacity) = (OfHeap(live, 1), OfHeap(live, 2));
+            DetectLargeChange(live, ephemeralCapacity <= 0);
+            if (_isMeasured && capacity >= _last.Limit / LargeChangeDivisor)
             {
-                if (OfMachine(live, 1) < _last.Limit / Noteworthy && now >= _nextCollection)
+                if (OfMachine(live, 1) < _last.Limit / LargeChangeDivisor && now >= _nextCollection)
                 {
-                    _nextCollection = now + MachinePatience;
+                    _nextCollection = now + LowMemoryCollectionInterval;
                     collect(0);
                 }
             }
@@ -121,28 +121,28 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
             {
                 // The last collection may have found requests that are answered now, or data that was deleted since.
                 _lastCollection = now;
-                _nextCollection = now + _patience;
-                _patience = Math.Min(_patience * 2, LastPatience);
+                _nextCollection = now + _collectionInterval;
+                _collectionInterval = Math.Min(_collectionInterval * 2, MaxCollectionInterval);
                 collect(2);
             }
 
-            if (_doubts > 0)
+            if (_pendingConfirmations > 0)
             {
                 // Requests in progress may have filled the heap. Until that is known, ephemeral nodes get a little, so that no lock is refused for it.
-                passing = Math.Max(passing, Math.Min(Reserve / Noteworthy, OfHeap(_trees, 1)) - Math.Max(0, _trees - _treesInDoubt));
+                ephemeralCapacity = Math.Max(ephemeralCapacity, Math.Min(Reserve / LargeChangeDivisor, OfHeap(_trees, 1)) - Math.Max(0, _trees - _unconfirmedTrees));
             }
 
-            return (Math.Min(capacity, OfMachine(live, 1)), Math.Min(passing, OfMachine(live, 2)));
+            return (Math.Min(capacity, OfMachine(live, 1)), Math.Min(ephemeralCapacity, OfMachine(live, 2)));
         }
     }
 
     /// <summary>Schedules a collection soon after a large change; without one, the pauses grow.</summary>
-    private void Doubt(long live, bool isFull)
+    private void DetectLargeChange(long live, bool isFull)
     {
-        if ((isFull && !_isFull) || Math.Abs(live - _liveInDoubt) >= _last.Limit / Noteworthy)
+        if ((isFull && !_isFull) || Math.Abs(live - _unconfirmedLive) >= _last.Limit / LargeChangeDivisor)
         {
-            (_doubts, _liveInDoubt, _treesInDoubt, _patience) = (CollectionsToBelieve, live, _trees, FirstPatience);
-            _nextCollection = Math.Min(_nextCollection, _lastCollection + FirstPatience);
+            (_pendingConfirmations, _unconfirmedLive, _unconfirmedTrees, _collectionInterval) = (CollectionsToConfirm, live, _trees, MinCollectionInterval);
+            _nextCollection = Math.Min(_nextCollection, _lastCollection + MinCollectionInterval);
         }
 
         _isFull = isFull;
@@ -150,7 +150,7 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
 
     private long Reserve => ServerLimits.GetHeapReserve(_last.Limit);
 
-    private void Look()
+    private void MeasureHeap()
     {
         var reading = read();
         if (reading.Collection != _last.Collection || reading.Collection == 0)
@@ -158,7 +158,7 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
             // The collection ended after the previous measurement. It may not include what the trees have grown by since then.
             _treesThen = reading.Collection == 0 ? _trees : Math.Min(_trees, _treesBefore);
             _isMeasured = true;
-            _doubts = Math.Max(0, _doubts - 1);
+            _pendingConfirmations = Math.Max(0, _pendingConfirmations - 1);
         }
 
         _last = reading;

@@ -7,8 +7,8 @@ namespace GrainKeeper.Grains.Migration;
 /// <param name="clock">The monotonic time in ms.</param>
 internal sealed class CopyPause(Func<long> clock)
 {
-    private const int Shortest = 1_000;
-    private const int Longest = 60_000;
+    private const int MinLength = 1_000;
+    private const int MaxLength = 60_000;
 
     /// <summary>After this many ms without a failure, the pause is reset to the shortest one. The time is long because a copy may run for a long time before it fails.</summary>
     private const int Memory = 3_600_000;
@@ -35,7 +35,7 @@ internal sealed class CopyPause(Func<long> clock)
         lock (_gate)
         {
             var now = clock();
-            _length = _length == 0 || now - _end > Memory ? Shortest : Math.Min(2 * _length, Longest);
+            _length = _length == 0 || now - _end > Memory ? MinLength : Math.Min(2 * _length, MaxLength);
             _end = now + _length;
         }
     }

@@ -25,8 +25,8 @@ public interface IQuorumTls
 internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls)
 {
     private const int MaxReply = 1024 * 1024;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
-    private static readonly TimeSpan HandshakePatience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan ConnectTimeout = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);
     private IReadOnlyList<(string Host, int Port)> _known = [.. record.QuorumAddresses.Select(Split)];
 
     /// <summary>Connects to the leader, which is the only server that listens on its quorum port.</summary>
@@ -90,7 +90,7 @@ internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls
                 var (host, port) = Split(address);
                 await using var stream = await OpenAsync(host, port, cancellationToken);
                 using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-                limit.CancelAfter(Patience);
+                limit.CancelAfter(ConnectTimeout);
                 return await ReadServersAsync(stream, host, afterProposals, limit.Token);
             }
             catch (Exception e) when (IsFailure(e, cancellationToken))
@@ -144,7 +144,7 @@ internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls
         try
         {
             using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-            limit.CancelAfter(Patience);
+            limit.CancelAfter(ConnectTimeout);
             await socket.ConnectAsync(host, port, limit.Token);
             return new NetworkStream(socket, ownsSocket: true);
         }
@@ -158,7 +158,7 @@ internal sealed class ZooKeeperConnector(MigrationRecord record, IQuorumTls? tls
     private async Task<Stream> SecureAsync(Stream stream, string host, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        limit.CancelAfter(HandshakePatience);
+        limit.CancelAfter(HandshakeTimeout);
         if (record.UsesTls)
         {
             stream = tls is null

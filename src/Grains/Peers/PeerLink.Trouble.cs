@@ -10,14 +10,14 @@ internal sealed partial class PeerLink
     private const long MaxRaise = 1L << 43;
 
     /// <summary>After this many breaks without a delivered batch in between, a link pauses between attempts, and logs only once a minute.</summary>
-    private const int MaxBarren = 5;
+    private const int MaxLoggedFailures = 5;
 
     private const long LogInterval = 60_000;
 
     private (long Incarnation, byte[] Proof) _sender;
     private long _raise = IncarnationFile.Step;
-    private int _barren;
-    private long _toldAt;
+    private int _failures;
+    private long _loggedAt;
 
     /// <summary>
     /// Handles a peer that takes this start for an older one, because it knows a start with a greater number: a clock was ahead then, or the disk with the last number is lost. No other start of this server is
@@ -42,17 +42,17 @@ internal sealed partial class PeerLink
     }
 
     // A link that breaks repeatedly logs once a minute.
-    private bool MayTell(bool stay)
+    private bool ShouldLog(bool stay)
     {
         lock (_gate)
         {
             var now = Environment.TickCount64;
-            if (_barren >= MaxBarren && now - _toldAt < LogInterval)
+            if (_failures >= MaxLoggedFailures && now - _loggedAt < LogInterval)
             {
                 return false;
             }
 
-            _toldAt = stay ? _toldAt : now;
+            _loggedAt = stay ? _loggedAt : now;
             return true;
         }
     }

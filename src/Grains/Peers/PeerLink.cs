@@ -208,7 +208,7 @@ internal sealed partial class PeerLink : IAsyncDisposable
                     Recycle(batch!);
                     if (failure is null && _link == message.Link)
                     {
-                        _barren = 0;
+                        _failures = 0;
                     }
                 }
 
@@ -226,10 +226,10 @@ internal sealed partial class PeerLink : IAsyncDisposable
                 // The PeerUp event wakes the link; the timeout covers a missed event.
                 await _work.WaitAsync(_options.ProbeInterval * 4);
             }
-            else if (_barren > MaxBarren)
+            else if (_failures > MaxLoggedFailures)
             {
                 // The peer answers probes but accepts no batch, so the problem is not a short one.
-                _barren = MaxBarren;
+                _failures = MaxLoggedFailures;
                 await PauseAsync(_options.ProbeInterval);
             }
             else if (!await ProbeAsync())
@@ -297,7 +297,7 @@ internal sealed partial class PeerLink : IAsyncDisposable
                     case PeerBatchOutcome.Reset:
                         return "it has lost earlier batches: " + ack.Reason;
                     case PeerBatchOutcome.Refused:
-                        if (MayTell(stay: true))
+                        if (ShouldLog(stay: true))
                         {
                             _logger.LogError("Server {Peer} refuses batches of server {Self}: {Reason}", Peer, _identity.Self, ack.Reason);
                         }
@@ -429,11 +429,11 @@ internal sealed partial class PeerLink : IAsyncDisposable
             _last = null;
             _pending.Clear();
             Breaks++;
-            _barren++;
+            _failures++;
         }
 
         GrainKeeperMetrics.LinkBroken();
-        if (MayTell(stay: false))
+        if (ShouldLog(stay: false))
         {
             _logger.LogInformation("The link to server {Peer} broke: {Reason}", Peer, reason);
         }

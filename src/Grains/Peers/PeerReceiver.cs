@@ -20,7 +20,7 @@ internal sealed class PeerReceiver<T>
     private const int MaxReplaced = 16;
 
     /// <summary>For this many milliseconds after the last batch of a start, another start with a lower number counts as an earlier one.</summary>
-    private const long Doubt = 1_000;
+    private const long StaleIncarnationWindow = 1_000;
 
     private readonly PeerLinkIdentity _self;
     private readonly Func<ServerId, bool> _isPeer;
@@ -127,7 +127,7 @@ internal sealed class PeerReceiver<T>
             return -1;
         }
 
-        return batch.SenderIncarnation > linkProgress.Incarnation || _clock() - linkProgress.LastReceivedAt >= Doubt ? 1 : -1;
+        return batch.SenderIncarnation > linkProgress.Incarnation || _clock() - linkProgress.LastReceivedAt >= StaleIncarnationWindow ? 1 : -1;
     }
 
     private void NoteReplaced(ServerId sender, long incarnation)

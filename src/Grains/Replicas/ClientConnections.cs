@@ -15,7 +15,7 @@ namespace GrainKeeper.Grains.Replicas;
 internal sealed class ClientConnections(GrainKeeperServerOptions options, ClientMemoryLimiter memory, InputQueue<object> queue, ILogger logger)
 {
     /// <summary>The maximum number of connections that send their output together.</summary>
-    private const int MostTogether = 64;
+    private const int FlushBatchSize = 64;
 
     private readonly InputBudget _budget = new(options.MaxQueuedClientBatches);
     private readonly Dictionary<ConnectionId, ReplicaConnection> _connections = [];
@@ -111,9 +111,9 @@ internal sealed class ClientConnections(GrainKeeperServerOptions options, Client
     public void Flush()
     {
         // Connections that were closed since then are already flushed, and clients that were removed no longer read.
-        for (var first = 0; first < _written.Count; first += MostTogether)
+        for (var first = 0; first < _written.Count; first += FlushBatchSize)
         {
-            var end = Math.Min(first + MostTogether, _written.Count);
+            var end = Math.Min(first + FlushBatchSize, _written.Count);
             for (var i = first; i < end && _written.Count > 1; i++)
             {
                 if (_written[i].NeedsFlush)

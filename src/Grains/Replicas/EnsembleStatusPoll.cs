@@ -14,7 +14,7 @@ namespace GrainKeeper.Grains.Replicas;
 /// <param name="Promised">No server has ever promised an epoch above this one. Null unless all other voters have answered, because a leader promises an epoch to itself before it asks other servers.</param>
 internal sealed record EnsembleStatusPoll(ServerId? Leader, Epoch Epoch, Epoch? Promised)
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>Asks all other voters.</summary>
     public static async Task<EnsembleStatusPoll> RunAsync(TreeContext context, CancellationToken cancellationToken)
@@ -35,7 +35,7 @@ internal sealed record EnsembleStatusPoll(ServerId? Leader, Epoch Epoch, Epoch? 
     {
         try
         {
-            var status = await context.Grains.GetGrain<IFastLeaderElectionGrain>(ServerGrainKey.Format(context.Tree, leader)).GetStatus().WaitAsync(Patience, cancellationToken);
+            var status = await context.Grains.GetGrain<IFastLeaderElectionGrain>(ServerGrainKey.Format(context.Tree, leader)).GetStatus().WaitAsync(StatusTimeout, cancellationToken);
             return status.State == ServerRole.Leading && status.VoteLeader == leader.Value
                 ? (new Vote(leader, new Zxid(status.VoteZxid), new Epoch(status.VoteEpoch)), status.Round)
                 : null;
@@ -51,7 +51,7 @@ internal sealed record EnsembleStatusPoll(ServerId? Leader, Epoch Epoch, Epoch? 
         try
         {
             return context.Liveness.IsUp(server)
-                ? await context.Grains.GetGrain<IZNodeTreeGrain>(ServerGrainKey.Format(context.Tree, server)).GetStatus().WaitAsync(Patience, cancellationToken)
+                ? await context.Grains.GetGrain<IZNodeTreeGrain>(ServerGrainKey.Format(context.Tree, server)).GetStatus().WaitAsync(StatusTimeout, cancellationToken)
                 : null;
         }
         catch (Exception e) when (e is not OperationCanceledException || !cancellationToken.IsCancellationRequested)

@@ -10,8 +10,8 @@ namespace GrainKeeper.Grains.Replicas;
 internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
 {
     private const int BytesOfPart = 1024 * 1024;
-    private const int MostParts = 16;
-    private const int MostReaders = 2;
+    private const int MaxParts = 16;
+    private const int MaxReaders = 2;
     private int _readers;
 
     /// <summary>Returns the history of a node to a user without a session, one part of the log at a time. From any thread.</summary>
@@ -27,7 +27,7 @@ internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
 
         try
         {
-            if (Interlocked.Increment(ref _readers) > MostReaders || !begun.IsAllowed)
+            if (Interlocked.Increment(ref _readers) > MaxReaders || !begun.IsAllowed)
             {
                 return begun with { Position = query.After };
             }
@@ -51,7 +51,7 @@ internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
     public static async Task<HistoryPageBuilder> SearchLogAsync(ReplicaStorage storage, HistoryQuery query)
     {
         var page = new HistoryPageBuilder(query, storage.Oldest);
-        for (var parts = 0; parts < MostParts && !page.IsFull; parts++)
+        for (var parts = 0; parts < MaxParts && !page.IsFull; parts++)
         {
             // Empty when the disk is behind, too many readers wait, or the log was purged just now: the client asks again from this position.
             if (await storage.ReadLogAsync(page.Position, query.UpTo, BytesOfPart) is not { Count: > 0 } txns)

@@ -57,7 +57,7 @@ internal sealed class ReplicaEffectExecutor(
     private readonly ILogger _audit = context.Loggers.CreateLogger(ReplicaHost.AuditCategory);
     private ZabPhase _phase = ZabPhase.Election;
     private IReadOnlyList<ListedTree>? _trees;
-    private bool _tellTrees;
+    private bool _mustReportTrees;
     private long _nextRefusal;
     private IDisposable? _keptLog;
 
@@ -175,9 +175,9 @@ internal sealed class ReplicaEffectExecutor(
     /// </summary>
     public void EndStep()
     {
-        if (_tellTrees)
+        if (_mustReportTrees)
         {
-            _tellTrees = false;
+            _mustReportTrees = false;
             if (_trees is not null)
             {
                 ListTrees(_trees, true);
@@ -258,7 +258,7 @@ internal sealed class ReplicaEffectExecutor(
         if (change.Phase == ZabPhase.Broadcast && !isOutside)
         {
             roles.OnLeaderAvailable();
-            _tellTrees = true;
+            _mustReportTrees = true;
         }
 
         leadership.HandleInput(new QuorumPeerInput.RoleChanged(change, core.Status.IsHistoryLost));

@@ -15,10 +15,10 @@ namespace GrainKeeper.Grains.Replicas;
 internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, DataCapacity.Tree capacity)
 {
     private const int MaxSamples = 1024;
-    private const int MostOpenParties = 1_000;
-    private const int MostEnlisted = 10_000;
+    private const int MaxUnfinishedRoles = 1_000;
+    private const int MaxEnlisted = 10_000;
 
-    private const int MostRecentEnlisted = 500;
+    private const int MaxRecentEnlisted = 500;
 
     // In ms.
     private const int UsualDuration = 1_000;
@@ -151,12 +151,12 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
         CountLocks(report.Leader?.PreparedTransactions ?? 0, report.Leader?.LockedPaths ?? 0);
     }
 
-    private static long? OldestInDoubt(ReplicaCore core) => core.UnfinishedTransactionCount == 0 ? null : core.Report(ReplicaReportParts.UnfinishedTransactions, MostOpenParties).UnfinishedTransactions
+    private static long? OldestInDoubt(ReplicaCore core) => core.UnfinishedTransactionCount == 0 ? null : core.Report(ReplicaReportParts.UnfinishedTransactions, MaxUnfinishedRoles).UnfinishedTransactions
         .Where(c => c is { Decision: null, Since: > 0 }).Select(c => (long?)c.Since).Min();
 
     private static long? OldestEnlisted(ReplicaCore core)
     {
-        return Find(ScopeDuration, MostEnlisted) ?? Find(UsualDuration, MostRecentEnlisted);
+        return Find(ScopeDuration, MaxEnlisted) ?? Find(UsualDuration, MaxRecentEnlisted);
 
         long? Find(int age, int limit) => core.Queries.FindOldestChild(
             EnlistedParent, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - age, limit, data => EnlistedTransactionRecord.Decode(data)?.Unfinished.Any() != false);
@@ -165,13 +165,13 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
     // The counts of the storage restart with each load, but those of the process must not.
     private void CountFlushes(ReadOnlySpan<long> latencies, TimeSpan total)
     {
-        var news = latencies.ToArray();
+        var increments = latencies.ToArray();
         for (var i = 0; i < _flushes.Length; i++)
         {
-            news[i] -= _flushes[i];
+            increments[i] -= _flushes[i];
         }
 
-        GrainKeeperMetrics.Flushed(news, total - _flushed);
+        GrainKeeperMetrics.Flushed(increments, total - _flushed);
         _flushes = latencies.ToArray();
         _flushed = total;
     }

@@ -15,7 +15,7 @@ internal static class ReplicaStateCopier
     private const int BytesOfLog = 4 * 1024 * 1024;
 
     /// <summary>The maximum wait for the disk, in milliseconds. A server that serves clients has on its disk what a quorum has, or will have it soon.</summary>
-    private const int PatienceWithDisk = 10_000;
+    private const int DiskTimeout = 10_000;
 
     /// <summary>Copies the state as of one transaction: in slices between requests, which are then brought up to that transaction from the log. From any thread.</summary>
     /// <param name="replica">The replica.</param>
@@ -52,11 +52,11 @@ internal static class ReplicaStateCopier
 
     private static async Task<bool> TryReplayAsync(ReplicaState copy, Zxid last, ReplicaStorage storage, CancellationToken cancellationToken)
     {
-        var patience = Environment.TickCount64 + PatienceWithDisk;
+        var deadline = Environment.TickCount64 + DiskTimeout;
         while (copy.LastApplied < last)
         {
             var txns = await storage.ReadLogAsync(copy.LastApplied, last, BytesOfLog);
-            if (txns is null || (txns.Count == 0 && Environment.TickCount64 > patience))
+            if (txns is null || (txns.Count == 0 && Environment.TickCount64 > deadline))
             {
                 return false;
             }

@@ -18,12 +18,12 @@ namespace GrainKeeper.Grains.Replicas;
 /// <param name="logger">Logs failures of hosts.</param>
 internal sealed class TransactionLogClient(string tree, Func<TransactionLogRequest, bool> post, Func<ILeadershipListener, bool> add, ILogger logger) : ITransactionRecordLog, IParticipantResource
 {
-    private const int MostUnderWay = 16_384;
+    private const int MaxInFlight = 16_384;
     private readonly ConcurrentDictionary<long, TaskCompletionSource<TransactionLogResponse>> _asked = new();
     private readonly List<ILeadershipListener> _hosts = [];
     private Epoch? _leading;
     private long _ticket;
-    private int _underWay;
+    private int _inFlight;
 
     /// <summary>Adds a host. It is notified of the current leadership, if there is one, and of all later ones. From any thread.</summary>
     /// <returns>False when the tree no longer runs here.</returns>
@@ -80,7 +80,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
                 (_leading, ClockBefore) = (leadershipStarted.Epoch, leadershipStarted.PreviousLeaderClock);
                 foreach (var host in _hosts)
                 {
-                    Tell(host, leadershipStarted.Epoch, leadershipStarted.Records);
+                    NotifyListener(host, leadershipStarted.Epoch, leadershipStarted.Records);
                 }
 
                 break;
@@ -108,7 +108,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         _hosts.Add(host);
         if (_leading is { } epoch)
         {
-            Tell(host, epoch, roles);
+            NotifyListener(host, epoch, roles);
         }
     }
 
@@ -157,7 +157,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         }
     }
 
-    private void Tell(ILeadershipListener host, Epoch epoch, IReadOnlyList<TransactionRecordSet> roles)
+    private void NotifyListener(ILeadershipListener host, Epoch epoch, IReadOnlyList<TransactionRecordSet> roles)
     {
         try
         {
@@ -171,10 +171,10 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
 
     private Task<TransactionLogResponse> AskAsync(Func<long, TransactionLogRequest> make)
     {
-        if (Interlocked.Increment(ref _underWay) > MostUnderWay)
+        if (Interlocked.Increment(ref _inFlight) > MaxInFlight)
         {
-            Interlocked.Decrement(ref _underWay);
-            return Task.FromResult(new TransactionLogResponse(TransactionLogResult.Refused, $"{MostUnderWay} requests of atomic commit are in progress: try again later"));
+            Interlocked.Decrement(ref _inFlight);
+            return Task.FromResult(new TransactionLogResponse(TransactionLogResult.Refused, $"{MaxInFlight} requests of atomic commit are in progress: try again later"));
         }
 
         var ticket = Interlocked.Increment(ref _ticket);
@@ -192,7 +192,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
     {
         if (_asked.TryRemove(ticket, out var answer))
         {
-            Interlocked.Decrement(ref _underWay);
+            Interlocked.Decrement(ref _inFlight);
             answer.TrySetResult(result);
         }
     }

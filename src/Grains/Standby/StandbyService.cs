@@ -28,14 +28,14 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     private static readonly TimeSpan UnpairedInterval = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(5);
 
-    /// <summary>Shorter than the patience of administrators' tools.</summary>
+    /// <summary>Shorter than the timeout of administrators' tools.</summary>
     private static readonly TimeSpan ReportTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>Longer than the core holds writes for a switch.</summary>
     private static readonly TimeSpan SwitchTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>Milliseconds after which a closed tree asks whether its switch has failed.</summary>
-    private const int ClosedPatience = 7_000;
+    private const int ClosedTreeTimeout = 7_000;
 
     /// <summary>Milliseconds between two times at which the loss bound is stored.</summary>
     private const int BoundInterval = 1_000;
@@ -336,7 +336,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
                 continue;
             }
 
-            if (!_closedSince.TryAdd(name, Environment.TickCount64) && Environment.TickCount64 - _closedSince[name] > ClosedPatience
+            if (!_closedSince.TryAdd(name, Environment.TickCount64) && Environment.TickCount64 - _closedSince[name] > ClosedTreeTimeout
                 && (await AskLeaderAsync(TreeName.Root, StandbyAction.ConfirmFailed, closed.Number)).Refusal.Length == 0)
             {
                 await replica.Standby.CommandAsync(new StandbyCommand.Reopen(closed.Number), CallTimeout);

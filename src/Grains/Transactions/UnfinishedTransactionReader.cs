@@ -14,7 +14,7 @@ namespace GrainKeeper.Grains.Transactions;
 internal sealed class UnfinishedTransactionReader(LocalServer local, TreeHosts trees)
 {
     /// <summary>The timeout of a query. A replica that takes longer is still reading its log.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan QueryTimeout = TimeSpan.FromSeconds(1);
 
     /// <summary>Returns all parties with pending work.</summary>
     public async Task<LoggedTransactions> ListAsync(int limit, bool withPaths)
@@ -41,10 +41,10 @@ internal sealed class UnfinishedTransactionReader(LocalServer local, TreeHosts t
 
     private async Task<(string Tree, ReplicaView? View)[]> ViewAsync(int limit) => await Task.WhenAll(trees.Names.Select(async tree =>
     {
-        using var patience = new CancellationTokenSource(Patience);
+        using var timeout = new CancellationTokenSource(QueryTimeout);
         try
         {
-            return (tree, await trees.InspectAsync(tree, ReplicaReportParts.UnfinishedTransactions, limit, patience.Token));
+            return (tree, await trees.InspectAsync(tree, ReplicaReportParts.UnfinishedTransactions, limit, timeout.Token));
         }
         catch (OperationCanceledException)
         {

@@ -16,10 +16,10 @@ internal sealed class ConsistentCutFinder(TreeHosts trees, IGrainFactory grains)
     private const int Attempts = 4;
 
     /// <summary>The maximum time for a decision to reach the trees if no tree's log contains it, in ms.</summary>
-    private const int DecisionPatience = 200;
+    private const int DecisionTimeout = 200;
 
     /// <summary>The maximum time for which writes are paused to complete running transactions, in ms; the pause itself ends a little later.</summary>
-    private const int Patience = 600;
+    private const int PauseTimeout = 600;
 
     private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(2);
 
@@ -59,7 +59,7 @@ internal sealed class ConsistentCutFinder(TreeHosts trees, IGrainFactory grains)
         ConsistentCutResponse found;
         try
         {
-            found = await LookAsync(leaders, pause, transactionProof);
+            found = await InspectTreesAsync(leaders, pause, transactionProof);
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
@@ -71,7 +71,7 @@ internal sealed class ConsistentCutFinder(TreeHosts trees, IGrainFactory grains)
         return found.Reason.Length > 0 || held.All(h => h) ? found : None("a tree has changed its leader in the meantime, or a server was too slow");
     }
 
-    private static async Task<ConsistentCutResponse> LookAsync(ITreeAdministrationGrain[] leaders, long pause, TransactionProof[] transactionProof)
+    private static async Task<ConsistentCutResponse> InspectTreesAsync(ITreeAdministrationGrain[] leaders, long pause, TransactionProof[] transactionProof)
     {
         var begun = Environment.TickCount64;
         var asked = new HashSet<TransactionId>();
@@ -86,13 +86,13 @@ internal sealed class ConsistentCutFinder(TreeHosts trees, IGrainFactory grains)
 
             var looks = answers.Select(PausedTreeOf).ToList();
             var waited = Environment.TickCount64 - begun;
-            if (ConsistentCut.IsConsistent(looks, asked, isPatient: waited < DecisionPatience))
+            if (ConsistentCut.IsConsistent(looks, asked, isPatient: waited < DecisionTimeout))
             {
                 return new ConsistentCutResponse([.. answers.Select(a => a.LastChange)], string.Empty);
             }
 
             var open = looks.SelectMany(l => l.Transactions).Where(t => t.IsOpen).Select(t => t.Id).ToHashSet();
-            if (waited > Patience)
+            if (waited > PauseTimeout)
             {
                 return None($"{open.Count} transactions are still in progress, for example {open.Min()}: check the list of transactions");
             }
@@ -125,7 +125,7 @@ internal sealed class ConsistentCutFinder(TreeHosts trees, IGrainFactory grains)
 internal sealed class WritePauser(LocalServer local, TreeHosts trees)
 {
     /// <summary>The maximum time to commit the writes from before a pause, in ms.</summary>
-    private const int CommitPatience = 500;
+    private const int CommitTimeout = 500;
 
     /// <summary>Starts or continues a pause, and returns the tree's state once all earlier writes are committed.</summary>
     public async Task<WritePauseResponse> BeginAsync(string name, WritePauseRequest request)
@@ -141,7 +141,7 @@ internal sealed class WritePauser(LocalServer local, TreeHosts trees)
         }
 
         var asked = request.QueriedTransactions.Select(TransactionId.Parse).ToHashSet();
-        for (var until = Environment.TickCount64 + CommitPatience; Environment.TickCount64 < until; await Task.Delay(1))
+        for (var until = Environment.TickCount64 + CommitTimeout; Environment.TickCount64 < until; await Task.Delay(1))
         {
             if (await replica.InspectAsync(core => core.GetPausedTree(request.PauseId, asked)) is not { } tree)
             {
@@ -155,7 +155,7 @@ internal sealed class WritePauser(LocalServer local, TreeHosts trees)
             }
         }
 
-        return NotPaused($"tree '{name}' has not committed all earlier writes within {CommitPatience} ms");
+        return NotPaused($"tree '{name}' has not committed all earlier writes within {CommitTimeout} ms");
     }
 
     /// <summary>Ends a pause.</summary>

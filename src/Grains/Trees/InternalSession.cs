@@ -11,7 +11,7 @@ namespace GrainKeeper.Grains.Trees;
 internal sealed class InternalSession : IConnectionSink, IAsyncDisposable
 {
     private const int Timeout = 30_000;
-    private const int Farewell = 5_000;
+    private const int CloseTimeout = 5_000;
     private readonly Lock _gate = new();
     private readonly Queue<TaskCompletionSource<ErrorCode>> _asked = new();
     private IReplicaConnection? _connection;
@@ -57,8 +57,8 @@ internal sealed class InternalSession : IConnectionSink, IAsyncDisposable
 
         try
         {
-            using var patience = new CancellationTokenSource(Farewell);
-            await (await SendAsync(OpCode.CloseSession, default, patience.Token)).WaitAsync(patience.Token);
+            using var timeout = new CancellationTokenSource(CloseTimeout);
+            await (await SendAsync(OpCode.CloseSession, default, timeout.Token)).WaitAsync(timeout.Token);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)
         {
@@ -73,7 +73,7 @@ internal sealed class InternalSession : IConnectionSink, IAsyncDisposable
         while (!frames.IsEmpty)
         {
             var length = BinaryPrimitives.ReadInt32BigEndian(frames);
-            Hear(frames.Slice(sizeof(int), length));
+            ReceiveFrame(frames.Slice(sizeof(int), length));
             frames = frames[(sizeof(int) + length)..];
         }
 
@@ -126,7 +126,7 @@ internal sealed class InternalSession : IConnectionSink, IAsyncDisposable
         return asked.Task;
     }
 
-    private void Hear(ReadOnlySpan<byte> frame)
+    private void ReceiveFrame(ReadOnlySpan<byte> frame)
     {
         var reader = new JuteReader(frame);
         if (_last == 0)

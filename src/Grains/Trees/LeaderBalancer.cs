@@ -15,7 +15,7 @@ namespace GrainKeeper.Grains.Trees;
 internal sealed class LeaderBalancer : ILifecycleParticipant<ISiloLifecycle>, IDisposable
 {
     // The maximum number of concurrent calls, so that the queries do not affect the ensemble.
-    private const int MostCalls = 8;
+    private const int MaxCalls = 8;
 
     private readonly CancellationTokenSource _stopping = new();
     private readonly GrainKeeperServerOptions _options;
@@ -69,7 +69,7 @@ internal sealed class LeaderBalancer : ILifecycleParticipant<ISiloLifecycle>, ID
             {
                 await Task.Delay(interval, CoalescingTimeProvider.Instance, _stopping.Token);
                 var configuration = _ensemble.Quorum;
-                var seats = await LookAsync(configuration);
+                var seats = await CollectReportsAsync(configuration);
                 if (_balance.Evaluate(configuration, seats, Environment.TickCount64) is { } move)
                 {
                     _logger.LogInformation("Tree {Tree}: server {From} transfers the leadership to server {To}, which leads fewer trees", move.Tree, move.From, move.To);
@@ -84,7 +84,7 @@ internal sealed class LeaderBalancer : ILifecycleParticipant<ISiloLifecycle>, ID
     }
 
     /// <returns>Null if a server is down or does not answer, or if there is nothing to transfer.</returns>
-    private async Task<IReadOnlyList<ReportedReplica>?> LookAsync(QuorumConfiguration configuration)
+    private async Task<IReadOnlyList<ReportedReplica>?> CollectReportsAsync(QuorumConfiguration configuration)
     {
         var trees = _trees.Names;
         var leaders = trees.Select(t => _trees.Find(t)?.Replica?.Leader).ToArray();
@@ -96,7 +96,7 @@ internal sealed class LeaderBalancer : ILifecycleParticipant<ISiloLifecycle>, ID
             return null;
         }
 
-        using var gate = new SemaphoreSlim(MostCalls);
+        using var gate = new SemaphoreSlim(MaxCalls);
         try
         {
             return await Task.WhenAll(trees.SelectMany(t => configuration.Members.Select(m => AskAsync(gate, t, m.Id))));

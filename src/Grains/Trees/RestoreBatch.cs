@@ -9,8 +9,8 @@ namespace GrainKeeper.Grains.Trees;
 /// <summary>A request of a restore: one change, or several in a multi.</summary>
 internal sealed class RestoreBatch
 {
-    private const int MostChanges = 500;
-    private const int MostBytes = 64 * 1024;
+    private const int MaxChanges = 500;
+    private const int MaxBytes = 64 * 1024;
     private readonly ArrayBufferWriter<byte> _body = new();
     private int _changes;
 
@@ -23,7 +23,7 @@ internal sealed class RestoreBatch
     public bool IsEmpty => _changes == 0;
 
     /// <summary>Whether the batch must not get further changes.</summary>
-    public bool IsFull => _changes >= MostChanges || _body.WrittenCount >= MostBytes || Type != OpCode.Multi;
+    public bool IsFull => _changes >= MaxChanges || _body.WrittenCount >= MaxBytes || Type != OpCode.Multi;
 
     /// <summary>Creates a request that replaces an ACL, which is impossible in a multi.</summary>
     public static RestoreBatch SetAcl(string path, AclList acl)

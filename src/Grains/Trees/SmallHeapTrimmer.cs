@@ -9,7 +9,7 @@ namespace GrainKeeper.Grains.Trees;
 /// </summary>
 internal sealed class SmallHeapTrimmer
 {
-    private const long Largest = 2L << 30;
+    private const long MaxHeapSize = 2L << 30;
 
     /// <summary>The minimum time between two of these collections, in milliseconds: each takes as long as moving all live objects, 20 to 40 ms for 800 MB.</summary>
     private const int Interval = 500;
@@ -41,7 +41,7 @@ internal sealed class SmallHeapTrimmer
     /// <summary>Starts to monitor the process's heap if it is small and has a limit. Further calls have no effect.</summary>
     public static void Start()
     {
-        if (HeapUsage.HasLimit && GC.GetGCMemoryInfo(GCKind.Any).TotalAvailableMemoryBytes <= Largest && Interlocked.Exchange(ref _isWatched, 1) == 0)
+        if (HeapUsage.HasLimit && GC.GetGCMemoryInfo(GCKind.Any).TotalAvailableMemoryBytes <= MaxHeapSize && Interlocked.Exchange(ref _isWatched, 1) == 0)
         {
             _ = new SmallHeapTrimmer();
         }

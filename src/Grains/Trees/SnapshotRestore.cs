@@ -10,7 +10,7 @@ namespace GrainKeeper.Grains.Trees;
 /// <param name="trees">The trees of this server.</param>
 public sealed class SnapshotRestore(ITreeTransfer trees)
 {
-    private const int MostUnderWay = 8;
+    private const int MaxInFlight = 8;
 
     /// <summary>Restores the tree.</summary>
     /// <param name="tree">The tree.</param>
@@ -25,18 +25,18 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
         var plan = new TreeRestorePlan(wanted, present.Tree);
         await using var session = new InternalSession();
         await session.BeginAsync(sink => trees.OpenInternal(tree, sink), cancellationToken);
-        var underWay = new Queue<(Task<ErrorCode> Outcome, string First)>();
+        var inFlight = new Queue<(Task<ErrorCode> Outcome, string First)>();
         foreach (var request in plan.Requests())
         {
-            if (underWay.Count == MostUnderWay)
+            if (inFlight.Count == MaxInFlight)
             {
-                await CheckAsync(underWay.Dequeue(), cancellationToken);
+                await CheckAsync(inFlight.Dequeue(), cancellationToken);
             }
 
-            underWay.Enqueue((await session.SendAsync(request.Type, request.End(), cancellationToken), request.First));
+            inFlight.Enqueue((await session.SendAsync(request.Type, request.End(), cancellationToken), request.First));
         }
 
-        while (underWay.TryDequeue(out var last))
+        while (inFlight.TryDequeue(out var last))
         {
             await CheckAsync(last, cancellationToken);
         }

@@ -16,10 +16,10 @@ namespace GrainKeeper.Grains.Trees;
 internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
 {
     /// <summary>The maximum time for which the end of a leadership waits for transactions to be decided, in ms: most need some tens of ms.</summary>
-    private const int TransactionPatience = 500;
+    private const int TransactionTimeout = 500;
 
     /// <summary>The maximum time for which it then waits for writes to be committed and transactions to be applied, in ms.</summary>
-    private const int WritePatience = 250;
+    private const int WriteTimeout = 250;
 
     private readonly Lock _gate = new();
     private readonly Action<TreeListing> _treesListed;
@@ -155,8 +155,8 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     {
         if (Replica is { Status.Role: ReplicaRole.Leading } replica)
         {
-            await (DrainTransactions?.Invoke(TransactionPatience) ?? Task.CompletedTask);
-            await replica.DrainAsync(WritePatience);
+            await (DrainTransactions?.Invoke(TransactionTimeout) ?? Task.CompletedTask);
+            await replica.DrainAsync(WriteTimeout);
         }
     }
 

@@ -21,7 +21,7 @@ namespace GrainKeeper.Grains.Trees;
 internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConnections, ITreeStatusSource, ITreeViewer, ITreeTransfer, ITreeEditor
 {
     /// <summary>The maximum number of a session's watched paths in reports.</summary>
-    private const int MostPaths = 20;
+    private const int MaxPaths = 20;
 
     private readonly ConcurrentDictionary<string, TreeHost> _trees = new(StringComparer.Ordinal);
     private volatile string[] _names = [];
@@ -99,7 +99,7 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
 
     /// <inheritdoc/>
     public Task<SessionPage?> ListSessionsAsync(string tree, Credentials caller, long from, int most, CancellationToken cancellationToken) =>
-        FindData(tree)?.InspectAsync(core => core.Queries.ListSessions(caller, from, most, MostPaths)).WaitAsync(cancellationToken) ?? Task.FromResult<SessionPage?>(null);
+        FindData(tree)?.InspectAsync(core => core.Queries.ListSessions(caller, from, most, MaxPaths)).WaitAsync(cancellationToken) ?? Task.FromResult<SessionPage?>(null);
 
     /// <inheritdoc/>
     public Task<ReplicaState?> CopyAsync(string tree, CancellationToken cancellationToken) =>

@@ -13,7 +13,7 @@ namespace GrainKeeper.Grains.Trees;
 internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
 {
     /// <summary>The maximum number of children to create and delete for the counters of sequential nodes, which can only be increased one by one.</summary>
-    private const int MostCounted = 1_000_000;
+    private const int MaxCounterIncrements = 1_000_000;
 
     private const string Counter = "/.grainkeeper-restore";
     private static readonly string[] _ownNodes = ["/zookeeper", "/zookeeper/quota", "/zookeeper/config", "/zookeeper/trees"];
@@ -198,7 +198,7 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
                 continue;
             }
 
-            if (sum + missing > MostCounted)
+            if (sum + missing > MaxCounterIncrements)
             {
                 first = behind++ == 0 ? path : first;
                 continue;

@@ -5,7 +5,7 @@ internal sealed class TreeUsage
 {
     private readonly Lock _gate = new();
     private readonly HashSet<string> _names = new(StringComparer.Ordinal);
-    private bool _hasRoom = true;
+    private bool _canAddTree = true;
 
     /// <summary><see cref="TreesInUse"/> or <see cref="CanAddTree"/> has changed.</summary>
     public event Action? Changed;
@@ -29,7 +29,7 @@ internal sealed class TreeUsage
         {
             lock (_gate)
             {
-                return _hasRoom;
+                return _canAddTree;
             }
         }
 
@@ -37,12 +37,12 @@ internal sealed class TreeUsage
         {
             lock (_gate)
             {
-                if (_hasRoom == value)
+                if (_canAddTree == value)
                 {
                     return;
                 }
 
-                _hasRoom = value;
+                _canAddTree = value;
             }
 
             Changed?.Invoke();

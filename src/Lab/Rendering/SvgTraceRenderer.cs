@@ -10,7 +10,7 @@ public static class SvgTraceRenderer
     private const double Margin = 10;
     private const double LetterSize = 13;
     private const double LineHeight = 18;
-    private const int MostLines = 12;
+    private const int MaxLines = 12;
 
     /// <summary>Renders the picture.</summary>
     /// <param name="scenarioTrace">The trace.</param>
@@ -23,7 +23,7 @@ public static class SvgTraceRenderer
         Put(steps, chart.Head(), ref y, chart.HeadHeight);
         foreach (var section in TraceLayout.Of(scenarioTrace))
         {
-            foreach (var line in section.Narration.SelectMany(s => ChartLayout.Break(s, geometry.Width - Margin, LetterSize, MostLines)))
+            foreach (var line in section.Narration.SelectMany(s => ChartLayout.Break(s, geometry.Width - Margin, LetterSize, MaxLines)))
             {
                 y += LineHeight;
                 steps.Text("said", Margin, y, "start", LetterSize, line);

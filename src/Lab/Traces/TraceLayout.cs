@@ -12,7 +12,7 @@ internal sealed class TraceLayout
     private const long ShortPause = 20 * EventLoop.Millisecond;
 
     /// <summary>Events within this time may share a row.</summary>
-    private const long Together = 5 * EventLoop.Millisecond;
+    private const long RowInterval = 5 * EventLoop.Millisecond;
 
     private readonly List<TraceSection> _sections = [];
     private TraceSection _section = new();
@@ -111,7 +111,7 @@ internal sealed class TraceLayout
 
     private void AddState(ScenarioEvent.Changed changed)
     {
-        if (_section.Rows is [.., TraceRow.States row] && changed.At - row.At <= Together && row.Changes.All(c => c.Who != changed.Who))
+        if (_section.Rows is [.., TraceRow.States row] && changed.At - row.At <= RowInterval && row.Changes.All(c => c.Who != changed.Who))
         {
             _section.Rows[^1] = row with { Changes = [.. row.Changes, changed] };
             return;
@@ -123,7 +123,7 @@ internal sealed class TraceLayout
     private void AddNote(ScenarioEvent.Noted noted)
     {
         // Does not merge across a message, which may be the cause of the later event.
-        for (var i = _section.Rows.Count - 1; i >= 0 && noted.At - _section.Rows[i].At <= Together && _section.Rows[i] is TraceRow.Note or TraceRow.States; i--)
+        for (var i = _section.Rows.Count - 1; i >= 0 && noted.At - _section.Rows[i].At <= RowInterval && _section.Rows[i] is TraceRow.Note or TraceRow.States; i--)
         {
             if (_section.Rows[i] is TraceRow.Note row && row.Text == noted.Text && !row.Who.Contains(noted.Who))
             {

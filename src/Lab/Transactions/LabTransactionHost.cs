@@ -75,17 +75,17 @@ internal sealed class LabTransactionHost : VirtualTransactionHost
         switch (effect)
         {
             case TransactionEffect.ForceLog:
-                Tell(transaction, NoteKind.Log, _action);
+                AddNote(transaction, NoteKind.Log, _action);
                 break;
             case TransactionEffect.Decided decided:
-                Tell(transaction, NoteKind.Decision, $"decides {decided.Decision}");
+                AddNote(transaction, NoteKind.Decision, $"decides {decided.Decision}");
                 _cluster.Decided(transaction, decided.Decision, Name);
                 break;
             case TransactionEffect.Contradiction contradiction:
-                Tell(transaction, NoteKind.Alarm, $"{Name} has {contradiction.Own}, but {contradiction.From} reports {contradiction.Other}: an operator must resolve this");
+                AddNote(transaction, NoteKind.Alarm, $"{Name} has {contradiction.Own}, but {contradiction.From} reports {contradiction.Other}: an operator must resolve this");
                 break;
             case TransactionEffect.Trace { Entry: { Kind: TimelineKind.Noted, Note: { } note } } when !OmittedNotes.Any(t => note.StartsWith(t, StringComparison.Ordinal)):
-                Tell(transaction, NoteKind.Plain, note);
+                AddNote(transaction, NoteKind.Plain, note);
                 break;
             default:
                 break;
@@ -130,7 +130,7 @@ internal sealed class LabTransactionHost : VirtualTransactionHost
         var transaction = _cluster[id];
         if (transaction.Outcome is null or SubmissionOutcome.InDoubt && transaction.Outcome?.GetType() != outcome.GetType())
         {
-            Tell(transaction, NoteKind.Decision, outcome switch
+            AddNote(transaction, NoteKind.Decision, outcome switch
             {
                 SubmissionOutcome.Committed => "reports to the caller: committed",
                 SubmissionOutcome.Aborted aborted => $"reports to the caller: aborted, {aborted.Reason}",
@@ -173,7 +173,7 @@ internal sealed class LabTransactionHost : VirtualTransactionHost
         };
     }
 
-    private void Tell(LabTransaction transaction, NoteKind kind, string text) => _context.Trace.Note(Name, kind, _cluster.Label(transaction, text));
+    private void AddNote(LabTransaction transaction, NoteKind kind, string text) => _context.Trace.Note(Name, kind, _cluster.Label(transaction, text));
 
     private void RecordState(TransactionStateMachine machine)
     {
@@ -236,20 +236,20 @@ internal sealed class LabResource(LabContext context, LabTransactionCluster clus
 
     protected override string NameOf(TransactionId id) => cluster[id].Name;
 
-    protected override void Executed(TransactionId id) => Tell($"locks its value for {NameOf(id)} and executes, {Value ?? "none"} → {NameOf(id)}");
+    protected override void Executed(TransactionId id) => AddNote($"locks its value for {NameOf(id)} and executes, {Value ?? "none"} → {NameOf(id)}");
 
-    protected override void Waits(TransactionId id) => Tell($"{NameOf(id)} waits for the lock of {HolderName}");
+    protected override void Waits(TransactionId id) => AddNote($"{NameOf(id)} waits for the lock of {HolderName}");
 
     protected override void Finished(TransactionId id, bool apply, bool freed)
     {
         Value = apply ? NameOf(id) : Value;
         if (apply || freed)
         {
-            Tell($"{(apply ? "applies" : "undoes")} {NameOf(id)}{(freed ? " and releases its lock" : "")}");
+            AddNote($"{(apply ? "applies" : "undoes")} {NameOf(id)}{(freed ? " and releases its lock" : "")}");
         }
     }
 
-    private void Tell(string text) => context.Trace.Note(name, NoteKind.Lock, text);
+    private void AddNote(string text) => context.Trace.Note(name, NoteKind.Lock, text);
 }
 
 /// <summary>Formats messages and records of atomic commit.</summary>

@@ -66,7 +66,7 @@ public sealed class EventLoop
 /// <param name="wake">Wakes the core.</param>
 public sealed class VirtualTimer(EventLoop loop, VirtualClock clock, SimRandom? random, Action wake)
 {
-    private const int MaxWakeUpsAtOnce = 1_000;
+    private const int MaxWakeUpsPerInstant = 1_000;
 
     private long? _deadline;
     private int _version;
@@ -101,7 +101,7 @@ public sealed class VirtualTimer(EventLoop loop, VirtualClock clock, SimRandom? 
     {
         _wakeUps = loop.Now - _lastWakeUp > EventLoop.Millisecond ? 0 : _wakeUps + 1;
         _lastWakeUp = loop.Now;
-        if (_wakeUps > MaxWakeUpsAtOnce)
+        if (_wakeUps > MaxWakeUpsPerInstant)
         {
             throw new PropertyViolatedException("no busy waiting", $"a core's deadline came {_wakeUps} times without a millisecond between");
         }

@@ -10,7 +10,7 @@ namespace GrainKeeper.Contracts.Network;
 internal static class TcpMssClamp
 {
     // With headers this is the minimum MTU that IPv6 requires of every path.
-    private const int Smallest = 1_220;
+    private const int MinSegmentSize = 1_220;
 
     // Linux's numbers of these options.
     private const int Tcp = 6;
@@ -67,7 +67,7 @@ internal static class TcpMssClamp
     {
         try
         {
-            socket.SetRawSocketOption(Tcp, MaxSegment, BitConverter.GetBytes(Smallest));
+            socket.SetRawSocketOption(Tcp, MaxSegment, BitConverter.GetBytes(MinSegmentSize));
         }
         catch (SocketException)
         {

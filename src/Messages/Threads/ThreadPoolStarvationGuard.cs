@@ -11,7 +11,7 @@ namespace GrainKeeper.Contracts.Threads;
 internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read, Func<bool> areAsleep, Func<int, bool> setSize, int processors)
 {
     /// <summary>The maximum number of threads: each takes memory, and the garbage collector has to stop all of them.</summary>
-    public const int Most = 1_000;
+    public const int MaxThreads = 1_000;
 
     /// <summary>Milliseconds between two checks while no work is queued, and while some is.</summary>
     public const int Calm = 250;
@@ -21,7 +21,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     private const int Long = 10;
 
     /// <summary>The pool grows by twice its size at a time, and by at least this number.</summary>
-    private const int LeastGrowth = 16;
+    private const int MinGrowth = 16;
 
     /// <summary>Milliseconds without blocked threads after which the pool may shrink.</summary>
     private const int Timeout = 60_000;
@@ -30,7 +30,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
 
     private readonly Lock _gate = new();
     private ThreadPoolStatistics _last = read();
-    private long _lastLook;
+    private long _lastCheck;
     private int _usual;
     private int _forcedSize;
     private long _unblockedSince;
@@ -65,15 +65,15 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
 
     private int CheckOnce(long now)
     {
-        var (before, current, elapsed) = (_last, read(), now - _lastLook);
-        (_last, _lastLook) = (current, now);
+        var (before, current, elapsed) = (_last, read(), now - _lastCheck);
+        (_last, _lastCheck) = (current, now);
         if (current.PendingWorkItems == 0 || !AreBlocked(before, current, elapsed))
         {
             Release(current, now);
             return current.PendingWorkItems == 0 ? Calm : Quick;
         }
 
-        var least = (int)Math.Min(Most, current.Threads + Math.Min(current.PendingWorkItems, Math.Max(LeastGrowth, 2 * current.Threads)));
+        var least = (int)Math.Min(MaxThreads, current.Threads + Math.Min(current.PendingWorkItems, Math.Max(MinGrowth, 2 * current.Threads)));
         if (least > current.MinThreads)
         {
             _usual = _forcedSize == 0 ? current.MinThreads : _usual;
@@ -87,13 +87,13 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
 
     private string Describe() => Volatile.Read(ref _isHeld)
         ? "gets only one or two more a second, because the runtime configuration has System.Threading.ThreadPool.MinThreads: call ThreadPool.SetMinThreads instead"
-        : FormattableString.Invariant($"was given {ForcedSize}") + (ForcedSize == Most ? ", the maximum: further work waits until some of them are free" : string.Empty);
+        : FormattableString.Invariant($"was given {ForcedSize}") + (ForcedSize == MaxThreads ? ", the maximum: further work waits until some of them are free" : string.Empty);
 
     /// <summary>Whether the work items of the last check are still queued, although the processors are not busy and most threads sleep.</summary>
     private bool AreBlocked(ThreadPoolStatistics before, ThreadPoolStatistics current, long elapsed)
     {
         var done = current.CompletedWorkItems - before.CompletedWorkItems;
-        return done < before.PendingWorkItems && done * Long < before.Threads * elapsed && current.CpuTime - before.CpuTime < elapsed * processors * 4 / 5 && (current.Threads >= Most || areAsleep());
+        return done < before.PendingWorkItems && done * Long < before.Threads * elapsed && current.CpuTime - before.CpuTime < elapsed * processors * 4 / 5 && (current.Threads >= MaxThreads || areAsleep());
     }
 
     private void Release(ThreadPoolStatistics current, long now)

@@ -17,7 +17,7 @@ public sealed record LoggedTransactions(TransactionSummary[] Parties, TreeStandi
 internal sealed record MergedTransactionSummaries(IReadOnlyList<TransactionSummary> Parties, IReadOnlyList<TreeStanding> Leaderless, bool IsCut)
 {
     /// <summary>The maximum number that a server lists.</summary>
-    private const int MostListed = 10_000;
+    private const int MaxListed = 10_000;
 
     internal static MergedTransactionSummaries Of(IEnumerable<(TransactionSummary[] Hosted, LoggedTransactions? Logged)> answers, int limit)
     {
@@ -36,7 +36,7 @@ internal sealed record MergedTransactionSummaries(IReadOnlyList<TransactionSumma
         return new MergedTransactionSummaries(
             roles,
             [.. sources.Values.Where(s => s.KnownLeader is null).OrderBy(s => s.Tree, StringComparer.Ordinal)],
-            logs.Exists(l => l.IsCut) || all.Exists(a => a.Hosted.Length > limit || a.Hosted.Length == MostListed));
+            logs.Exists(l => l.IsCut) || all.Exists(a => a.Hosted.Length > limit || a.Hosted.Length == MaxListed));
     }
 
     private static TransactionSummary WithLocks(TransactionSummary role, IEnumerable<TransactionSummary> logged) =>

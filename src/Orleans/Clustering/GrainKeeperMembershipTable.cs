@@ -14,7 +14,7 @@ namespace GrainKeeper.Orleans.Clustering;
 /// </summary>
 internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Func<string, MembershipTableReader> ofCluster) : IMembershipTable
 {
-    private const int DeletedAtOnce = 500;
+    private const int DeleteBatchSize = 500;
 
     /// <summary>The table when it was last read. Most changes follow a read.</summary>
     private MembershipView? _last;
@@ -75,7 +75,7 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
         }
 
         var defunct = view.Rows.Values.Where(r => r.Silo.Status != SiloStatus.Active && LastSign(view.EntryOf(r.Silo)) < beforeDate.UtcTicks).ToList();
-        foreach (var some in defunct.Chunk(DeletedAtOnce))
+        foreach (var some in defunct.Chunk(DeleteBatchSize))
         {
             // Separate requests: a row that is replaced or deleted concurrently must not prevent the deletion of the others.
             await Task.WhenAll(some.Select(r => DeleteAsync($"{table.SilosPath}/{r.Name}", cancellationToken)));
@@ -95,7 +95,7 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
             do
             {
                 names = await ChildrenAsync(parent, cancellationToken);
-                foreach (var some in names.Chunk(DeletedAtOnce))
+                foreach (var some in names.Chunk(DeleteBatchSize))
                 {
                     await Task.WhenAll(some.Select(n => DeleteAsync($"{parent}/{n}", cancellationToken)));
                 }

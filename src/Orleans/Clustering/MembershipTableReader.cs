@@ -12,9 +12,9 @@ namespace GrainKeeper.Orleans.Clustering;
 internal sealed class MembershipTableReader(ProviderNamespace nodes)
 {
     // The limit is reached only if listed rows are replaced before they can be read, this many times in a row.
-    private const int MostAttempts = 100;
+    private const int MaxAttempts = 100;
 
-    private const int ReadAtOnce = 500;
+    private const int ReadBatchSize = 500;
 
     private FrozenDictionary<string, SiloRecord> _known = FrozenDictionary<string, SiloRecord>.Empty;
 
@@ -30,7 +30,7 @@ internal sealed class MembershipTableReader(ProviderNamespace nodes)
     /// <summary>Reads the table; null if it does not exist.</summary>
     public async Task<MembershipView?> ReadAsync(CancellationToken cancellationToken = default)
     {
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             var known = _known;
             var alive = new Dictionary<string, DateTime>(StringComparer.Ordinal);
@@ -62,7 +62,7 @@ internal sealed class MembershipTableReader(ProviderNamespace nodes)
             }
         }
 
-        throw new GrainKeeperException(ErrorCode.Throttled, $"the membership table {SilosPath} could not be read in {MostAttempts} attempts: it changes too often", SilosPath);
+        throw new GrainKeeperException(ErrorCode.Throttled, $"the membership table {SilosPath} could not be read in {MaxAttempts} attempts: it changes too often", SilosPath);
     }
 
     /// <summary>Returns the read of a silo's "I am alive" time.</summary>
@@ -95,7 +95,7 @@ internal sealed class MembershipTableReader(ProviderNamespace nodes)
     private async Task<IReadOnlyList<TreeReadResult>> ReadManyAsync(List<TreeRead> reads, CancellationToken cancellationToken)
     {
         var results = new List<TreeReadResult>(reads.Count);
-        foreach (var some in reads.Chunk(ReadAtOnce))
+        foreach (var some in reads.Chunk(ReadBatchSize))
         {
             results.AddRange(await nodes.Client.ReadManyAsync(some, ReadConsistency.Linearizable, cancellationToken));
         }

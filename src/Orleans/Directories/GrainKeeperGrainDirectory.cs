@@ -22,7 +22,7 @@ namespace GrainKeeper.Orleans.Directories;
 internal sealed class GrainKeeperGrainDirectory(
     string name, ProviderNamespace nodes, IClusterMembershipService membership, ILocalSiloDetails self, Func<IGrainContext?> context, ILogger<GrainKeeperGrainDirectory> logger, CancellationToken stopping) : IGrainDirectory, ILifecycleParticipant<ISiloLifecycle>
 {
-    private const int MostAttempts = 50;
+    private const int MaxAttempts = 50;
 
     private static readonly TimeSpan _pauseAfterFailure = TimeSpan.FromMinutes(1);
 
@@ -62,7 +62,7 @@ internal sealed class GrainKeeperGrainDirectory(
         var activation = context() is { } caller && caller.ActivationId == address.ActivationId ? caller : null;
         var key = EntryKey.Of(address.GrainId);
         var data = Encode(address);
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             if (await _table.CreateAsync(key, data) is { } created)
             {
@@ -97,7 +97,7 @@ internal sealed class GrainKeeperGrainDirectory(
     public async Task Unregister(GrainAddress address)
     {
         var key = EntryKey.Of(address.GrainId);
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             if (await _table.ReadAsync(key) is not { } entry || !Decode(_table.PathOf(key), address.GrainId, entry).Matches(address) || await _table.DeleteAsync(key, entry.Tag))
             {
@@ -207,5 +207,5 @@ internal sealed class GrainKeeperGrainDirectory(
     }
 
     private GrainKeeperException Busy(GrainAddress address) =>
-        new(ErrorCode.Throttled, $"the address of grain {address.GrainId} could not be changed in the directory {name} in {MostAttempts} attempts: other silos change it too often");
+        new(ErrorCode.Throttled, $"the address of grain {address.GrainId} could not be changed in the directory {name} in {MaxAttempts} attempts: other silos change it too often");
 }

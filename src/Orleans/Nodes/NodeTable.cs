@@ -17,7 +17,7 @@ namespace GrainKeeper.Orleans.Nodes;
 internal sealed class NodeTable(ProviderNamespace nodes, string name)
 {
     // The limit is reached only if other clients delete entries of the same bucket, one of 4,096, between a read and the following write, this many times in a row.
-    private const int MostAttempts = 50;
+    private const int MaxAttempts = 50;
 
     // The index of the first operation that checks the writer's registration.
     private const int NotRegistered = 2;
@@ -25,7 +25,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     private const int PageSize = 5_000;
 
     // The largest entries have 16 KiB, and one answer has at most 16 MiB.
-    private const int ReadAtOnce = 500;
+    private const int ReadBatchSize = 500;
 
     private readonly string _path = $"{nodes.RootPath}/{name}";
 
@@ -67,7 +67,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     public async Task<TableEntry?> CreateAsync(EntryKey key, ReadOnlyMemory<byte>? data, GrainRegistration? writer = null, CancellationToken cancellationToken = default)
     {
         var acl = await nodes.AclAsync(cancellationToken);
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             var deletions = _deletions[key.Bucket];
             var (at, error, zxid) = await WriteAsync(
@@ -129,7 +129,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     /// <summary>Creates or replaces an entry.</summary>
     public async Task<EntryETag> PutAsync(EntryKey key, ReadOnlyMemory<byte> data, CancellationToken cancellationToken = default)
     {
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             var put = await ReadAsync(key, cancellationToken) is { } entry
                 ? await ReplaceAsync(key, entry.Tag, data, null, cancellationToken)
@@ -170,9 +170,9 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
             var (left, attempts) = (paths, 0);
             while (left.Length > 0)
             {
-                if (attempts == MostAttempts)
+                if (attempts == MaxAttempts)
                 {
-                    throw new GrainKeeperException(ErrorCode.Throttled, $"entries of {_path} could not be deleted in {MostAttempts} attempts: other clients change them too often; try again later", _path);
+                    throw new GrainKeeperException(ErrorCode.Throttled, $"entries of {_path} could not be deleted in {MaxAttempts} attempts: other clients change them too often; try again later", _path);
                 }
 
                 var next = await TryDeleteAsync(left, condition, refused, cancellationToken);
@@ -244,7 +244,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
             }
 
             var paths = page.Paths.Select(p => (Path: p, Hash: EntryKey.HashOf(p.AsSpan(_path.Length + 1)))).Where(p => p.Hash <= upTo).Select(p => p.Path);
-            foreach (var some in paths.Chunk(ReadAtOnce))
+            foreach (var some in paths.Chunk(ReadBatchSize))
             {
                 yield return some;
             }
@@ -262,7 +262,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     private async Task<(int Deletions, long Zxid)?> ChangeAsync(EntryKey key, EntryETag tag, Func<int, TreeOperation[]> change, GrainRegistration? writer, CancellationToken cancellationToken)
     {
         var deletions = tag.Deletions;
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             if (attempt > 0 || deletions != _deletions[key.Bucket])
             {
@@ -299,7 +299,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     /// <returns>The index of the failed operation, or <see cref="NotRegistered"/>; its error, or Ok; the entry's last zxid if it was created or replaced.</returns>
     private async Task<(int At, ErrorCode Error, long Zxid)> WriteAsync(TreeOperation[] operations, GrainRegistration? writer, EntryKey key, CancellationToken cancellationToken)
     {
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             TreeOperation[] checks = [];
             if (writer is not null)
@@ -346,7 +346,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     private GrainKeeperException Failure(ErrorCode error, string operation, EntryKey key) => new(error, $"{operation} {PathOf(key)}: {error}", PathOf(key));
 
     private GrainKeeperException Busy(EntryKey key) =>
-        new(ErrorCode.Throttled, $"{PathOf(key)} could not be written in {MostAttempts} attempts: other clients change the same entries too often; try again later", PathOf(key));
+        new(ErrorCode.Throttled, $"{PathOf(key)} could not be written in {MaxAttempts} attempts: other clients change the same entries too often; try again later", PathOf(key));
 }
 
 /// <summary>The key of an entry of a <see cref="NodeTable"/>. Paths are ordered by hash.</summary>

@@ -16,7 +16,7 @@ namespace GrainKeeper.Orleans.Nodes;
 /// <param name="acl">The ACL; null for all permissions for the identities that the session has authenticated, or an open ACL if it has authenticated none.</param>
 internal sealed class ProviderNamespace(IGrainKeeperClient client, string root, AclList? acl)
 {
-    private const int MostAttempts = 10;
+    private const int MaxAttempts = 10;
 
     private AclList? _acl = acl;
 
@@ -40,7 +40,7 @@ internal sealed class ProviderNamespace(IGrainKeeperClient client, string root, 
     /// <summary>Creates a parent node and its ancestors if they are missing.</summary>
     public async Task EnsureAsync(string path, CancellationToken cancellationToken = default)
     {
-        for (var attempt = 0; attempt < MostAttempts; attempt++)
+        for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             try
             {

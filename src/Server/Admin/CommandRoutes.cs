@@ -18,7 +18,7 @@ internal sealed class CommandRoutes(
     public const string NotServing = "This ZooKeeper instance is not currently serving requests";
 
     private const int Timeout = 2_000;
-    private const int MostListed = 100_000;
+    private const int MaxListed = 100_000;
     private static readonly JsonWriterOptions _format = new() { Indented = true };
 
     public void Map(IEndpointRouteBuilder routes)
@@ -111,7 +111,7 @@ internal sealed class CommandRoutes(
         limit.CancelAfter(Timeout);
         try
         {
-            return await replicas.InspectAsync(HealthProbe.Root, command.Parts, MostListed, limit.Token);
+            return await replicas.InspectAsync(HealthProbe.Root, command.Parts, MaxListed, limit.Token);
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {

@@ -24,10 +24,10 @@ internal sealed class ClientConnection(
     Action<string>? abort = null,
     NativeClientHandshake? native = null) : IMemoryConsumer
 {
-    private const int MostAtOnce = 64;
+    private const int MaxBatchSize = 64;
 
     /// <summary>The interval at which the session of a client is kept alive while the server does not read from it.</summary>
-    private static readonly TimeSpan _lifeInterval = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan _keepAliveInterval = TimeSpan.FromMilliseconds(500);
 
     // Created only when the connection has to wait for something other than the client. It has no timer, so it need not be disposed.
     private CancellationTokenSource? _ended;
@@ -185,9 +185,9 @@ internal sealed class ClientConnection(
     /// <summary>Submits the frames of a read as one batch. Large reads are divided, so that there are not too many responses at once.</summary>
     private async Task<bool> PostAsync(IReplicaConnection connection, IReadOnlyList<ReadOnlyMemory<byte>> frames, CancellationToken cancellationToken)
     {
-        for (var first = 0; first < frames.Count; first += MostAtOnce)
+        for (var first = 0; first < frames.Count; first += MaxBatchSize)
         {
-            IReadOnlyList<ReadOnlyMemory<byte>> batch = frames.Count <= MostAtOnce ? frames : [.. frames.Skip(first).Take(MostAtOnce)];
+            IReadOnlyList<ReadOnlyMemory<byte>> batch = frames.Count <= MaxBatchSize ? frames : [.. frames.Skip(first).Take(MaxBatchSize)];
             await WaitAsync(record.AnsweredAsync(), connection, cancellationToken).ConfigureAwait(false);
             record.Received(batch);
             while (!connection.TryPost(batch))
@@ -208,7 +208,7 @@ internal sealed class ClientConnection(
     /// </summary>
     private async Task ReservePartialFrameAsync(IReplicaConnection connection, long received, long size, CancellationToken cancellationToken)
     {
-        if (received > 0 && Environment.TickCount64 - _touchedAt >= _lifeInterval.TotalMilliseconds)
+        if (received > 0 && Environment.TickCount64 - _touchedAt >= _keepAliveInterval.TotalMilliseconds)
         {
             // On a slow connection a request may take longer than the session timeout, and the client's pings are queued behind it.
             _touchedAt = Environment.TickCount64;
@@ -256,7 +256,7 @@ internal sealed class ClientConnection(
                 var taken = _output.Progress;
                 try
                 {
-                    await task.WaitAsync(_lifeInterval, either.Token).ConfigureAwait(false);
+                    await task.WaitAsync(_keepAliveInterval, either.Token).ConfigureAwait(false);
                     return;
                 }
                 catch (TimeoutException)

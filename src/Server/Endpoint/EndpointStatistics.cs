@@ -16,8 +16,8 @@ public sealed class EndpointStatistics
     private long _sent;
     private long _sentBytes;
     private int _lastResponse = -1;
-    private int _leastResponse = -1;
-    private int _mostResponse = -1;
+    private int _minResponse = -1;
+    private int _maxResponse = -1;
     private long _authFailures;
     private long _rejected;
     private long _expired;
@@ -56,7 +56,7 @@ public sealed class EndpointStatistics
     public long Reconnects => Interlocked.Read(ref _reconnects);
 
     /// <summary>The sizes of responses in bytes: last, minimum and maximum; −1 before the first response.</summary>
-    public (int Last, int Min, int Max) ResponseSizes => Read(s => (s._lastResponse, s._leastResponse, s._mostResponse));
+    public (int Last, int Min, int Max) ResponseSizes => Read(s => (s._lastResponse, s._minResponse, s._maxResponse));
 
     /// <summary>Bytes sent.</summary>
     public long SentBytes => Read(s => s._sentBytes);
@@ -112,8 +112,8 @@ public sealed class EndpointStatistics
     {
         _latency.Add(took.Ticks / TimeSpan.TicksPerMillisecond);
         _lastResponse = bytes;
-        _leastResponse = _leastResponse < 0 ? bytes : Math.Min(_leastResponse, bytes);
-        _mostResponse = Math.Max(_mostResponse, bytes);
+        _minResponse = _minResponse < 0 ? bytes : Math.Min(_minResponse, bytes);
+        _maxResponse = Math.Max(_maxResponse, bytes);
         var operation = RequestKinds.NumberOf(type);
         _requests[operation]++;
         _latencies[RequestKinds.KindOf(operation)].Add(took.Ticks / TimeSpan.TicksPerMicrosecond);
@@ -132,7 +132,7 @@ public sealed class EndpointStatistics
         {
             _latency = default;
             _sent = _sentBytes = 0;
-            _lastResponse = _leastResponse = _mostResponse = -1;
+            _lastResponse = _minResponse = _maxResponse = -1;
         }
 
         Interlocked.Exchange(ref _received, 0);

@@ -17,7 +17,7 @@ internal sealed class FourLetterWords(
     ClientEndpointOptions options, ServerConfiguration configuration, EnsembleDirectory ensemble, EndpointStatistics statistics, IReplicaConnections replica)
 {
     private const int Timeout = 2_000;
-    private const int MostListed = 100_000;
+    private const int MaxListed = 100_000;
     private const string NotServing = "This ZooKeeper instance is not currently serving requests\n";
     private static readonly HashSet<string> Words =
     [
@@ -73,7 +73,7 @@ internal sealed class FourLetterWords(
         limit.CancelAfter(Timeout);
         try
         {
-            return await replica.InspectAsync("root", parts, MostListed, limit.Token).ConfigureAwait(false);
+            return await replica.InspectAsync("root", parts, MaxListed, limit.Token).ConfigureAwait(false);
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {

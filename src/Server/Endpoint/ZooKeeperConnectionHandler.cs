@@ -27,10 +27,10 @@ internal sealed partial class ZooKeeperConnectionHandler(
     ClientMemoryLimiter memory,
     ILogger<ZooKeeperConnectionHandler> log) : ConnectionHandler, IDisposable
 {
-    private const int MostAtGateway = 100_000;
+    private const int MaxGatewayConnections = 100_000;
 
     private readonly HandshakeLimiter _handshakeLimiter = new(options.MaxHandshakes, options.HandshakeTimeout);
-    private readonly ConnectionLimiter _gateway = new(MostAtGateway, maxPerAddress: 0);
+    private readonly ConnectionLimiter _gateway = new(MaxGatewayConnections, maxPerAddress: 0);
     private readonly WarningRateLimiter _warnings = new();
 
     public override Task OnConnectedAsync(ConnectionContext connection) => ServeAsync(connection, limiter);

@@ -16,8 +16,8 @@ namespace GrainKeeper.Silo.Hosting;
 internal sealed class MetricsExport(ServerConfiguration configuration, ServerMeter server, ZooKeeperMeter zooKeeper, ITreeStatusSource trees) : IHostedService, IDisposable
 {
     private const int ShutdownTimeout = 1_000;
-    private const int FewestPoints = 64;
-    private const int FewestTrees = 16;
+    private const int MinPoints = 64;
+    private const int MinTrees = 16;
     private const int OperationsAndKinds = 100;
     private static readonly TimeSpan _pushedCheck = TimeSpan.FromSeconds(10);
     private readonly Lock _gate = new();
@@ -36,7 +36,7 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
     /// The number of trees that a provider may see before it is replaced. A provider never releases the storage of a series, even after its
     /// tree is deleted, and combines all series above its limit into one.
     /// </summary>
-    private int MostTreesSeen => _plannedTrees + (_plannedTrees / 4) + 16;
+    private int MaxTreesSeen => _plannedTrees + (_plannedTrees / 4) + 16;
 
     /// <summary>The provider. It is created at the first access, and recreated when it has seen more trees than it has storage for.</summary>
     /// <exception cref="ObjectDisposedException">The server has stopped.</exception>
@@ -48,13 +48,13 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
             {
                 ObjectDisposedException.ThrowIf(_ended, this);
                 _seenTrees.UnionWith(trees.Trees);
-                if (_provider is null || _seenTrees.Count > MostTreesSeen)
+                if (_provider is null || _seenTrees.Count > MaxTreesSeen)
                 {
                     DisposeProvider();
                     _seenTrees.IntersectWith(trees.Trees);
 
                     // Storage for all permitted trees takes 6 MB. The push exporter needs all of it, because it collects without checking the number of trees.
-                    _plannedTrees = IsPushed ? configuration.MaxTrees : Math.Min(configuration.MaxTrees, Math.Max(FewestTrees, 2 * _seenTrees.Count));
+                    _plannedTrees = IsPushed ? configuration.MaxTrees : Math.Min(configuration.MaxTrees, Math.Max(MinTrees, 2 * _seenTrees.Count));
                     _provider = Make();
                 }
 
@@ -129,10 +129,10 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
     // The provider allocates storage for all data points of an instrument at once.
     private int PointsOf(string instrument) => instrument switch
     {
-        _ when instrument.StartsWith("grainkeeper.learner.", StringComparison.Ordinal) => FewestPoints + (MostTreesSeen * configuration.Servers.Count),
+        _ when instrument.StartsWith("grainkeeper.learner.", StringComparison.Ordinal) => MinPoints + (MaxTreesSeen * configuration.Servers.Count),
         _ when instrument.StartsWith("grainkeeper.request", StringComparison.Ordinal) || instrument.StartsWith("grainkeeper_request", StringComparison.Ordinal) => OperationsAndKinds,
-        _ when instrument.StartsWith("grainkeeper.", StringComparison.Ordinal) => FewestPoints + (4 * _plannedTrees),
-        _ => FewestPoints,
+        _ when instrument.StartsWith("grainkeeper.", StringComparison.Ordinal) => MinPoints + (4 * _plannedTrees),
+        _ => MinPoints,
     };
 }
 

@@ -186,10 +186,10 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
 /// <summary>A leadership of the tree that stores a database's records, as far as it concerns the database.</summary>
 internal sealed class PostgresLeadership : IDisposable
 {
-    private readonly CancellationTokenSource _over = new();
+    private readonly CancellationTokenSource _ended = new();
     private TaskCompletionSource _claimed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    public PostgresLeadership(long epoch, TransactionHost host) => (Epoch, Host, Ended) = (epoch, host, _over.Token);
+    public PostgresLeadership(long epoch, TransactionHost host) => (Epoch, Host, Ended) = (epoch, host, _ended.Token);
 
     public long Epoch { get; }
 
@@ -232,7 +232,7 @@ internal sealed class PostgresLeadership : IDisposable
     /// <summary>Ends the leadership.</summary>
     public void Dispose()
     {
-        _over.Cancel();
-        _over.Dispose();
+        _ended.Cancel();
+        _ended.Dispose();
     }
 }

@@ -10,7 +10,7 @@ namespace GrainKeeper.Silo.Transport;
 internal sealed unsafe partial class AioContext
 {
     /// <summary>The maximum number of requests per call.</summary>
-    public const int Most = 64;
+    public const int MaxBatchSize = 64;
 
     /// <summary>IOCB_CMD_PREAD and IOCB_CMD_PWRITE.</summary>
     public const short Receive = 0;
@@ -53,15 +53,15 @@ internal sealed unsafe partial class AioContext
     // The address of the shared memory.
     private readonly nint _context;
     private readonly bool _isReadable;
-    private readonly byte[] _requests = GC.AllocateArray<byte>(Most * RequestSize, pinned: true);
-    private readonly nint[] _addresses = GC.AllocateArray<nint>(Most, pinned: true);
-    private readonly long[] _events = GC.AllocateArray<long>(Most * EventSize, pinned: true);
-    private readonly int[] _results = new int[Most];
+    private readonly byte[] _requests = GC.AllocateArray<byte>(MaxBatchSize * RequestSize, pinned: true);
+    private readonly nint[] _addresses = GC.AllocateArray<nint>(MaxBatchSize, pinned: true);
+    private readonly long[] _events = GC.AllocateArray<long>(MaxBatchSize * EventSize, pinned: true);
+    private readonly int[] _results = new int[MaxBatchSize];
 
     private AioContext(nint context)
     {
         _context = context;
-        for (var i = 0; i < Most; i++)
+        for (var i = 0; i < MaxBatchSize; i++)
         {
             _addresses[i] = Marshal.UnsafeAddrOfPinnedArrayElement(_requests, i * RequestSize);
         }
@@ -81,7 +81,7 @@ internal sealed unsafe partial class AioContext
         }
 
         nint context = 0;
-        if (Call(Numbers!.Setup, Most, (nint)(&context)) != 0)
+        if (Call(Numbers!.Setup, MaxBatchSize, (nint)(&context)) != 0)
         {
             _isRefused = true;
             return null;
@@ -150,7 +150,7 @@ internal sealed unsafe partial class AioContext
     private int Ask(int expected)
     {
         var events = Marshal.UnsafeAddrOfPinnedArrayElement(_events, 0);
-        var count = (int)Call(Numbers!.GetEvents, _context, expected, Most, events, 0);
+        var count = (int)Call(Numbers!.GetEvents, _context, expected, MaxBatchSize, events, 0);
         Invariant.That(count > 0 || Marshal.GetLastPInvokeError() == InterruptedCall, $"io_getevents failed: {Marshal.GetLastPInvokeErrorMessage()}");
         for (var i = 0; i < count; i++)
         {

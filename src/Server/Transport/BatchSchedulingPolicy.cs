@@ -38,8 +38,8 @@ internal sealed class BatchSchedulingPolicy(IThreadScheduling thread)
     private static readonly long LongWait = (long)TimeSpan.FromMilliseconds(1).TotalNanoseconds;
 
     private ThreadTimes _last = thread.Times;
-    private long _lastLook;
-    private long _nextLook;
+    private long _lastCheck;
+    private long _nextCheck;
     private long _since;
     private int _break;
     private bool _isBatch;
@@ -48,20 +48,20 @@ internal sealed class BatchSchedulingPolicy(IThreadScheduling thread)
     /// <param name="now">A monotonic clock in ms.</param>
     public void Update(long now)
     {
-        if (now < _nextLook)
+        if (now < _nextCheck)
         {
             return;
         }
 
         var times = thread.Times;
         var (ran, waited, turns) = (times.Ran - _last.Ran, times.Waited - _last.Waited, times.Turns - _last.Turns);
-        var isBusy = ran * BusyPart > (now - _lastLook) * 1_000_000;
+        var isBusy = ran * BusyPart > (now - _lastCheck) * 1_000_000;
         var waitsLong = waited > turns * LongWait && waited > 4 * ran;
-        (_last, _lastLook, _nextLook) = (times, now, now + Interval);
+        (_last, _lastCheck, _nextCheck) = (times, now, now + Interval);
         if (_isBatch && waitsLong)
         {
             _break = now - _since > SuccessTime ? ShortestBreak : Math.Clamp(2 * _break, ShortestBreak, LongestBreak);
-            _nextLook = now + _break;
+            _nextCheck = now + _break;
         }
 
         var usesBatch = isBusy && !waitsLong;

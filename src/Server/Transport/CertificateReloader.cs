@@ -20,7 +20,7 @@ internal sealed class CertificateReloader<T>
     private readonly Lock _gate = new();
     private volatile T _current;
     private byte[] _seen;
-    private long _looked;
+    private long _checkedAt;
     private string? _problem;
 
     /// <param name="load">Loads the object.</param>
@@ -32,7 +32,7 @@ internal sealed class CertificateReloader<T>
     public CertificateReloader(Func<T> load, IEnumerable<string?> files, TimeProvider time, ILogger logger)
     {
         (_load, _files, _time, _logger) = (load, [.. files.OfType<string>()], time, logger);
-        _looked = time.GetTimestamp();
+        _checkedAt = time.GetTimestamp();
         _seen = Digest();
         _current = load();
     }
@@ -42,7 +42,7 @@ internal sealed class CertificateReloader<T>
     {
         get
         {
-            if (_time.GetElapsedTime(Volatile.Read(ref _looked)).TotalMilliseconds >= Pause && _gate.TryEnter())
+            if (_time.GetElapsedTime(Volatile.Read(ref _checkedAt)).TotalMilliseconds >= Pause && _gate.TryEnter())
             {
                 try
                 {
@@ -60,7 +60,7 @@ internal sealed class CertificateReloader<T>
 
     private void ReloadIfChanged()
     {
-        Volatile.Write(ref _looked, _time.GetTimestamp());
+        Volatile.Write(ref _checkedAt, _time.GetTimestamp());
         try
         {
             // The content is compared, not the modification time: containers receive secrets through links, and the times of links never change.

@@ -35,10 +35,10 @@ internal sealed class DirectListenerFactory(
     /// for a quarter of an hour, so after a network failure of a minute, an old connection would carry no data for another minute. The
     /// value equals the time after which a silent server counts as down.
     /// </summary>
-    public const int MostUnanswered = 6_000;
+    public const int AcknowledgementTimeout = 6_000;
 
     /// <summary>The number of bytes that the kernel buffers in addition to the data in flight.</summary>
-    public const int MostUnsent = 128 * 1024;
+    public const int MaxUnsentBytes = 128 * 1024;
 
     private const int KeepAliveInterval = 30;
     private const int KeepAliveRetries = 2;
@@ -79,12 +79,12 @@ internal sealed class DirectListenerFactory(
     {
         if (OperatingSystem.IsLinux())
         {
-            socket.SetRawSocketOption(Tcp, NotSentLowWater, BitConverter.GetBytes(MostUnsent));
+            socket.SetRawSocketOption(Tcp, NotSentLowWater, BitConverter.GetBytes(MaxUnsentBytes));
         }
     }
 
     /// <summary>
-    /// Closes a connection to another server that has acknowledged nothing for <see cref="MostUnanswered"/>. On systems without this
+    /// Closes a connection to another server that has acknowledged nothing for <see cref="AcknowledgementTimeout"/>. On systems without this
     /// option, the kernel's default remains.
     /// </summary>
     /// <exception cref="SocketException">The connection has already ended.</exception>
@@ -92,7 +92,7 @@ internal sealed class DirectListenerFactory(
     {
         if (OperatingSystem.IsLinux())
         {
-            socket.SetRawSocketOption(Tcp, UserTimeout, BitConverter.GetBytes(MostUnanswered));
+            socket.SetRawSocketOption(Tcp, UserTimeout, BitConverter.GetBytes(AcknowledgementTimeout));
         }
     }
 

@@ -14,7 +14,7 @@ internal sealed partial class Epoll
     private const int Remove = 2;
     private const uint Readable = 0x1 | 0x2000; // EPOLLIN, EPOLLRDHUP; errors are always reported
     private const uint Writable = 0x4; // EPOLLOUT
-    private const int MostEvents = 256;
+    private const int MaxEvents = 256;
     private const int InterruptedCall = 4;
 
     // The kernel's struct has no padding on x86-64, and the usual padding on other architectures.
@@ -22,7 +22,7 @@ internal sealed partial class Epoll
     private static readonly int EventSize = KeyAt + sizeof(long);
 
     private readonly int _epoll;
-    private readonly byte[] _events = new byte[MostEvents * EventSize];
+    private readonly byte[] _events = new byte[MaxEvents * EventSize];
 
     /// <exception cref="Win32Exception">The process has reached its limit of open descriptors.</exception>
     public Epoll()
@@ -66,7 +66,7 @@ internal sealed partial class Epoll
         int count;
         do
         {
-            count = WaitFor(_epoll, ref _events[0], MostEvents, wait ? -1 : 0);
+            count = WaitFor(_epoll, ref _events[0], MaxEvents, wait ? -1 : 0);
         }
         while (count < 0 && Marshal.GetLastPInvokeError() == InterruptedCall);
 

@@ -12,12 +12,12 @@ namespace GrainKeeper.Silo.Transport;
 internal sealed partial class PolledListener : IConnectionListener, IPollHandler
 {
     /// <summary>The maximum number of connections to accept before existing connections are served again.</summary>
-    private const int MostAtOnce = 16;
+    private const int AcceptBatchSize = 16;
 
     /// <summary>With more waiting work items in the thread pool, the server is behind with the connections that it already has.</summary>
     private const int MaxPendingWork = 256;
 
-    /// <summary>The pause after <see cref="MostAtOnce"/> connections while the server is behind.</summary>
+    /// <summary>The pause after <see cref="AcceptBatchSize"/> connections while the server is behind.</summary>
     private static readonly TimeSpan BusyPause = TimeSpan.FromMilliseconds(50);
 
     /// <summary>The time that clients have to disconnect. It equals the time that they have to read their last responses.</summary>
@@ -75,7 +75,7 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
         try
         {
             var accepted = 0;
-            for (; accepted < MostAtOnce && (accepted == 0 || _listening.Socket.Poll(0, SelectMode.SelectRead)); accepted++)
+            for (; accepted < AcceptBatchSize && (accepted == 0 || _listening.Socket.Poll(0, SelectMode.SelectRead)); accepted++)
             {
                 var connection = _listening.Open(_listening.Socket.Accept(), out var isFull);
                 if (isFull)
@@ -92,7 +92,7 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
 
             // When all clients reconnect after an election, they wait in the kernel at no cost. To accept them faster than they are served
             // would delay the election, and exceed the limit of handshakes, so that refusals and retries would take all processor time.
-            if (accepted == MostAtOnce && ThreadPool.PendingWorkItemCount > MaxPendingWork)
+            if (accepted == AcceptBatchSize && ThreadPool.PendingWorkItemCount > MaxPendingWork)
             {
                 PauseAccepting(BusyPause);
             }

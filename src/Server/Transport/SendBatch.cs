@@ -13,7 +13,7 @@ namespace GrainKeeper.Silo.Transport;
 internal sealed class SendBatch
 {
     /// <summary>The maximum number of sockets per batch.</summary>
-    public const int Most = AioContext.Most;
+    public const int MaxBatchSize = AioContext.MaxBatchSize;
 
     private const int LargestPiece = 16 * 1024;
     private const int BufferSize = 128 * 1024;
@@ -23,8 +23,8 @@ internal sealed class SendBatch
 
     private readonly AioContext _requests;
     private readonly byte[] _bytes = GC.AllocateUninitializedArray<byte>(BufferSize, pinned: true);
-    private readonly SafeSocketHandle?[] _sockets = new SafeSocketHandle?[Most];
-    private readonly int[] _sent = new int[Most];
+    private readonly SafeSocketHandle?[] _sockets = new SafeSocketHandle?[MaxBatchSize];
+    private readonly int[] _sent = new int[MaxBatchSize];
     private int _first;
     private int _count;
     private int _used;
@@ -45,10 +45,10 @@ internal sealed class SendBatch
         bytes = default;
         if (_isDone)
         {
-            (_first, _count, _used, _isDone) = ((_first + Most) & int.MaxValue, 0, 0, false);
+            (_first, _count, _used, _isDone) = ((_first + MaxBatchSize) & int.MaxValue, 0, 0, false);
         }
 
-        if (_count == Most || length > LargestPiece || _used + length > BufferSize)
+        if (_count == MaxBatchSize || length > LargestPiece || _used + length > BufferSize)
         {
             return -1;
         }

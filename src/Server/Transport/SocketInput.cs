@@ -8,7 +8,7 @@ namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
 /// Reads from a socket into a single buffer. A <see cref="SocketPoller"/>, or the framework, reports when data is available, and only then
-/// it is received. The size of the buffer adapts to the traffic: an idle connection has <see cref="Smallest"/> bytes, and a busy one reads
+/// it is received. The size of the buffer adapts to the traffic: an idle connection has <see cref="MinBufferSize"/> bytes, and a busy one reads
 /// up to <see cref="LargestRead"/> at a time. A read that has to wait does not allocate. Supports one reader at a time. A read can be
 /// cancelled from any thread.
 /// </summary>
@@ -18,8 +18,8 @@ namespace GrainKeeper.Silo.Transport;
 /// </remarks>
 internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<ReadResult>
 {
-    private const int Smallest = 128;
-    private const int SmallestOfPeer = 4 * 1024;
+    private const int MinBufferSize = 128;
+    private const int MinPeerBufferSize = 4 * 1024;
     private const int LargestRead = 64 * 1024;
     private const int LargestPooled = 256 * 1024;
 
@@ -55,7 +55,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
     private int _examined;
     private int _end;
     private int _last;
-    private int _least = Smallest;
+    private int _minBufferSize = MinBufferSize;
     private long _expected;
     private bool _isOwn;
     private bool _isEnded;
@@ -120,7 +120,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
     /// </summary>
     public void ConfigureForPeer()
     {
-        _least = SmallestOfPeer;
+        _minBufferSize = MinPeerBufferSize;
         RunContinuationsInline();
         lock (_gate)
         {
@@ -563,10 +563,10 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         {
             // If the last read filled the buffer, more data was available.
             _expected = 0;
-            var wanted = length < _least ? _least
+            var wanted = length < _minBufferSize ? _minBufferSize
                 : length > LargestRead && _poller is not null ? LargestRead
                 : _last == length ? Math.Min(length * 4, Math.Max(length, LargestRead))
-                : _last < length / 8 ? Math.Max(length / 4, _least)
+                : _last < length / 8 ? Math.Max(length / 4, _minBufferSize)
                 : length;
             if (wanted != length)
             {
@@ -579,7 +579,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
             // and the pool would keep it.
             Move(checked((int)_expected), exact: true);
         }
-        else if (length - _end >= Smallest || (_end < length && _expected > 0 && _expected <= length - _start))
+        else if (length - _end >= MinBufferSize || (_end < length && _expected > 0 && _expected <= length - _start))
         {
             return;
         }

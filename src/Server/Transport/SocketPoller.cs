@@ -12,17 +12,17 @@ namespace GrainKeeper.Silo.Transport;
 /// </summary>
 internal sealed class SocketPoller
 {
-    private const int MostAtOnce = 256;
-    private const int MostTogether = AioContext.Most;
+    private const int MaxEvents = 256;
+    private const int ReceiveBatchSize = AioContext.MaxBatchSize;
 
     // Reads are answered in place by few threads, because more threads hinder each other.
     private static readonly Lazy<SocketPoller[]> All = new(() => [.. Enumerable.Range(0, Math.Clamp(Environment.ProcessorCount / 4, 1, 4)).Select(static _ => new SocketPoller("GK Sockets"))]);
 
-    private static readonly Lazy<SocketPoller> OfPeers = new(static () => new SocketPoller("GK Peers", isOfPeers: true));
-    private static readonly Lazy<SocketPoller> OfSenders = new(static () => new SocketPoller("GK Senders", forWriting: true));
+    private static readonly Lazy<SocketPoller> PeerPoller = new(static () => new SocketPoller("GK Peers", isForPeers: true));
+    private static readonly Lazy<SocketPoller> SenderPoller = new(static () => new SocketPoller("GK Senders", forWriting: true));
 
     /// <summary>If a wait is shorter than this, the thread has not slept, and the data had already arrived before.</summary>
-    private static readonly TimeSpan AtOnce = TimeSpan.FromMicroseconds(5);
+    private static readonly TimeSpan MinSleepTime = TimeSpan.FromMicroseconds(5);
 
     private static int _last;
 
@@ -31,16 +31,16 @@ internal sealed class SocketPoller
 
     private readonly ConcurrentDictionary<long, IPollHandler> _polled = new();
     private readonly Epoll _epoll = new();
-    private readonly bool _isOfPeers;
+    private readonly bool _isForPeers;
     private readonly bool _forWriting;
     private readonly StandbyThreadLoop _standbyThreadLoop;
     private readonly ReceiveBatch? _batch;
-    private readonly IPollHandler?[] _ready = new IPollHandler?[MostTogether];
+    private readonly IPollHandler?[] _ready = new IPollHandler?[ReceiveBatchSize];
     private long _lastKey;
 
-    private SocketPoller(string name, bool isOfPeers = false, bool forWriting = false)
+    private SocketPoller(string name, bool isForPeers = false, bool forWriting = false)
     {
-        _isOfPeers = isOfPeers;
+        _isForPeers = isForPeers;
         _forWriting = forWriting;
         _batch = forWriting ? null : ReceiveBatch.TryMake();
         _standbyThreadLoop = new StandbyThreadLoop(name, Run);
@@ -51,10 +51,10 @@ internal sealed class SocketPoller
     /// The poller for connections to other servers. It is separate, because messages of peers are processed on its thread, and clients must
     /// not wait for this.
     /// </summary>
-    public static SocketPoller Peers => OfPeers.Value;
+    public static SocketPoller Peers => PeerPoller.Value;
 
     /// <summary>The poller that waits until full sockets are writable.</summary>
-    public static SocketPoller Senders => OfSenders.Value;
+    public static SocketPoller Senders => SenderPoller.Value;
 
     /// <summary>Whether the system supports polling.</summary>
     public static bool IsSupported => OperatingSystem.IsLinux();
@@ -83,10 +83,10 @@ internal sealed class SocketPoller
     /// <summary>Runs until a disk operation has blocked this thread, and the standby thread has taken over.</summary>
     private void Run()
     {
-        var keys = new long[MostAtOnce];
+        var keys = new long[MaxEvents];
 
         // The threads for peers are excluded, because writes wait for their messages.
-        var batchSchedulingPolicy = _isOfPeers || _forWriting ? null : _batchSchedulingPolicy ??= new BatchSchedulingPolicy(new LinuxThreadScheduling());
+        var batchSchedulingPolicy = _isForPeers || _forWriting ? null : _batchSchedulingPolicy ??= new BatchSchedulingPolicy(new LinuxThreadScheduling());
         var busyPollingPolicy = batchSchedulingPolicy is null ? null : new BusyPollingPolicy();
         while (true)
         {
@@ -94,13 +94,13 @@ internal sealed class SocketPoller
             var begun = Stopwatch.GetTimestamp();
             var count = DeferredWork.HasWrite ? _epoll.Wait(keys, wait: false) : Wait(keys, pollUntil: busyPollingPolicy is { ShouldPoll: true } ? begun + BusyPollingPolicy.ShortWait : 0);
             var ended = Stopwatch.GetTimestamp();
-            var isBehind = count > 0 && Stopwatch.GetElapsedTime(begun, ended) < AtOnce;
+            var isBehind = count > 0 && Stopwatch.GetElapsedTime(begun, ended) < MinSleepTime;
             busyPollingPolicy?.OnWaitEnded(keys.AsSpan(0, count), ended - begun);
             batchSchedulingPolicy?.Update(Environment.TickCount64);
             DeferredWork.Begin(isBehind, mayWrite: _standbyThreadLoop.HasStandby);
-            for (var i = 0; i < count; i += MostTogether)
+            for (var i = 0; i < count; i += ReceiveBatchSize)
             {
-                Serve(keys.AsSpan(i, Math.Min(count - i, MostTogether)));
+                Serve(keys.AsSpan(i, Math.Min(count - i, ReceiveBatchSize)));
             }
 
             DeferredWork.End();
@@ -174,8 +174,8 @@ internal sealed class ReceiveBatch
     private const int BufferSize = 4 * 1024;
 
     private readonly AioContext _requests;
-    private readonly byte[] _bytes = GC.AllocateUninitializedArray<byte>(AioContext.Most * BufferSize, pinned: true);
-    private readonly SocketInput?[] _inputs = new SocketInput?[AioContext.Most];
+    private readonly byte[] _bytes = GC.AllocateUninitializedArray<byte>(AioContext.MaxBatchSize * BufferSize, pinned: true);
+    private readonly SocketInput?[] _inputs = new SocketInput?[AioContext.MaxBatchSize];
     private int _count;
 
     private ReceiveBatch(AioContext requests) => _requests = requests;
@@ -185,7 +185,7 @@ internal sealed class ReceiveBatch
 
     /// <summary>
     /// Adds an input to the next <see cref="Receive"/>, which must follow soon, because the input is locked until then. A batch has at most
-    /// <see cref="AioContext.Most"/> inputs.
+    /// <see cref="AioContext.MaxBatchSize"/> inputs.
     /// </summary>
     public void Add(SocketInput input)
     {

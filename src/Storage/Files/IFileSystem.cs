@@ -41,7 +41,7 @@ internal interface IFileSystem
 /// <summary>Helper methods for <see cref="IFileSystem"/>.</summary>
 internal static class FileSystemExtensions
 {
-    private const int ErasedAtOnce = 4 * 1024 * 1024;
+    private const int TruncationStep = 4 * 1024 * 1024;
 
     /// <summary>Gives an obsolete file a temporary name, so that the next start removes it: the first step of deleting it. The caller flushes the directory.</summary>
     /// <returns>The new path, for <see cref="Erase"/>.</returns>
@@ -60,7 +60,7 @@ internal static class FileSystemExtensions
     {
         using (var file = files.OpenWrite(path))
         {
-            for (var length = file.Length - ErasedAtOnce; length > 0; length -= ErasedAtOnce)
+            for (var length = file.Length - TruncationStep; length > 0; length -= TruncationStep)
             {
                 file.SetLength(length);
             }

@@ -17,7 +17,7 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
     private const int LongestPause = 20;
 
     /// <summary>A file is preallocated only if the disk has space for this many: the rest of the space is reserved for the log itself.</summary>
-    private const int Room = 3;
+    private const int MinFreeSegments = 3;
 
     private readonly Lock _gate = new();
     private readonly string _path = Path.Combine(directory, FileNames.SpareSegment);
@@ -56,7 +56,7 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
     /// <summary>Prepares a file, unless the disk is low on space. Called after <see cref="TryBegin"/>, by a background thread.</summary>
     public void Prepare(int size)
     {
-        if (files.FreeSpace(directory) < (long)size * Room)
+        if (files.FreeSpace(directory) < (long)size * MinFreeSegments)
         {
             lock (_gate)
             {

@@ -7,7 +7,7 @@ namespace GrainKeeper.Storage.Snapshots;
 internal sealed class PendingSnapshot(IFileSystem files, SnapshotStore store, string directory, Zxid zxid) : IDisposable
 {
     /// <summary>The space to leave for the log, in bytes: a snapshot that fills the disk would stop the server.</summary>
-    private const long LeastFree = 32L << 20;
+    private const long MinFreeBytes = 32L << 20;
 
     /// <summary>The number of bytes between two checks of the free space. Smaller snapshots are always written.</summary>
     private const long Interval = 4L << 20;
@@ -40,9 +40,9 @@ internal sealed class PendingSnapshot(IFileSystem files, SnapshotStore store, st
         if (_unseen >= Interval)
         {
             _unseen = 0;
-            if (files.FreeSpace(directory) < LeastFree)
+            if (files.FreeSpace(directory) < MinFreeBytes)
             {
-                throw new DiskFullException($"the disk of {directory} has less than {LeastFree >> 20} MB left, which the log needs");
+                throw new DiskFullException($"the disk of {directory} has less than {MinFreeBytes >> 20} MB left, which the log needs");
             }
         }
 

@@ -168,7 +168,7 @@ public sealed record ImportReport(Zxid Last, Epoch Epoch, int Nodes, long Replay
 /// </summary>
 internal sealed class InaccessibleNodes
 {
-    private const int MostNames = 5;
+    private const int MaxNames = 5;
     private const Permissions Changes = Permissions.Create | Permissions.Delete | Permissions.Write | Permissions.Admin;
     private const string Administrator = "set DigestAuthenticationProvider.superDigest and change their ACLs as that user";
 
@@ -204,7 +204,7 @@ internal sealed class InaccessibleNodes
         var (count, first, names) = _byScheme.TryGetValue(scheme, out var known) ? known : (0, path, new SortedSet<string>(StringComparer.Ordinal));
         foreach (ref readonly var entry in acl.Entries)
         {
-            if (entry.Scheme == scheme && names.Count <= MostNames)
+            if (entry.Scheme == scheme && names.Count <= MaxNames)
             {
                 names.Add(entry.Id);
             }
@@ -216,7 +216,7 @@ internal sealed class InaccessibleNodes
     /// <summary>Returns a warning with the remedy for each scheme.</summary>
     public IEnumerable<string> Warnings() => _byScheme.Select(s => string.Create(
         CultureInfo.InvariantCulture,
-        $"{(s.Value.Count == 1 ? s.Value.First : $"{s.Value.Count} nodes, {s.Value.First} the first,")} can be changed only by {s.Key}:{string.Join($", {s.Key}:", s.Value.Names.Take(MostNames))}{(s.Value.Names.Count > MostNames ? " and others" : string.Empty)}. {WayOf(s.Key)}"));
+        $"{(s.Value.Count == 1 ? s.Value.First : $"{s.Value.Count} nodes, {s.Value.First} the first,")} can be changed only by {s.Key}:{string.Join($", {s.Key}:", s.Value.Names.Take(MaxNames))}{(s.Value.Names.Count > MaxNames ? " and others" : string.Empty)}. {WayOf(s.Key)}"));
 
     private static string WayOf(string scheme) => scheme switch
     {

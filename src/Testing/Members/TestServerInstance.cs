@@ -163,7 +163,7 @@ internal sealed class TestServerInstance : IAsyncDisposable
 /// <summary>Keeps the last lines of a server's log.</summary>
 internal sealed class LogTail : ILoggerProvider
 {
-    private const int MostLines = 40;
+    private const int MaxLines = 40;
     private readonly Queue<string> _lines = new();
 
     public ILogger CreateLogger(string categoryName) => new TailLogger(_lines);
@@ -199,7 +199,7 @@ internal sealed class LogTail : ILoggerProvider
             lock (lines)
             {
                 lines.Enqueue(line);
-                if (lines.Count > MostLines)
+                if (lines.Count > MaxLines)
                 {
                     lines.Dequeue();
                 }

@@ -6,7 +6,7 @@ namespace GrainKeeper.Testing.Members;
 /// <summary>Advances the time for everything that expires in the trees of a test's servers.</summary>
 internal static class TestTimeExtensions
 {
-    private const int MostSessions = 100_000;
+    private const int MaxSessions = 100_000;
 
     /// <summary>Ends a session as if its client had been silent for too long, and waits until its nodes are deleted.</summary>
     public static async Task ExpireAsync(this TestServers servers, long session, CancellationToken cancellationToken)
@@ -72,7 +72,7 @@ internal static class TestTimeExtensions
     /// <summary>Returns the sessions of disconnected clients that expire after this time without contact.</summary>
     private static async Task<long[]> FindAbsentAsync(this TestServers servers, string tree, long milliseconds)
     {
-        var pages = await Task.WhenAll(servers.Replicas(tree).Select(r => r.InspectAsync(core => core.Queries.ListSessions(Credentials.Server, long.MinValue, MostSessions, 0)))).ConfigureAwait(false);
+        var pages = await Task.WhenAll(servers.Replicas(tree).Select(r => r.InspectAsync(core => core.Queries.ListSessions(Credentials.Server, long.MinValue, MaxSessions, 0)))).ConfigureAwait(false);
         var old = pages.SelectMany(p => p?.Sessions ?? []).Where(s => s.Timeout <= milliseconds).Select(s => s.Id).Distinct().ToArray();
         var connected = await Task.WhenAll(servers.Replicas(tree).Select(r => r.InspectAsync(core => core.Queries.ListClients(Credentials.Server, old, 0)))).ConfigureAwait(false);
         return [.. old.Except(connected.SelectMany(c => c ?? []).Select(c => c.Session))];

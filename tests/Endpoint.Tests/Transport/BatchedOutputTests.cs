@@ -24,16 +24,16 @@ public sealed class BatchedOutputTests : IAsyncLifetime
     [Fact]
     public async Task First_flush_sends_all_batched_messages_to_their_own_connections()
     {
-        await OpenAsync(SendBatch.Most + 6);
+        await OpenAsync(SendBatch.MaxBatchSize + 6);
         for (var round = 0; round < 3; round++)
         {
             var messages = _pairs.Select((_, i) => Message(i + round, 100 + (i * 7))).ToArray();
             GatherAll(messages);
             Assert.True(Flush(_pairs[0]).IsCompletedSuccessfully);
-            Assert.True(SpinWait.SpinUntil(() => _pairs.Take(SendBatch.Most).Select(p => p.Peer.Available).SequenceEqual(messages.Take(SendBatch.Most).Select(m => m.Length)), Limit));
+            Assert.True(SpinWait.SpinUntil(() => _pairs.Take(SendBatch.MaxBatchSize).Select(p => p.Peer.Available).SequenceEqual(messages.Take(SendBatch.MaxBatchSize).Select(m => m.Length)), Limit));
 
             // The batch was full.
-            Assert.Equal(0, _pairs[SendBatch.Most].Peer.Available);
+            Assert.Equal(0, _pairs[SendBatch.MaxBatchSize].Peer.Available);
             _pairs.ForEach(p => _ = Flush(p));
             for (var i = 0; i < _pairs.Count; i++)
             {

@@ -46,7 +46,7 @@ public sealed class DirectListenerTests : IDisposable
         Assert.Equal(DirectListenerFactory.KeepAliveTime, accepted.GetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveTime));
         var mostUnsent = new byte[sizeof(int)];
         accepted.GetRawSocketOption(DirectListenerFactory.Tcp, DirectListenerFactory.NotSentLowWater, mostUnsent);
-        Assert.Equal(DirectListenerFactory.MostUnsent, BitConverter.ToInt32(mostUnsent));
+        Assert.Equal(DirectListenerFactory.MaxUnsentBytes, BitConverter.ToInt32(mostUnsent));
     }
 
     [Theory]
@@ -63,7 +63,7 @@ public sealed class DirectListenerTests : IDisposable
         await connection.Transport.Output.WriteAsync(new byte[] { 5 }, _timeout.Token);
         var error = await Record.ExceptionAsync(() => connection.Transport.Input.ReadAsync(_timeout.Token).AsTask());
         Assert.IsNotType<OperationCanceledException>(error);
-        Assert.InRange(Environment.TickCount64 - began, DirectListenerFactory.MostUnanswered - 1_000, 5 * DirectListenerFactory.MostUnanswered);
+        Assert.InRange(Environment.TickCount64 - began, DirectListenerFactory.AcknowledgementTimeout - 1_000, 5 * DirectListenerFactory.AcknowledgementTimeout);
     }
 
     [Fact]

@@ -95,7 +95,7 @@ public sealed class PollerTests
     public async Task Poller_delivers_data_of_many_sockets_after_being_blocked()
     {
         var sockets = new List<ConnectedSockets>();
-        for (var i = 0; i < AioContext.Most + 10; i++)
+        for (var i = 0; i < AioContext.MaxBatchSize + 10; i++)
         {
             sockets.Add(await ConnectedSockets.OpenAsync());
         }

@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Administration;
 /// <summary>Administrative operations on an ensemble's trees. They require the permission to change the server list, and use the identities that the session has authenticated.</summary>
 public sealed class EnsembleAdministration
 {
-    private const int MostMoves = 5;
+    private const int MaxMoves = 5;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(10);
     private readonly GrainKeeperClientOptions _options;
     private readonly IRpcClientPool _servers;
@@ -39,7 +39,7 @@ public sealed class EnsembleAdministration
                 return next;
             }
 
-            if (answer.Leader is not { } leader || leader == server || moves == MostMoves)
+            if (answer.Leader is not { } leader || leader == server || moves == MaxMoves)
             {
                 throw new GrainKeeperException(ErrorCode.SystemError, $"the leadership of tree '{tree}' was not transferred: {answer.Reason}");
             }

@@ -11,8 +11,8 @@ namespace GrainKeeper.Client.Administration;
 /// <summary>Manages one ensemble of a pair. Needs no session, because a standby refuses sessions. Keeps a connection to one server until it is disposed of. Safe for any thread.</summary>
 internal sealed class StandbyClient : IAsyncDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(15);
-    private static readonly TimeSpan ReportPatience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(15);
+    private static readonly TimeSpan ReportTimeout = TimeSpan.FromSeconds(3);
     private readonly GrainKeeperClientOptions _options;
     private readonly RpcClientPool _servers;
     private readonly TransactionProof[] _proofs;
@@ -38,11 +38,11 @@ internal sealed class StandbyClient : IAsyncDisposable
         {
             try
             {
-                return new ServerStandbyReport(server, await AskAsync(access, server.Id, new StandbyRequest(), ReportPatience, cancellationToken).ConfigureAwait(false), null);
+                return new ServerStandbyReport(server, await AskAsync(access, server.Id, new StandbyRequest(), ReportTimeout, cancellationToken).ConfigureAwait(false), null);
             }
             catch (Exception e) when (e is TimeoutException or ServerConnectionException)
             {
-                return new ServerStandbyReport(server, null, e is TimeoutException ? $"no answer within {ReportPatience.TotalSeconds:0} s" : e.Message);
+                return new ServerStandbyReport(server, null, e is TimeoutException ? $"no answer within {ReportTimeout.TotalSeconds:0} s" : e.Message);
             }
         })).ConfigureAwait(false);
     }
@@ -56,12 +56,12 @@ internal sealed class StandbyClient : IAsyncDisposable
         await using var accessEnd = access.ConfigureAwait(false);
         try
         {
-            var report = await AskAsync(access, server, request with { Proofs = _proofs }, Patience, cancellationToken).ConfigureAwait(false);
+            var report = await AskAsync(access, server, request with { Proofs = _proofs }, CommandTimeout, cancellationToken).ConfigureAwait(false);
             return report.Refusal.Length == 0 ? report : throw new GrainKeeperException(ErrorCode.SystemError, report.Refusal);
         }
         catch (TimeoutException)
         {
-            throw new OperationTimeoutException($"server {server} did not answer within {Patience.TotalSeconds:0} s: the operation may or may not have been carried out");
+            throw new OperationTimeoutException($"server {server} did not answer within {CommandTimeout.TotalSeconds:0} s: the operation may or may not have been carried out");
         }
         catch (ServerConnectionException e)
         {
@@ -73,7 +73,7 @@ internal sealed class StandbyClient : IAsyncDisposable
     public async Task<int?> FindServerAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        limit.CancelAfter(ReportPatience);
+        limit.CancelAfter(ReportTimeout);
         try
         {
             var connection = await new ServerDialer(_options).OpenRpcClientAsync(endpoint, limit.Token).ConfigureAwait(false);
@@ -89,8 +89,8 @@ internal sealed class StandbyClient : IAsyncDisposable
     /// <inheritdoc/>
     public async ValueTask DisposeAsync() => await _servers.CloseAsync().ConfigureAwait(false);
 
-    private static async Task<StandbyReport> AskAsync(IRpcClientLease access, int server, StandbyRequest request, TimeSpan patience, CancellationToken cancellationToken) =>
-        StandbyReport.Decode(await access.CallAdministrationAsync(server, TreeName.Root, a => a.ManageStandby(request.Encode()), patience, cancellationToken).ConfigureAwait(false));
+    private static async Task<StandbyReport> AskAsync(IRpcClientLease access, int server, StandbyRequest request, TimeSpan timeout, CancellationToken cancellationToken) =>
+        StandbyReport.Decode(await access.CallAdministrationAsync(server, TreeName.Root, a => a.ManageStandby(request.Encode()), timeout, cancellationToken).ConfigureAwait(false));
 }
 
 /// <summary>A server's report, or why there is none.</summary>

@@ -14,7 +14,7 @@ namespace GrainKeeper.Client.Bulk;
 internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions options, IProgress<BulkLoadProgress>? progress)
 {
     private const int BytesBeside = 64;
-    private const int MostRepairs = 5;
+    private const int MaxRepairs = 5;
     private readonly Queue<(List<BulkNode> Nodes, Task<MultiResult> Done)> _inFlight = new();
     private readonly ExistingNodeResolver _existing = new(client, options.Existing);
     private readonly CallerScheduler _caller = CallerScheduler.Capture();
@@ -163,7 +163,7 @@ internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions optio
             var error = result.Results[result.FailedAt].Error;
             var node = left[result.FailedAt];
             var mayPass = error == ErrorCode.NodeExists ? options.Existing != ExistingNodes.Fail : error == ErrorCode.NoNode && repairs == 0;
-            if (!mayPass || repairs == MostRepairs)
+            if (!mayPass || repairs == MaxRepairs)
             {
                 throw Failure(
                     error == ErrorCode.NoNode

@@ -8,7 +8,7 @@ namespace GrainKeeper.Client.Connections;
 internal static class EndpointResolver
 {
     /// <summary>The maximum number of hosts in the address cache: more than any ensemble has.</summary>
-    private const int Most = 1_000;
+    private const int MaxCachedHosts = 1_000;
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
     private static readonly ConcurrentDictionary<string, HostLookup> Lookups = new(StringComparer.OrdinalIgnoreCase);
@@ -22,7 +22,7 @@ internal static class EndpointResolver
             return [new IPEndPoint(known, endpoint.Port)];
         }
 
-        if (Lookups.Count >= Most)
+        if (Lookups.Count >= MaxCachedHosts)
         {
             Lookups.Clear();
         }

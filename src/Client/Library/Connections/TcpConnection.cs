@@ -6,12 +6,12 @@ namespace GrainKeeper.Client.Connections;
 /// <summary>A connection over a socket, with or without TLS.</summary>
 internal sealed class TcpConnection : IServerConnection
 {
-    private static readonly TimeSpan LookEvery = TimeSpan.FromSeconds(0.5);
+    private static readonly TimeSpan LivenessInterval = TimeSpan.FromSeconds(0.5);
 
     private readonly Socket _socket;
     private readonly Stream _stream;
     private readonly FrameReader _input;
-    private readonly Timer? _look;
+    private readonly Timer? _livenessTimer;
     private volatile bool _isLost;
     private long _taken;
 
@@ -25,7 +25,7 @@ internal sealed class TcpConnection : IServerConnection
         _stream = stream;
         _input = input;
         Server = server;
-        _look = TcpLiveness.IsSupported ? new Timer(static c => ((TcpConnection)c!).Look(), this, LookEvery, LookEvery) : null;
+        _livenessTimer = TcpLiveness.IsSupported ? new Timer(static c => ((TcpConnection)c!).CheckLiveness(), this, LivenessInterval, LivenessInterval) : null;
     }
 
     public int Server { get; }
@@ -73,9 +73,9 @@ internal sealed class TcpConnection : IServerConnection
 
     public async ValueTask DisposeAsync()
     {
-        if (_look is not null)
+        if (_livenessTimer is not null)
         {
-            await _look.DisposeAsync().ConfigureAwait(false);
+            await _livenessTimer.DisposeAsync().ConfigureAwait(false);
         }
 
         await _stream.DisposeAsync().ConfigureAwait(false);
@@ -87,7 +87,7 @@ internal sealed class TcpConnection : IServerConnection
         ? new($"the server or its network has failed: it has acknowledged no data for {TcpLiveness.LossTimeout.TotalSeconds:0} s", e)
         : new("the connection is broken: " + ServerConnectionException.OneLine((e.InnerException ?? e).Message), e);
 
-    private void Look()
+    private void CheckLiveness()
     {
         try
         {
@@ -100,7 +100,7 @@ internal sealed class TcpConnection : IServerConnection
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
             // The connection has ended in another way, which the receiver learns from its read; or this system does not provide the information.
-            _look?.Dispose();
+            _livenessTimer?.Dispose();
         }
     }
 }

@@ -59,7 +59,7 @@ internal sealed partial class ClientSession
         var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         while (!_callbacks.TryAdd(done.SetResult))
         {
-            await PauseAsync(ShortestRest).ConfigureAwait(false);
+            await PauseAsync(MinReconnectPause).ConfigureAwait(false);
         }
 
         await done.Task.WaitAsync(_stop.Token).ConfigureAwait(false);

@@ -19,9 +19,9 @@ namespace GrainKeeper.Client.Sessions;
 /// </summary>
 internal sealed partial class ClientSession : IAsyncDisposable
 {
-    private const int MostInVain = 10;
-    private static readonly TimeSpan ShortestRest = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan LongestRest = TimeSpan.FromMilliseconds(500);
+    private const int MaxConnectionsWithoutAnswer = 10;
+    private static readonly TimeSpan MinReconnectPause = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan MaxReconnectPause = TimeSpan.FromMilliseconds(500);
 
     private readonly GrainKeeperClientOptions _options;
     private readonly SessionConnector _connector;
@@ -316,15 +316,15 @@ internal sealed partial class ClientSession : IAsyncDisposable
         }
 
         FailOverdue();
-        if (_connectionsWithoutAnswer >= MostInVain && _requests.IsOverdue(_options.QueueTimeout))
+        if (_connectionsWithoutAnswer >= MaxConnectionsWithoutAnswer && _requests.IsOverdue(_options.QueueTimeout))
         {
             throw GrainKeeperException.WithMessage(
                 ErrorCode.ConnectionLoss,
                 $"{_connectionsWithoutAnswer} connections in a row broke before any answer arrived, the last one because of {reason}: the client abandons the session. Is a request larger than the servers' jute.maxbuffer, or does an answer take longer than the session timeout allows?");
         }
 
-        var pause = ShortestRest * Math.Pow(2, Math.Min(_connectionsWithoutAnswer - 2, 5));
-        await Task.Delay(pause < LongestRest ? pause : LongestRest, _options.TimeProvider, _stop.Token).ConfigureAwait(false);
+        var pause = MinReconnectPause * Math.Pow(2, Math.Min(_connectionsWithoutAnswer - 2, 5));
+        await Task.Delay(pause < MaxReconnectPause ? pause : MaxReconnectPause, _options.TimeProvider, _stop.Token).ConfigureAwait(false);
     }
 
     private void Renew(UnknownSessionException reason)
@@ -519,9 +519,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
             _callbacks.TryAdd(() => changed(state));
         }
 
-        if (StateChanged is { } heard)
+        if (StateChanged is { } stateChanged)
         {
-            _callbacks.TryAdd(() => heard(state));
+            _callbacks.TryAdd(() => stateChanged(state));
         }
     }
 

@@ -367,20 +367,20 @@ internal sealed class RequestQueue(int capacity, TimeSpan longestDelay, TimeProv
 /// </summary>
 internal sealed class WriteWindow
 {
-    private int _most;
+    private int _replyCacheSize;
     private int _writes;
     private long _bytes;
     private int _last;
 
     /// <summary>Whether the servers store answers for this session: its writes are numbered, and can be resent.</summary>
-    internal bool HasReplyCache => _most > 0;
+    internal bool HasReplyCache => _replyCacheSize > 0;
 
     /// <summary>Starts a new session, for which the servers store this many answers; 0 for none.</summary>
-    internal void StartSession(int most) => (_most, _last) = (most, 0);
+    internal void StartSession(int replyCacheSize) => (_replyCacheSize, _last) = (replyCacheSize, 0);
 
     /// <summary>Whether the request may be sent now.</summary>
     internal bool CanSend(PendingRequest request) =>
-        !HasReplyCache || !request.IsWrite || _writes == 0 || (_writes < _most && _bytes + request.MaxReplySize <= ReplyCache.MaxSessionBytes);
+        !HasReplyCache || !request.IsWrite || _writes == 0 || (_writes < _replyCacheSize && _bytes + request.MaxReplySize <= ReplyCache.MaxSessionBytes);
 
     /// <summary>Assigns a number to a write that has none yet, and counts it as in flight.</summary>
     internal void Send(PendingRequest request)

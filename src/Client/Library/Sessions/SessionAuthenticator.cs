@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Sessions;
 internal sealed class SessionAuthenticator
 {
     /// <summary>The maximum number of identities, more than any client needs. Without it a client that adds one with every request would grow without limit.</summary>
-    private const int Most = 100;
+    private const int MaxIdentities = 100;
 
     private readonly Lock _lock = new();
     private readonly List<AuthData> _authData = [];
@@ -28,9 +28,9 @@ internal sealed class SessionAuthenticator
                 return Task.FromException(_closed);
             }
 
-            if (_authData.Count == Most)
+            if (_authData.Count == MaxIdentities)
             {
-                return Task.FromException(GrainKeeperException.WithMessage(ErrorCode.Throttled, $"a session can authenticate at most {Most} identities"));
+                return Task.FromException(GrainKeeperException.WithMessage(ErrorCode.Throttled, $"a session can authenticate at most {MaxIdentities} identities"));
             }
 
             var body = new ArrayBufferWriter<byte>();

@@ -163,7 +163,7 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
 /// <summary>Divides watches into groups that share requests of limited size. A watch that accepts events only when it has capacity gets requests of its own, so that no watch delays another.</summary>
 internal static class WatchBatcher
 {
-    private const int MostBytes = 128 * 1024;
+    private const int MaxBytes = 128 * 1024;
 
     internal static IEnumerable<IReadOnlyList<PersistentWatch>> Of(IReadOnlyList<PersistentWatch> watches)
     {
@@ -178,7 +178,7 @@ internal static class WatchBatcher
             }
 
             var size = Encoding.UTF8.GetByteCount(watch.Path) + sizeof(int);
-            if (group.Count > 0 && bytes + size > MostBytes)
+            if (group.Count > 0 && bytes + size > MaxBytes)
             {
                 yield return group;
                 group = [];
@@ -199,7 +199,7 @@ internal static class WatchBatcher
 /// <summary>Sets the session's one-time watches on a new connection (setWatches), in requests of limited size.</summary>
 internal static class WatchRestorer
 {
-    private const int MostBytes = 128 * 1024;
+    private const int MaxBytes = 128 * 1024;
 
     private static readonly ClientWatchKind[] Slots = [ClientWatchKind.Data, ClientWatchKind.Exist, ClientWatchKind.Child];
 
@@ -212,7 +212,7 @@ internal static class WatchRestorer
             foreach (var path in watches.Paths(slot))
             {
                 var onServer = chroot.ToServer(path);
-                if (bytes > 0 && bytes + onServer.Length > MostBytes)
+                if (bytes > 0 && bytes + onServer.Length > MaxBytes)
                 {
                     Flush(frames, lists, lastZxid);
                     bytes = 0;

@@ -14,7 +14,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
     /// <summary>No new transaction may begin while this many records wait for a change.</summary>
     public const int MaxPending = 10_000;
 
-    private const int ChangesAtOnce = 100;
+    private const int ChangeBatchSize = 100;
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
     private readonly Lock _lock = new();
     private readonly Dictionary<string, RecordChange> _pending = new(StringComparer.Ordinal);
@@ -90,7 +90,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
                     other = await client.ReopenAsync(_disposing.Token).ConfigureAwait(false);
                 }
 
-                foreach (var some in pending.Chunk(ChangesAtOnce))
+                foreach (var some in pending.Chunk(ChangeBatchSize))
                 {
                     failure = (await Task.WhenAll(some.Select(p => ChangeAsync(other, p.Key, p.Value))).ConfigureAwait(false)).FirstOrDefault(f => f is not null) ?? failure;
                 }

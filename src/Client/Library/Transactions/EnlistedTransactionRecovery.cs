@@ -34,7 +34,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     // A transaction of another tree or application that is prepared for longer than this was probably forgotten, and is logged.
     private static readonly TimeSpan ForgottenAge = TimeSpan.FromMinutes(5);
     private const int MaxNames = 5;
-    private const int DeletionsAtOnce = 100;
+    private const int DeleteBatchSize = 100;
 
     private readonly EnlistedTransactionStore _store = new(client);
 
@@ -154,7 +154,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var latest = all.Select(t => t.Changed).DefaultIfEmpty().Max();
         var outdated = finished.Where(t => t.State == EnlistedTransactionState.Aborted || latest - t.Changed > RecordLifetime
             || (_finished.TryGetValue(t.Id, out var known) && _time.GetElapsedTime(known.Since) > OutcomeLifetime));
-        foreach (var some in outdated.Chunk(DeletionsAtOnce))
+        foreach (var some in outdated.Chunk(DeleteBatchSize))
         {
             await Task.WhenAll(some.Select(t => _store.DeleteAsync(t.Id, t.Version, cancellationToken))).ConfigureAwait(false);
             foreach (var transaction in some)

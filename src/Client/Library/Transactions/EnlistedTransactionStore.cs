@@ -29,7 +29,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     private const int MaxAttempts = 10;
 
     // A record has at most 32 KiB, and one answer 16 MiB.
-    private const int ReadsAtOnce = 500;
+    private const int ReadBatchSize = 500;
 
     private RecordRoot? _root;
 
@@ -169,7 +169,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     public async Task<Dictionary<string, EnlistedTransaction>> ReadAsync(IEnumerable<string> ids, ReadConsistency consistency, CancellationToken cancellationToken)
     {
         var found = new Dictionary<string, EnlistedTransaction>(StringComparer.Ordinal);
-        foreach (var some in ids.Chunk(ReadsAtOnce))
+        foreach (var some in ids.Chunk(ReadBatchSize))
         {
             var read = await client.ReadManyAsync([.. some.SelectMany(id => new[] { new TreeRead.Data(PathOf(id)), new TreeRead.Data($"{PathOf(id)}/{Owner}") })], consistency, cancellationToken).ConfigureAwait(false);
             for (var i = 0; i < some.Length; i++)
@@ -210,7 +210,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             ChildrenPage page;
             try
             {
-                page = await client.GetChildrenPageAsync(Root, after, ReadsAtOnce, null, cancellationToken).ConfigureAwait(false);
+                page = await client.GetChildrenPageAsync(Root, after, ReadBatchSize, null, cancellationToken).ConfigureAwait(false);
             }
             catch (NoNodeException)
             {

@@ -19,12 +19,12 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     private static readonly TimeSpan LongestConnect = TimeSpan.FromSeconds(3);
 
     /// <summary>The timeout for asking the connected server for the leader. The server answers without waiting, so one that exceeds this hangs or is disconnected.</summary>
-    private static readonly TimeSpan LookTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan LeaderQueryTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>After how many milliseconds without an answer to the call, and how often after that, the client asks for the leader.</summary>
-    private const int ShortestLook = 250;
+    private const int MinLeaderPollInterval = 250;
 
-    private const int LongestLook = 1_000;
+    private const int MaxLeaderPollInterval = 1_000;
     private const int ShortestPause = 20;
     private const int LongestPause = 1_000;
 
@@ -37,7 +37,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     private long? _failingSince;
     private long? _leaderlessSince;
     private bool _isSent;
-    private bool _retriesAtOnce;
+    private bool _retriesImmediately;
 
     /// <summary>Whether a call may have reached the server although no answer arrived.</summary>
     public bool HasUnknownOutcome { get; private set; }
@@ -135,7 +135,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         {
             // During a change of leaders two servers may name each other. The client follows only the first hint at once.
             (_leader, _leaderlessSince) = (leader, null);
-            (_retriesAtOnce, _isSent) = (!_isSent, true);
+            (_retriesImmediately, _isSent) = (!_isSent, true);
         }
         else if (answer.Status == TransactionStatus.NotLeader)
         {
@@ -157,7 +157,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         while (true)
         {
             // Many calls may wait for a long time, for example for locks, so the interval grows.
-            var pause = Math.Clamp((Environment.TickCount64 - begun) / 4, ShortestLook, LongestLook);
+            var pause = Math.Clamp((Environment.TickCount64 - begun) / 4, MinLeaderPollInterval, MaxLeaderPollInterval);
             using var answered = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
             if (await Task.WhenAny(called, Task.Delay(TimeSpan.FromMilliseconds(pause), answered.Token)).ConfigureAwait(false) == called)
             {
@@ -170,7 +170,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
             try
             {
                 // A server that does not lead the tree names the leader, whichever transaction the query is for.
-                seen = await access.CallCoordinatorAsync(access.Info.Server, tree, g => g.QueryTransaction(TransactionQuery.Of($"{tree}:1:1"), 0), LookTimeout, cancellationToken).ConfigureAwait(false);
+                seen = await access.CallCoordinatorAsync(access.Info.Server, tree, g => g.QueryTransaction(TransactionQuery.Of($"{tree}:1:1"), 0), LeaderQueryTimeout, cancellationToken).ConfigureAwait(false);
             }
             catch (Exception e) when (e is ServerConnectionException or TimeoutException)
             {
@@ -214,9 +214,9 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     // The pauses grow with the total wait: a caller learns of the end of an outage at most a tenth later, and many clients do not overload servers that are recovering.
     private async Task PauseAsync(CancellationToken cancellationToken)
     {
-        if (_retriesAtOnce)
+        if (_retriesImmediately)
         {
-            _retriesAtOnce = false;
+            _retriesImmediately = false;
             return;
         }
 

@@ -14,7 +14,7 @@ public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions option
     : CoordinatorStateMachine(id, TransactionRole.Coordinator, options, mayBegin)
 {
     private readonly HashSet<ParticipantId> _preCommitted = [];
-    private readonly HashSet<ParticipantId> _startedAgain = [];
+    private readonly HashSet<ParticipantId> _restarted = [];
     private readonly Dictionary<ParticipantId, TransactionMessage.StateReport> _reports = [];
     private int _inquiries;
     private long _inquiringSince;
@@ -74,7 +74,7 @@ public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions option
                 break;
             case TransactionMessage.Inquiry when from.Kind == TransactionRoleKind.Participant:
                 // Only a participant that has restarted sends this. It acknowledges no PreCommit and does not decide by timeout, so it is considered dead.
-                _startedAgain.Add(from.Participant);
+                _restarted.Add(from.Participant);
                 Answer(from);
                 CommitWhenPreCommitted();
                 break;
@@ -162,7 +162,7 @@ public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions option
 
     private void CommitWhenPreCommitted()
     {
-        if (State == CoordinatorState.PreCommitting && Descriptor!.Participants.All(p => _preCommitted.Contains(p) || _startedAgain.Contains(p)))
+        if (State == CoordinatorState.PreCommitting && Descriptor!.Participants.All(p => _preCommitted.Contains(p) || _restarted.Contains(p)))
         {
             ForceCommit();
         }

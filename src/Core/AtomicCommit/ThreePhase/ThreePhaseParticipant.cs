@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.AtomicCommit.ThreePhase;
 public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
 {
     private TransactionRole? _preCommitFrom;
-    private bool _coordinatorIsGone;
+    private bool _isCoordinatorLost;
     private bool _done;
     private bool _decidedAlone;
     private int _repetitions;
@@ -206,7 +206,7 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
         {
             Note("ignored: PreCommit, because this participant has restarted");
         }
-        else if (_coordinatorIsGone && from.Kind == TransactionRoleKind.Coordinator)
+        else if (_isCoordinatorLost && from.Kind == TransactionRoleKind.Coordinator)
         {
             Note("ignored: PreCommit of a coordinator that has restarted since");
         }
@@ -229,7 +229,7 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
     private void OnStateRequest(TransactionRole from)
     {
         // A coordinator that sends this request without a decision has restarted.
-        _coordinatorIsGone |= from.Kind == TransactionRoleKind.Coordinator;
+        _isCoordinatorLost |= from.Kind == TransactionRoleKind.Coordinator;
         if (Decision is { } decision)
         {
             Send(from, new TransactionMessage.Decide(decision));

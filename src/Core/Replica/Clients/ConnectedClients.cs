@@ -20,11 +20,11 @@ internal sealed class ConnectedClients : IWatchSink
     private const int MaxSpareBuffers = 256;
     private const int MaxSpareBytes = 8 * 1024 * 1024;
 
-    /// <summary>The range of <see cref="MaxEventBytes"/>.</summary>
-    private const int LeastEventBytes = 4 * 1024 * 1024;
-    private const int MostEventBytes = 64 * 1024 * 1024;
+    /// <summary>The range of <see cref="EventBytesLimit"/>.</summary>
+    private const int MinEventBytes = 4 * 1024 * 1024;
+    private const int MaxEventBytes = 64 * 1024 * 1024;
 
-    /// <summary>A client with fewer bytes of events than this is never closed because of its share of <see cref="MaxEventBytes"/>.</summary>
+    /// <summary>A client with fewer bytes of events than this is never closed because of its share of <see cref="EventBytesLimit"/>.</summary>
     private const int MinEventBytesOfClient = 16 * 1024;
     private const int StateConnected = 3;
     private const long NoZxid = -1;
@@ -89,7 +89,7 @@ internal sealed class ConnectedClients : IWatchSink
     }
 
     /// <summary>If the events of one step exceed this size in total, clients with more than their share of it are closed. Until they are sent, they take up to three times as much memory.</summary>
-    private int MaxEventBytes => (int)Math.Clamp(ReplyLimit.Memory, LeastEventBytes, MostEventBytes);
+    private int EventBytesLimit => (int)Math.Clamp(ReplyLimit.Memory, MinEventBytes, MaxEventBytes);
 
     private bool CanResume => Waiting <= _limits.Requests / 4 * 3 && WaitingBytes <= _limits.Bytes / 4 * 3;
 
@@ -453,7 +453,7 @@ internal sealed class ConnectedClients : IWatchSink
         }
 
         // The late events of setWatches are limited by the size of the request. After its reply, the client would not notice that one is missing.
-        if (at.Ordinal != WatchEventPosition.End && _eventBytes > MaxEventBytes && client.Output?.Length > Math.Max(MaxEventBytes / _withOutput.Count, MinEventBytesOfClient))
+        if (at.Ordinal != WatchEventPosition.End && _eventBytes > EventBytesLimit && client.Output?.Length > Math.Max(EventBytesLimit / _withOutput.Count, MinEventBytesOfClient))
         {
             _flooded.Add(client);
             Watches.Mute(watcher);

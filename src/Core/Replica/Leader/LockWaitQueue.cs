@@ -106,19 +106,19 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
     }
 
     /// <summary>Removes the next request that may continue. <see cref="MustWait"/> adds it again if it still needs a locked path.</summary>
-    /// <param name="hasRoom">Whether anything may be proposed. If not, the remaining requests wait for the next retry.</param>
+    /// <param name="canPropose">Whether anything may be proposed. If not, the remaining requests wait for the next retry.</param>
     /// <param name="request">The request.</param>
-    public bool TryResume(bool hasRoom, out QueuedRequest request)
+    public bool TryResume(bool canPropose, out QueuedRequest request)
     {
         while (_next < _retried.Count)
         {
             request = _retried[_next++];
-            if (hasRoom && (request.Origin is null || !_ofSession.ContainsKey(request.Request.SessionId)))
+            if (canPropose && (request.Origin is null || !_ofSession.ContainsKey(request.Request.SessionId)))
             {
                 return true;
             }
 
-            MustRetry |= !hasRoom;
+            MustRetry |= !canPropose;
             Keep(request);
         }
 

@@ -59,9 +59,9 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     private const int CatchUpTime = 20;
 
     private readonly ThinkTimeEstimator _thinkTime = new();
-    private readonly Deque<(Zxid Last, int Count, bool HadRoom)> _rounds = new();
+    private readonly Deque<(Zxid Last, int Count, bool WasQueueEmpty)> _rounds = new();
     private bool _moreFollows;
-    private bool _isTurnOfSlowest;
+    private bool _isCatchUpPeriod;
     private bool _isUrgent;
     private long _gatheringSince;
     private long _groupWaitSince;
@@ -112,7 +112,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// Under load a slow server falls behind the others, until it is useless to its clients. So while one is far behind, the leader proposes only half of the time. The others then run at the pace of the slow server, but
     /// never below half of their own. The leader does not wait for a server with a hanging disk.
     /// </summary>
-    private bool IsWaitingForSlowest => _isTurnOfSlowest && peer.LargestBacklog(Now) > MaxLag;
+    private bool IsWaitingForSlowest => _isCatchUpPeriod && peer.LargestBacklog(Now) > MaxLag;
 
     /// <summary>Begins a step.</summary>
     /// <param name="now">The time.</param>
@@ -121,7 +121,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     {
         Now = now;
         _moreFollows = moreFollows;
-        _isTurnOfSlowest = (now.Monotonic / CatchUpTime & 1) == 1;
+        _isCatchUpPeriod = (now.Monotonic / CatchUpTime & 1) == 1;
     }
 
     /// <summary>Records that a request has arrived.</summary>
@@ -136,11 +136,11 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         waiting += Gathered;
         while (_rounds.Count > 0 && _rounds[0].Last <= peer.LastCommitted)
         {
-            var (last, count, hadRoom) = _rounds.RemoveFirst();
+            var (last, count, wasQueueEmpty) = _rounds.RemoveFirst();
             _thinkTime.RoundEnded(last, Now.Monotonic);
             var group = count + waiting;
             _groupSize = Math.Min(group, FullBatchSize);
-            _awaited = hadRoom && group >= MinGroupSize && waiting * 100L < group * (long)ReadyPercent && _thinkTime.IsThinkTimeShort ? ((_groupSize * _share) + Whole - 1) / Whole : 0;
+            _awaited = wasQueueEmpty && group >= MinGroupSize && waiting * 100L < group * (long)ReadyPercent && _thinkTime.IsThinkTimeShort ? ((_groupSize * _share) + Whole - 1) / Whole : 0;
             _groupWaitSince = Now.Monotonic;
         }
     }
@@ -188,10 +188,10 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         _isUrgent = false;
         if (_awaited > 0)
         {
-            AdaptShare(count, isOver: Now.Monotonic - _groupWaitSince >= MaxGroupWait);
+            AdaptShare(count, hasTimedOut: Now.Monotonic - _groupWaitSince >= MaxGroupWait);
         }
 
-        _rounds.Add((LastProposed, count, HadRoom: waiting == 0));
+        _rounds.Add((LastProposed, count, WasQueueEmpty: waiting == 0));
         _thinkTime.RoundBegan(LastProposed);
         _awaited = 0;
         return true;
@@ -233,15 +233,15 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// Clients that also read have a varying number of writes pending. When it is lower than in the last round, all writes wait already, and waiting longer has no effect. After that has happened, a round waits only
     /// for a part of the group as large as the one that came then. The part grows again slowly.
     /// </summary>
-    private void AdaptShare(int came, bool isOver)
+    private void AdaptShare(int arrivedCount, bool hasTimedOut)
     {
-        if (came >= _awaited)
+        if (arrivedCount >= _awaited)
         {
             _share = Math.Min(_share + ShareIncrease, Whole);
         }
-        else if (isOver)
+        else if (hasTimedOut)
         {
-            _share = Math.Clamp(came * Whole / _groupSize, MinGroupShare, _share);
+            _share = Math.Clamp(arrivedCount * Whole / _groupSize, MinGroupShare, _share);
         }
     }
 }

@@ -45,5 +45,5 @@ internal sealed class TreesInUse
     public bool CanAddTree { get; private set; } = true;
 
     /// <summary>Replaces the trees.</summary>
-    public void Set(IEnumerable<string> names, bool hasRoom) => (_names, CanAddTree) = (new HashSet<string>(names, StringComparer.Ordinal), hasRoom);
+    public void Set(IEnumerable<string> names, bool canAddTree) => (_names, CanAddTree) = (new HashSet<string>(names, StringComparer.Ordinal), canAddTree);
 }

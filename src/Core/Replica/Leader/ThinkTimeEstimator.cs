@@ -12,22 +12,22 @@ internal sealed class ThinkTimeEstimator
     public const int ShortThinkTime = 5;
 
     /// <summary>The part of <see cref="Scale"/> of the clients that must not pause.</summary>
-    private const int Most = Scale * 3 / 4;
+    private const int MinShortShare = Scale * 3 / 4;
 
     private const int Scale = 1 << 14;
 
     /// <summary>The weight of the past in the moving average is this number minus one, and that of a new sample is one.</summary>
-    private const int Memory = 16;
+    private const int AverageLength = 16;
 
     private long _session;
     private bool _opens;
     private Zxid? _round;
     private long _answered;
     private bool _isAnswered;
-    private int _back = Scale;
+    private int _shortShare = Scale;
 
     /// <summary>Whether most clients write again soon. This is assumed at first.</summary>
-    public bool IsThinkTimeShort => _back >= Most;
+    public bool IsThinkTimeShort => _shortShare >= MinShortShare;
 
     /// <summary>A request has arrived.</summary>
     /// <param name="session">Its session; 0 for the server's own.</param>
@@ -83,9 +83,9 @@ internal sealed class ThinkTimeEstimator
         }
     }
 
-    private void AddSample(bool cameBack)
+    private void AddSample(bool isShort)
     {
-        _back += ((cameBack ? Scale : 0) - _back) / Memory;
+        _shortShare += ((isShort ? Scale : 0) - _shortShare) / AverageLength;
         _session = 0;
         _round = null;
         _isAnswered = false;

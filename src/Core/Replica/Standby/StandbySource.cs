@@ -22,7 +22,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     private const int SliceBytes = 256 * 1024;
 
     /// <summary>Milliseconds after which an unfinished copy of the state is abandoned, and the log is no longer kept for the standby.</summary>
-    private const int Patience = 60_000;
+    private const int CopyTimeout = 60_000;
 
     /// <summary>Milliseconds between two changes of the part of the log that is kept for the standby.</summary>
     private const int KeepInterval = 10_000;
@@ -59,7 +59,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     public bool NeedsNewEpoch { get; private set; }
 
     /// <summary>Monotonic ms at which <see cref="Flush"/> is due.</summary>
-    public long NextDeadline => Math.Min(_waiting.Count == 0 ? long.MaxValue : _waiting[0].Until, _kept is null ? long.MaxValue : LastQuestionAt!.Value + Patience + 1);
+    public long NextDeadline => Math.Min(_waiting.Count == 0 ? long.MaxValue : _waiting[0].Until, _kept is null ? long.MaxValue : LastQuestionAt!.Value + CopyTimeout + 1);
 
     /// <summary>Whether the log was read for this class.</summary>
     public static bool IsOwnRead(ZabInput.LogRead read) => read.RequestId < FirstRead;
@@ -145,8 +145,8 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     /// <param name="effects">Receives the effects.</param>
     public void Flush(long now, bool isHolding, List<Effect> effects)
     {
-        _copy = now - _copyUsedAt > Patience ? null : _copy;
-        if (_kept is not null && now - LastQuestionAt > Patience)
+        _copy = now - _copyUsedAt > CopyTimeout ? null : _copy;
+        if (_kept is not null && now - LastQuestionAt > CopyTimeout)
         {
             Release();
         }

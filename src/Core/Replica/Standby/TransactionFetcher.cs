@@ -13,8 +13,8 @@ internal sealed class TransactionFetcher(int rangeBytes)
     private const int Window = 8;
 
     /// <summary>The limits of the time in ms after which a question is repeated, because the server or its connection may be lost.</summary>
-    private const int MinPatience = 1_000;
-    private const int MaxPatience = 8_000;
+    private const int MinRetryTimeout = 1_000;
+    private const int MaxRetryTimeout = 8_000;
 
     private readonly List<Range> _pending = [];
     private readonly Dictionary<Zxid, IReadOnlyList<Txn>> _early = [];
@@ -36,14 +36,14 @@ internal sealed class TransactionFetcher(int rangeBytes)
             var next = long.MaxValue;
             foreach (var range in _pending)
             {
-                next = Math.Min(next, range.AskedAt + Patience);
+                next = Math.Min(next, range.AskedAt + RetryTimeout);
             }
 
             return next;
         }
     }
 
-    private long Patience => Math.Clamp(_answerTime * 4, MinPatience, MaxPatience);
+    private long RetryTimeout => Math.Clamp(_answerTime * 4, MinRetryTimeout, MaxRetryTimeout);
 
     /// <summary>Returns the ranges to ask for now, in order.</summary>
     /// <param name="last">The last transaction that has arrived.</param>
@@ -54,7 +54,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
         List<Range>? wanted = null;
         foreach (var range in _pending)
         {
-            if (now - range.AskedAt >= Patience)
+            if (now - range.AskedAt >= RetryTimeout)
             {
                 (range.AskedAt, range.Attempts) = (now, range.Attempts + 1);
                 (wanted ??= []).Add(range);
@@ -111,7 +111,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
         if (range.MaxTxns > txns.Count)
         {
             // The answer was limited by its size.
-            _pending.Insert(index, new Range(txns.Count > 0 ? txns[^1].Zxid : range.After, range.MaxTxns - txns.Count) { AskedAt = now - MaxPatience });
+            _pending.Insert(index, new Range(txns.Count > 0 ? txns[^1].Zxid : range.After, range.MaxTxns - txns.Count) { AskedAt = now - MaxRetryTimeout });
         }
 
         var found = new List<Txn>();

@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// <summary>
 /// Writes the records of atomic commit, on the leader: proposes them in order, before the waiting requests of clients, and answers when they are committed. A new one is created for each leadership.
 /// </summary>
-internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState state, ITxnProposer leader, TreeResourceManager part, List<Effect> news)
+internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState state, ITxnProposer leader, TreeResourceManager part, List<Effect> notifications)
 {
     private const int MaxPending = 8_192;
     private const int MaxEntries = 4_096;
@@ -19,16 +19,16 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
     // The approximate size of a prepared record without the redo: its role and the descriptor of the transaction.
     private const int RecordOverhead = 4_096;
     private readonly Deque<TransactionLogRequest> _waiting = new();
-    private readonly Deque<PendingOperation> _underWay = new();
+    private readonly Deque<PendingOperation> _inFlight = new();
     private readonly List<TransactionLogRequest.Read> _behindBarrier = [];
     private readonly ByteBuffer _entry = new();
     private readonly ByteBuffer _payload = new();
-    private long _bytesUnderWay;
+    private long _bytesInFlight;
 
     /// <summary>Accepts a request.</summary>
     public void Take(TransactionLogRequest request)
     {
-        if (_waiting.Count + _underWay.Count >= MaxPending)
+        if (_waiting.Count + _inFlight.Count >= MaxPending)
         {
             Answer(request.Ticket, TransactionLogResult.Refused, $"{MaxPending} atomic commit requests are pending: try again later");
             return;
@@ -51,7 +51,7 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
             Propose();
             foreach (var read in _behindBarrier)
             {
-                _underWay.Add(new PendingOperation(leader.LastProposed, read.Ticket, read.Key, 0));
+                _inFlight.Add(new PendingOperation(leader.LastProposed, read.Ticket, read.Key, 0));
             }
 
             _behindBarrier.Clear();
@@ -64,13 +64,13 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
     /// <summary>Answers the requests that have waited for an applied transaction.</summary>
     public void Applied(Zxid zxid)
     {
-        while (_underWay.Count > 0 && _underWay[0].Zxid <= zxid)
+        while (_inFlight.Count > 0 && _inFlight[0].Zxid <= zxid)
         {
-            var done = _underWay.RemoveFirst();
-            _bytesUnderWay -= done.Bytes;
+            var done = _inFlight.RemoveFirst();
+            _bytesInFlight -= done.Bytes;
             if (done.Read is { } key)
             {
-                news.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.RecordsRead(done.Ticket, state.TransactionRecordTable.Find(key))));
+                notifications.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.RecordsRead(done.Ticket, state.TransactionRecordTable.Find(key))));
             }
             else
             {
@@ -82,10 +82,10 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
     /// <summary>Appends the events of this step.</summary>
     public void Flush(List<Effect> effects)
     {
-        if (news.Count > 0)
+        if (notifications.Count > 0)
         {
-            effects.AddRange(news);
-            news.Clear();
+            effects.AddRange(notifications);
+            notifications.Clear();
         }
     }
 
@@ -93,9 +93,9 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
     public void End(List<Effect> effects)
     {
         part.End("this server no longer leads the tree: ask the new leader");
-        while (_underWay.Count > 0)
+        while (_inFlight.Count > 0)
         {
-            var lost = _underWay.RemoveFirst();
+            var lost = _inFlight.RemoveFirst();
             Answer(
                 lost.Ticket,
                 lost.Read is null ? TransactionLogResult.Unknown : TransactionLogResult.Refused,
@@ -119,7 +119,7 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
                 Write(write);
                 break;
             case TransactionLogRequest.Prepare prepare when Problem(new TransactionRoleKey(prepare.Id, part.Self), prepare.Payload.Length + RecordOverhead) is { } problem:
-                news.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.Prepared(prepare.Ticket, TransactionVote.No(problem), default)));
+                notifications.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.Prepared(prepare.Ticket, TransactionVote.No(problem), default)));
                 break;
             case TransactionLogRequest.Prepare prepare:
                 part.Prepare(prepare);
@@ -135,13 +135,13 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
                 TransactionRecordCodec.EncodeKey(_entry, forget.Key);
                 Begin(OpCode.CommitForget).CommitForget(_entry.Written);
                 Propose();
-                _underWay.Add(new PendingOperation(leader.LastProposed, request.Ticket, null, 0));
+                _inFlight.Add(new PendingOperation(leader.LastProposed, request.Ticket, null, 0));
                 break;
             case TransactionLogRequest.Read { Barrier: true } read:
                 _behindBarrier.Add(read);
                 break;
             case TransactionLogRequest.Read read:
-                _underWay.Add(new PendingOperation(leader.LastProposed, read.Ticket, read.Key, 0));
+                _inFlight.Add(new PendingOperation(leader.LastProposed, read.Ticket, read.Key, 0));
                 break;
             default:
                 throw new InvariantViolationException($"unknown request {request.GetType().Name}");
@@ -168,8 +168,8 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
         }
 
         var cost = TransactionRecordTable.Cost(_entry.Length);
-        _bytesUnderWay += cost;
-        _underWay.Add(new PendingOperation(leader.LastProposed, write.Ticket, null, cost));
+        _bytesInFlight += cost;
+        _inFlight.Add(new PendingOperation(leader.LastProposed, write.Ticket, null, cost));
     }
 
     private void Finish(TransactionLogRequest.Finish finish)
@@ -187,7 +187,7 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
             leader.ProposeChange(payload);
         }
 
-        _underWay.Add(new PendingOperation(leader.LastProposed, finish.Ticket, null, 0));
+        _inFlight.Add(new PendingOperation(leader.LastProposed, finish.Ticket, null, 0));
     }
 
     /// <summary>Returns an error if a record would exceed a limit, or null. A role that has records may use twice the limit of a new one, because a transaction that has begun must be able to end.</summary>
@@ -204,14 +204,14 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
             return $"{key} has {known.Entries.Count} records, at most {MaxEntries}";
         }
 
-        var bytes = state.TransactionRecordTable.Bytes + _bytesUnderWay + TransactionRecordTable.Cost(length);
+        var bytes = state.TransactionRecordTable.Bytes + _bytesInFlight + TransactionRecordTable.Cost(length);
         var capacity = known is null ? options.MaxCommitBytes : options.MaxCommitBytes * 2;
         if (bytes > capacity)
         {
             return $"the records of atomic commit would take {bytes} bytes, at most {capacity}: wait until older transactions are forgotten, or raise transactions.maxRecordBytes on all servers";
         }
 
-        return known is null && state.TransactionRecordTable.RoleCount + _underWay.Count >= options.MaxCommits
+        return known is null && state.TransactionRecordTable.RoleCount + _inFlight.Count >= options.MaxCommits
             ? $"the tree holds records of {state.TransactionRecordTable.RoleCount} parties, at most {options.MaxCommits}: wait until older transactions are forgotten, or raise transactions.maxRecords on all servers"
             : null;
     }
@@ -234,7 +234,7 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
     {
         if (ticket != 0)
         {
-            news.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.RequestCompleted(ticket, answer, reason)));
+            notifications.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.RequestCompleted(ticket, answer, reason)));
         }
     }
 

@@ -21,7 +21,7 @@ internal static class EnsembleDiagnostics
     /// <summary>Milliseconds without an answer of the other ensemble of a pair.</summary>
     private const long LongSilence = 5_000;
 
-    private const int MostNamed = 5;
+    private const int MaxNamed = 5;
 
     /// <param name="servers">All servers.</param>
     /// <param name="quorum">The voting configuration.</param>
@@ -53,7 +53,7 @@ internal static class EnsembleDiagnostics
         {
             yield return new Finding(
                 HealthLevel.Weakened,
-                $"There is no leader for {(lasting.Length == 1 ? "tree" : "trees")} {string.Join(", ", lasting.Take(MostNamed))}{(lasting.Length > MostNamed ? $" and {lasting.Length - MostNamed} more" : string.Empty)}: writes are not possible there.",
+                $"There is no leader for {(lasting.Length == 1 ? "tree" : "trees")} {string.Join(", ", lasting.Take(MaxNamed))}{(lasting.Length > MaxNamed ? $" and {lasting.Length - MaxNamed} more" : string.Empty)}: writes are not possible there.",
                 "Search the servers' logs for the name of the tree: its data may be damaged on too many servers.");
         }
 

@@ -25,8 +25,8 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
     private readonly ConcurrentDictionary<ServerId, ServerStatusPoller> _pollers = new();
     private readonly Lock _gate = new();
     private readonly long _started = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
-    private Task<EnsembleView>? _looking;
-    private long _lookedAt;
+    private Task<EnsembleView>? _query;
+    private long _queriedAt;
     private long _ledAt = Environment.TickCount64;
 
     /// <summary>Returns the state of the ensemble, at most half a second old.</summary>
@@ -34,13 +34,13 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
     {
         lock (_gate)
         {
-            if (_looking is null || (_looking.IsCompleted && (Environment.TickCount64 - _lookedAt > MaxAge || _looking.IsFaulted)))
+            if (_query is null || (_query.IsCompleted && (Environment.TickCount64 - _queriedAt > MaxAge || _query.IsFaulted)))
             {
-                _lookedAt = Environment.TickCount64;
-                _looking = MakeAsync();
+                _queriedAt = Environment.TickCount64;
+                _query = MakeAsync();
             }
 
-            return _looking;
+            return _query;
         }
     }
 

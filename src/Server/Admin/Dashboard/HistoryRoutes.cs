@@ -14,10 +14,10 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 /// </summary>
 internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer trees, ServerFanOut round, IServerQueries questions) : IAdminRoutes
 {
-    private const int MostChanges = 500;
+    private const int MaxChanges = 500;
 
     /// <summary>The maximum number of sessions for which the clients' addresses are looked up.</summary>
-    private const int MostSessions = 100;
+    private const int MaxSessions = 100;
 
     /// <summary>A request reads a part of the log from disk.</summary>
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(10);
@@ -32,7 +32,7 @@ internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthenticat
         }
 
         var after = NodeTarget.Query(context, "after") is { } text && long.TryParse(text.AsSpan(text.StartsWith("0x", StringComparison.Ordinal) ? 2 : 0), NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var zxid) ? zxid : 0;
-        var query = new HistoryQuery(0, target.Bytes, NodeTarget.Query(context, "below").Length > 0, new Zxid(Math.Max(0, after)), default, MostChanges);
+        var query = new HistoryQuery(0, target.Bytes, NodeTarget.Query(context, "below").Length > 0, new Zxid(Math.Max(0, after)), default, MaxChanges);
         if (await trees.ReadHistoryAsync(target.Tree, caller, query, context.RequestAborted).WaitAsync(_timeout) is not { } report)
         {
             await AdminResponse.TextAsync(context, StatusCodes.Status503ServiceUnavailable, "This server does not have the tree, or cannot read its log now.");
@@ -45,7 +45,7 @@ internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthenticat
             return;
         }
 
-        var sessions = report.Changes.Select(c => c.SessionId).Where(s => s != 0).Distinct().TakeLast(MostSessions).ToArray();
+        var sessions = report.Changes.Select(c => c.SessionId).Where(s => s != 0).Distinct().TakeLast(MaxSessions).ToArray();
         var (found, _) = sessions.Length > 0 ? await round.QueryAllAsync(server => questions.FindSessionsAsync(server, caller, target.Tree, sessions)) : ([], []);
         var addresses = found.SelectMany(f => f).DistinctBy(c => c.Session).ToDictionary(c => c.Session, c => c.Address.Length > 0 ? c.Address : "gateway");
         await DashboardJson.SendAsync(
@@ -76,7 +76,7 @@ internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthenticat
 internal sealed record ChangeView(string Zxid, long At, string What, string Path, string? Session, string? Address, int? Length, byte[]? Data, IReadOnlyList<AclView>? Acl)
 {
     /// <summary>The maximum number of data bytes to send, which is enough to recognize the data.</summary>
-    private const int MostBytes = 2_000;
+    private const int MaxBytes = 2_000;
 
     public static ChangeView Of(LoggedChange change, string? address)
     {
@@ -89,7 +89,7 @@ internal sealed record ChangeView(string Zxid, long At, string What, string Path
             change.SessionId == 0 ? null : SessionView.Name(change.SessionId),
             address,
             hasData ? change.Data.Length : null,
-            hasData ? change.Data[..Math.Min(change.Data.Length, MostBytes)].ToArray() : null,
+            hasData ? change.Data[..Math.Min(change.Data.Length, MaxBytes)].ToArray() : null,
             change.Type == OpCode.SetAcl ? AclView.Of(change.Acl!) : null);
     }
 }

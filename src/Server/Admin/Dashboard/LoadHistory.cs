@@ -14,7 +14,7 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 internal sealed class LoadHistory(EndpointStatistics statistics, ITreeStatusSource trees) : ILoadHistory, IHostedService, IDisposable
 {
     /// <summary>A delay in ms after the end of a step. A timer that fires early would sample the same step again.</summary>
-    private const int Late = 10;
+    private const int SampleDelay = 10;
 
     private readonly Lock _gate = new();
     private readonly Queue<LoadSample> _samples = new();
@@ -63,7 +63,7 @@ internal sealed class LoadHistory(EndpointStatistics statistics, ITreeStatusSour
 
         try
         {
-            _timer!.Change(TimeSpan.FromMilliseconds(ServerLoad.Step - (now % ServerLoad.Step) + Late), Timeout.InfiniteTimeSpan);
+            _timer!.Change(TimeSpan.FromMilliseconds(ServerLoad.Step - (now % ServerLoad.Step) + SampleDelay), Timeout.InfiniteTimeSpan);
         }
         catch (ObjectDisposedException)
         {

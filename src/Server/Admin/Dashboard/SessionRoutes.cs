@@ -9,7 +9,7 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 /// <summary>Serves the ensemble's sessions, with their ephemeral nodes and watches.</summary>
 internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer trees, ServerFanOut round, IServerQueries questions) : IAdminRoutes
 {
-    private const int MostSessions = 100;
+    private const int MaxSessions = 100;
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(3);
 
     public void Map(IEndpointRouteBuilder routes) => routes.MapMethods("/api/sessions", [HttpMethods.Get], dashboardAuthentication.Authenticate(ListAsync));
@@ -25,20 +25,20 @@ internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthenticat
             return;
         }
 
-        var page = await trees.ListSessionsAsync(tree, caller, first, MostSessions + 1, context.RequestAborted).WaitAsync(_timeout);
+        var page = await trees.ListSessionsAsync(tree, caller, first, MaxSessions + 1, context.RequestAborted).WaitAsync(_timeout);
         if (page is null)
         {
             await AdminResponse.TextAsync(context, StatusCodes.Status503ServiceUnavailable, "This server does not have the tree, or cannot read it now.");
             return;
         }
 
-        var shown = page.Sessions.Take(MostSessions).ToArray();
+        var shown = page.Sessions.Take(MaxSessions).ToArray();
         var ids = shown.Select(s => s.Id).ToArray();
         var (answers, silent) = await round.QueryAllAsync(server => questions.FindSessionsAsync(server, caller, tree, ids));
         var clients = answers.SelectMany(a => a).DistinctBy(c => c.Session).ToDictionary(c => c.Session);
         await DashboardJson.SendAsync(
             context,
-            new SessionsView(page.Total, [.. shown.Select(s => SessionView.Of(s, clients.GetValueOrDefault(s.Id)))], page.Sessions.Count > MostSessions ? SessionView.Name(page.Sessions[^1].Id) : null, silent),
+            new SessionsView(page.Total, [.. shown.Select(s => SessionView.Of(s, clients.GetValueOrDefault(s.Id)))], page.Sessions.Count > MaxSessions ? SessionView.Name(page.Sessions[^1].Id) : null, silent),
             DashboardJson.Default.SessionsView);
     }
 }

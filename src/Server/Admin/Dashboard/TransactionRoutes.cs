@@ -7,7 +7,7 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthentication, ServerFanOut round, IServerQueries questions) : IAdminRoutes
 {
     /// <summary>The maximum number of parties that each server lists, and of transactions that are shown.</summary>
-    private const int Most = 200;
+    private const int MaxListed = 200;
 
     private const int LongestId = 200;
 
@@ -19,15 +19,15 @@ internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthent
 
     private async Task ListAsync(HttpContext context, Credentials caller)
     {
-        var (answers, silent) = await round.QueryAllAsync(server => questions.ListTransactionsAsync(server, caller, Most));
-        var (roles, leaderless, isCut) = MergedTransactionSummaries.Of(answers.OfType<Contracts.Monitoring.ServerTransactions>().Select(a => (a.Hosted, (LoggedTransactions?)a.Logged)), Most);
+        var (answers, silent) = await round.QueryAllAsync(server => questions.ListTransactionsAsync(server, caller, MaxListed));
+        var (roles, leaderless, isCut) = MergedTransactionSummaries.Of(answers.OfType<Contracts.Monitoring.ServerTransactions>().Select(a => (a.Hosted, (LoggedTransactions?)a.Logged)), MaxListed);
         if (context.Request.Query["id"].ToString() is { Length: > 0 } id)
         {
             roles = [.. roles.Where(p => p.Transaction == id)];
         }
 
         await DashboardJson.SendAsync(
-            context, new TransactionsView(TransactionView.Of(roles, Most), [.. leaderless.Select(t => t.Tree)], isCut, silent), DashboardJson.Default.TransactionsView);
+            context, new TransactionsView(TransactionView.Of(roles, MaxListed), [.. leaderless.Select(t => t.Tree)], isCut, silent), DashboardJson.Default.TransactionsView);
     }
 
     private async Task ShowAsync(HttpContext context, Credentials caller)

@@ -156,21 +156,21 @@ internal sealed class TreeMonitor(ServerFanOut round, IServerQueries questions)
 
     private readonly Lock _gate = new();
     private readonly ConcurrentDictionary<string, long> _leaderlessSince = new(StringComparer.Ordinal);
-    private Task<TreesView>? _looking;
-    private long _lookedAt;
+    private Task<TreesView>? _query;
+    private long _queriedAt;
 
     /// <summary>Returns the trees, at most two seconds old.</summary>
     public Task<TreesView> GetAsync()
     {
         lock (_gate)
         {
-            if (_looking is null || (_looking.IsCompleted && Environment.TickCount64 - _lookedAt > MaxAge))
+            if (_query is null || (_query.IsCompleted && Environment.TickCount64 - _queriedAt > MaxAge))
             {
-                _lookedAt = Environment.TickCount64;
-                _looking = QueryAsync();
+                _queriedAt = Environment.TickCount64;
+                _query = QueryAsync();
             }
 
-            return _looking;
+            return _query;
         }
     }
 
