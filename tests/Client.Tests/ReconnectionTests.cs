@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Watches;
@@ -61,6 +62,33 @@ public sealed class ReconnectionTests : IAsyncLifetime
         _replica.DialFailure = null;
         await client.SyncAsync();
         Assert.Equal(session, client.SessionId);
+    }
+
+    /// <summary>The server rejects the credentials and closes the connection before the client sends the waiting request, so that send fails.</summary>
+    [Fact]
+    public async Task Rejection_that_arrived_before_a_failed_send_ends_the_session()
+    {
+        await using var client = await _replica.ConnectAsync(LoopbackReplica.Options("one:1"));
+        _replica.SwitchOff(1);
+        await Eventually.Is(() => client.State == ClientState.Connecting, "the loss of the connection");
+        var authentication = client.AddAuthAsync("nonsense", new byte[3]);
+        var read = client.GetDataAsync("/");
+        _replica.SwitchOn(1);
+
+        await Assert.ThrowsAsync<AuthFailedException>(() => read.WaitAsync(TimeSpan.FromSeconds(30)));
+        await Assert.ThrowsAsync<AuthFailedException>(() => authentication);
+        Assert.Equal(ClientState.AuthFailed, client.State);
+    }
+
+    [Fact]
+    public async Task Client_reconnects_after_a_failed_send_even_if_receiving_does_not_fail()
+    {
+        // The client would detect a silent server only after 40 s.
+        await using var client = await _replica.ConnectAsync(LoopbackReplica.Options("one:1") with { SessionTimeout = TimeSpan.FromSeconds(60) });
+        _replica.OnFrames = _ => _replica.Dialled.Count == 1 ? throw new ServerConnectionException("sending has failed") : true;
+
+        Assert.Equal("/written", (await client.CreateAsync("/written").WaitAsync(TimeSpan.FromSeconds(30))).Path);
+        Assert.Equal([1, 1], _replica.Dialled);
     }
 
     [Fact]

@@ -23,6 +23,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
     private static readonly TimeSpan MinReconnectPause = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxReconnectPause = TimeSpan.FromMilliseconds(500);
 
+    /// <summary>How long the client continues to receive after a send has failed.</summary>
+    private static readonly TimeSpan DrainTimeout = TimeSpan.FromMilliseconds(250);
+
     private readonly GrainKeeperClientOptions _options;
     private readonly SessionConnector _connector;
     private readonly RequestQueue _requests;
@@ -450,10 +453,21 @@ internal sealed partial class ClientSession : IAsyncDisposable
                 _answerAge?.Asked();
             }
 
-            if (frames.Length > 0)
+            if (frames.Length == 0)
             {
-                clock.Sent();
+                continue;
+            }
+
+            clock.Sent();
+            try
+            {
                 await sessionConnection.Connection.SendAsync(frames.Written, token).ConfigureAwait(false);
+            }
+            catch (ServerConnectionException)
+            {
+                // The server's last answers may still be unread, such as its rejection of the client. The receive loop processes them, and then ends the connection.
+                await Task.Delay(DrainTimeout, _options.TimeProvider, token).ConfigureAwait(false);
+                throw;
             }
         }
     }
