@@ -13,7 +13,7 @@ namespace GrainKeeper.Samples.Transfer;
 /// </summary>
 internal sealed class Bank(ConnectString servers, string? credentials) : IAsyncDisposable
 {
-    private const int MostTries = 20;
+    private const int MaxAttempts = 20;
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
     private readonly Dictionary<string, GrainKeeperClient> _clients = new(StringComparer.Ordinal);
 
@@ -36,7 +36,7 @@ internal sealed class Bank(ConnectString servers, string? credentials) : IAsyncD
     /// <returns>The result, as text for the user.</returns>
     public async Task<string> MoveAsync(Account from, Account to, long amount)
     {
-        for (var tries = 1; tries <= MostTries; tries++)
+        for (var tries = 1; tries <= MaxAttempts; tries++)
         {
             var (source, target) = (await ReadAsync(from), await ReadAsync(to));
             if (source.Balance < amount)
@@ -70,7 +70,7 @@ internal sealed class Bank(ConnectString servers, string? credentials) : IAsyncD
             }
         }
 
-        return $"{from} and {to} change too often: nothing was moved in {MostTries} tries";
+        return $"{from} and {to} change too often: nothing was moved in {MaxAttempts} tries";
     }
 
     public async ValueTask DisposeAsync()

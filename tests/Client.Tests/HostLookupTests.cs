@@ -23,7 +23,7 @@ public sealed class HostLookupTests : IDisposable
         await Assert.ThrowsAsync<TimeoutException>(() => FindAsync(host, TimeSpan.FromMilliseconds(1)));
         var second = FindAsync(host, Long);
         Assert.False(second.IsCompleted);
-        Say(First);
+        AddAnswer(First);
         Assert.Equal([First], await second);
         Assert.Equal(1, _asked);
     }
@@ -32,7 +32,7 @@ public sealed class HostLookupTests : IDisposable
     public async Task Last_known_addresses_are_used_while_DNS_times_out_or_fails()
     {
         var host = Host(TimeSpan.FromMilliseconds(50));
-        Say(First);
+        AddAnswer(First);
         await FindAsync(host, Long);
         Assert.Equal([First], await FindAsync(host, Long));
         Fail(SocketError.TryAgain);
@@ -45,14 +45,14 @@ public sealed class HostLookupTests : IDisposable
     public async Task Lookup_follows_address_changes_and_fails_for_removed_hosts()
     {
         var host = Host(Long);
-        Say(First);
+        AddAnswer(First);
         await FindAsync(host, Long);
-        Say(IPAddress.IPv6Loopback, Second);
+        AddAnswer(IPAddress.IPv6Loopback, Second);
         Assert.Equal([Second, IPAddress.IPv6Loopback], await FindAsync(host, Long));
         Fail(SocketError.HostNotFound);
         Assert.Equal(SocketError.HostNotFound, (await Assert.ThrowsAsync<SocketException>(() => FindAsync(host, Long))).SocketErrorCode);
         await Assert.ThrowsAsync<TimeoutException>(() => FindAsync(host, TimeSpan.FromMilliseconds(1)));
-        Say(Second);
+        AddAnswer(Second);
     }
 
     private static Task<IPAddress[]> FindAsync(HostLookup host, TimeSpan timeout) => host.FindAsync(timeout, CancellationToken.None);
@@ -65,7 +65,7 @@ public sealed class HostLookupTests : IDisposable
         },
         freshness);
 
-    private void Say(params IPAddress[] addresses) => _answers.Add(() => addresses);
+    private void AddAnswer(params IPAddress[] addresses) => _answers.Add(() => addresses);
 
     private void Fail(SocketError error) => _answers.Add(() => throw new SocketException((int)error));
 }

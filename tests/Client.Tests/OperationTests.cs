@@ -172,10 +172,10 @@ public sealed class OperationTests : IAsyncLifetime
         await _client.CreateAsync("/mine", acl: new AclList([new AclEntry(Permissions.All, "auth", string.Empty)]));
         Assert.StartsWith("anna:", (await _client.GetAclAsync("/mine")).Acl[0].Id, StringComparison.Ordinal);
 
-        await using var unknownSender = await _replica.ConnectAsync();
-        await Assert.ThrowsAsync<NoAuthException>(() => unknownSender.GetDataAsync("/mine"));
-        await unknownSender.AddAuthAsync("digest", "anna:secret"u8.ToArray());
-        await unknownSender.GetDataAsync("/mine");
+        await using var anonymous = await _replica.ConnectAsync();
+        await Assert.ThrowsAsync<NoAuthException>(() => anonymous.GetDataAsync("/mine"));
+        await anonymous.AddAuthAsync("digest", "anna:secret"u8.ToArray());
+        await anonymous.GetDataAsync("/mine");
     }
 
     [Fact]
@@ -191,8 +191,8 @@ public sealed class OperationTests : IAsyncLifetime
     public async Task Client_without_required_credentials_fails_without_reconnecting()
     {
         var replica = new LoopbackReplica(requiredSchemes: "digest");
-        await using var unknownSender = await replica.ConnectAsync();
-        var refused = await Assert.ThrowsAsync<AuthFailedException>(() => unknownSender.GetDataAsync("/").WaitAsync(TimeSpan.FromSeconds(30)));
+        await using var anonymous = await replica.ConnectAsync();
+        var refused = await Assert.ThrowsAsync<AuthFailedException>(() => anonymous.GetDataAsync("/").WaitAsync(TimeSpan.FromSeconds(30)));
         Assert.Contains("enforce.auth.schemes", refused.Message, StringComparison.Ordinal);
         Assert.Single(replica.Dialled);
 

@@ -11,7 +11,7 @@ public class RequestQueueTests
     public void Queue_rejects_requests_while_earlier_ones_wait_longer_than_MaxQueueDelay()
     {
         var clock = new Clock();
-        var queue = new RequestQueue(capacity: 100, longestDelay: TimeSpan.FromSeconds(30), clock);
+        var queue = new RequestQueue(capacity: 100, maxDelay: TimeSpan.FromSeconds(30), clock);
         queue.StartSession(keptResults: 1);
         PendingRequest<bool>[] taken = [Write("/a"), Write("/b")];
         queue.Add(taken[0]);

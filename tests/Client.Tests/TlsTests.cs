@@ -42,8 +42,8 @@ public sealed class TlsTests : IAsyncLifetime, IDisposable
     [Fact]
     public async Task TLS_errors_name_the_certificate_problem()
     {
-        using var unknownSender = new CertificateAuthority("CN=stranger");
-        await File.WriteAllTextAsync(_files.Below("stranger.pem"), unknownSender.Pem);
+        using var untrusted = new CertificateAuthority("CN=stranger");
+        await File.WriteAllTextAsync(_files.Below("stranger.pem"), untrusted.Pem);
         await ConnectFailure.HasReasonAsync(Options(_silo.SecureClientPort, new ClientTls { TrustFile = _files.Below("stranger.pem") }), "certificate is not accepted: CN=localhost");
         await ConnectFailure.HasReasonAsync(Options(_silo.SecureClientPort, new ClientTls { TrustFile = Trust, ServerName = "other.example" }), "is not issued for other.example");
         await ConnectFailure.HasReasonAsync(Options(_silo.SecureClientPort, new ClientTls()), "signed by an authority that this machine does not trust");
@@ -54,8 +54,8 @@ public sealed class TlsTests : IAsyncLifetime, IDisposable
     [Fact]
     public async Task Client_reports_why_the_server_refuses_its_certificate()
     {
-        using var unknownSender = new CertificateAuthority("CN=stranger");
-        await File.WriteAllTextAsync(_files.Below("mallory.pem"), unknownSender.IssuePem("CN=mallory"));
+        using var untrusted = new CertificateAuthority("CN=stranger");
+        await File.WriteAllTextAsync(_files.Below("mallory.pem"), untrusted.IssuePem("CN=mallory"));
         await File.WriteAllTextAsync(_files.Below("late.pem"), _authority.IssuePem("CN=late", isExpired: true));
         await ConnectFailure.HasReasonAsync(
             Options(_silo.SecureClientPort, new ClientTls { TrustFile = Trust, CertificateFile = _files.Below("mallory.pem") }), "because of the client's certificate: CN=mallory of ");

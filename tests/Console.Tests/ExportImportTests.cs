@@ -107,8 +107,8 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
         Assert.Equal("other"u8.ToArray(), (await _client.GetDataAsync("/a/1")).Data.ToArray());
         var (replaced, output, _) = await GkAsync("--auth", TestSilo.Administrator, "import", File, "--existing", "replace", "-o", "json");
         Assert.Equal(0, replaced);
-        using var reported = JsonDocument.Parse(output);
-        Assert.Equal((2, 2), (reported.RootElement.GetProperty("replaced").GetInt32(), reported.RootElement.GetProperty("same").GetInt32()));
+        using var json = JsonDocument.Parse(output);
+        Assert.Equal((2, 2), (json.RootElement.GetProperty("replaced").GetInt32(), json.RootElement.GetProperty("same").GetInt32()));
         Assert.Equal("1"u8.ToArray(), (await _client.GetDataAsync("/a/1")).Data.ToArray());
         Assert.Equal(AclList.Open, (await _client.GetAclAsync("/a/2")).Acl);
     }

@@ -45,7 +45,7 @@ public sealed class ShellHistoryTests : IDisposable
             history.Add($"get /{i}");
         }
 
-        history.Add(new string('x', ShellHistory.LongestLine + 1));
+        history.Add(new string('x', ShellHistory.MaxLineLength + 1));
         var kept = System.IO.File.ReadAllLines(File);
         Assert.Equal(ShellHistory.MaxLines, kept.Length);
         Assert.Equal(kept, history.Lines);

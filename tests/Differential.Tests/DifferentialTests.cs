@@ -11,7 +11,7 @@ namespace GrainKeeper.Differential.Tests;
 public sealed class DifferentialTests(ServerPair servers, ITestOutputHelper output)
 {
     private const int RequestsPerSeed = 400;
-    private const int MostReports = 5;
+    private const int MaxReports = 5;
     private static readonly int Seeds = TestDepth.Of(gate: 80, whole: 1_000);
 
     [Fact]
@@ -23,7 +23,7 @@ public sealed class DifferentialTests(ServerPair servers, ITestOutputHelper outp
         var clock = Stopwatch.StartNew();
         var reports = new List<string>();
         long frames = 0, events = 0;
-        for (var number = first; number < first + count && reports.Count < MostReports; number++)
+        for (var number = first; number < first + count && reports.Count < MaxReports; number++)
         {
             using var run = new SeedRun(number, reference, ours);
             try

@@ -52,36 +52,36 @@ public sealed partial class SaslTests(ServerPair servers)
         // The session is never closed, because that would be a transaction among those of other tests.
         connection.Send(Connection.Frame(new IndependentJuteWriter().Int(0).Long(0).Int(ServerPair.SessionTimeout).Long(0).Bytes(new byte[16]).Bool(false).ToArray()));
         Assert.NotNull(connection.Read());
-        var said = new StringBuilder();
-        var challenge = Ask(connection, said, Operation.Sasl, new IndependentJuteWriter().Bytes([]))!.Bytes()!;
-        said.AppendLine(Nonce().Replace(Encoding.UTF8.GetString(challenge), "nonce=…"));
-        if (Ask(connection, said, Operation.Sasl, new IndependentJuteWriter().Bytes(respond(challenge))) is { Remaining: > 0 } answer)
+        var printed = new StringBuilder();
+        var challenge = Ask(connection, printed, Operation.Sasl, new IndependentJuteWriter().Bytes([]))!.Bytes()!;
+        printed.AppendLine(Nonce().Replace(Encoding.UTF8.GetString(challenge), "nonce=…"));
+        if (Ask(connection, printed, Operation.Sasl, new IndependentJuteWriter().Bytes(respond(challenge))) is { Remaining: > 0 } answer)
         {
             // The token depends on the nonce. The client checks it; here it only has the length of a hash.
-            said.AppendLine(answer.Bytes() is { } token ? $"{Encoding.UTF8.GetString(token)[..8]} and {token.Length} bytes" : "no token");
+            printed.AppendLine(answer.Bytes() is { } token ? $"{Encoding.UTF8.GetString(token)[..8]} and {token.Length} bytes" : "no token");
         }
 
-        if (Ask(connection, said, Operation.WhoAmI, new IndependentJuteWriter()) is { } identities)
+        if (Ask(connection, printed, Operation.WhoAmI, new IndependentJuteWriter()) is { } identities)
         {
             var all = Enumerable.Range(0, identities.Int()).Select(_ => $"{identities.Text()}:{identities.Text()}").Order(StringComparer.Ordinal);
-            said.AppendJoin(' ', all);
+            printed.AppendJoin(' ', all);
         }
 
-        return said.ToString();
+        return printed.ToString();
     }
 
-    private static RecordReader? Ask(Connection connection, StringBuilder said, int type, IndependentJuteWriter record)
+    private static RecordReader? Ask(Connection connection, StringBuilder printed, int type, IndependentJuteWriter record)
     {
         connection.Send(Connection.Frame(new IndependentJuteWriter().Int(7).Int(type).Raw(record.ToArray()).ToArray()));
         if (connection.Read() is not { } frame)
         {
-            said.AppendLine("closed");
+            printed.AppendLine("closed");
             return null;
         }
 
         var reader = new RecordReader(frame);
         var (xid, zxid, error) = (reader.Int(), reader.Long(), reader.Int());
-        said.AppendLine(null, $"{type}: {xid} {(type == Operation.Sasl ? zxid : 0)} {error}");
+        printed.AppendLine(null, $"{type}: {xid} {(type == Operation.Sasl ? zxid : 0)} {error}");
         return reader;
     }
 

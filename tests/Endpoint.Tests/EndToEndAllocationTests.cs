@@ -17,7 +17,7 @@ public sealed class EndToEndAllocationTests(ITestOutputHelper output)
     private const int Batch = 64;
     private const int Rounds = 25;
     private const int Parts = 8;
-    private const int MostOfSession = 9_500;
+    private const int MaxBytesPerSession = 9_500;
 
     [Fact]
     public async Task Reads_and_writes_stay_within_allocation_budget()
@@ -56,7 +56,7 @@ public sealed class EndToEndAllocationTests(ITestOutputHelper output)
             }
 
             output.WriteLine($"{each} bytes allocated by a session that is opened, its client's socket included");
-            Assert.InRange(each, 1_000, MostOfSession);
+            Assert.InRange(each, 1_000, MaxBytesPerSession);
         }
         finally
         {
@@ -87,15 +87,15 @@ public sealed class EndToEndAllocationTests(ITestOutputHelper output)
 
         // The minimum of several parts, because concurrent activity of the process, and batches that arrive in pieces, only increase the
         // value.
-        var least = long.MaxValue;
+        var min = long.MaxValue;
         for (var part = 0; part < Parts; part++)
         {
             var before = GC.GetTotalAllocatedBytes(precise: true);
             await RoundsAsync(Rounds);
-            least = Math.Min(least, (GC.GetTotalAllocatedBytes(precise: true) - before) / (Rounds * Batch));
+            min = Math.Min(min, (GC.GetTotalAllocatedBytes(precise: true) - before) / (Rounds * Batch));
         }
 
-        return least;
+        return min;
 
         async Task RoundsAsync(int count)
         {

@@ -238,7 +238,7 @@ public sealed class HostileInputTests
         });
         var batch = Enumerable.Repeat(request, 200).SelectMany(r => r).ToArray();
         var flood = FloodAsync(deaf, batch);
-        var most = 0L;
+        var max = 0L;
         var watch = Stopwatch.StartNew();
         while (!flood.IsCompleted)
         {
@@ -246,12 +246,12 @@ public sealed class HostileInputTests
 
             // Garbage that has not been collected yet is excluded, because its amount depends on the machine.
             var now = GC.GetTotalMemory(forceFullCollection: false) - before;
-            most = Math.Max(most, now < Limit ? now : GC.GetTotalMemory(forceFullCollection: true) - before);
+            max = Math.Max(max, now < Limit ? now : GC.GetTotalMemory(forceFullCollection: true) - before);
             await wellBehavedClient.CheckAsync();
             await Task.Delay(50);
         }
 
-        Assert.True(most < Limit, $"{most >> 20} MiB were held for a client that does not read");
+        Assert.True(max < Limit, $"{max >> 20} MiB were held for a client that does not read");
         await wellBehavedClient.CheckAsync();
         var counts = string.Empty;
         await Eventually.Is(

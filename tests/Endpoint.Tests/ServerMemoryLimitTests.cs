@@ -16,10 +16,10 @@ namespace GrainKeeper.Endpoint.Tests;
 public sealed class ServerMemoryLimitTests(ITestOutputHelper output)
 {
     private const int Limit = 16 * 1024 * 1024;
-    private const int Room = 4096;
+    private const int BufferSize = 4096;
 
     /// <summary>Far less than the delay without the limit, and far more than the delay of a response on a busy machine.</summary>
-    private const int MostWait = 1_000;
+    private const int MaxWait = 1_000;
 
     [Fact]
     public async Task Server_limits_memory_for_responses_that_clients_do_not_read()
@@ -175,7 +175,7 @@ public sealed class ServerMemoryLimitTests(ITestOutputHelper output)
         }
 
         output.WriteLine($"others waited {longest} ms at most");
-        Assert.InRange(longest, 0, MostWait);
+        Assert.InRange(longest, 0, MaxWait);
     }
 
     /// <summary>Clients with sessions that send requests and never read responses.</summary>
@@ -186,7 +186,7 @@ public sealed class ServerMemoryLimitTests(ITestOutputHelper output)
             var clients = new List<WireClient>();
             for (var i = 0; i < count; i++)
             {
-                clients.Add(await WireClient.ConnectAsync(port, 20_000, Room));
+                clients.Add(await WireClient.ConnectAsync(port, 20_000, BufferSize));
             }
 
             return new NonReadingClients(clients);

@@ -13,12 +13,12 @@ public sealed class SlowClientTests
         const int Size = 1_000_000;
         const int StatSize = 68;
         const int Timeout = 4_000;
-        const int Room = 4096;
+        const int BufferSize = 4096;
 
         // Simulates a slow connection: receiving the response takes longer than the session timeout.
         const int Whole = 7_000;
         await using var server = await EndpointServer.StartAsync(c => c with { Memory = 16 * 1024 * 1024 });
-        await using var slow = await WireClient.ConnectAsync(server.Port, Timeout, Room);
+        await using var slow = await WireClient.ConnectAsync(server.Port, Timeout, BufferSize);
         await slow.CreateAsync("/n", new byte[Size]);
         await slow.SendAsync(WireClient.RequestFrame(7, OpCode.GetData, w => new PathWatchRequest("/n"u8, false).Write(w)));
         var took = Stopwatch.StartNew();

@@ -58,8 +58,8 @@ public sealed class TlsTests : IDisposable
     public async Task Clients_without_trusted_certificate_are_rejected_when_one_is_required()
     {
         await using var server = await StartAsync(ClientCertificateRule.Need);
-        using var unknownSender = new CertificateAuthority("CN=stranger");
-        using var forged = unknownSender.Issue("CN=alice");
+        using var untrusted = new CertificateAuthority("CN=stranger");
+        using var forged = untrusted.Issue("CN=alice");
         Assert.False(await EntersAsync(server, null));
         Assert.False(await EntersAsync(server, forged));
         using var good = _authority.Issue("CN=alice");

@@ -27,9 +27,9 @@ public sealed class BuiltInScenarioTests
     public void Trace_is_identical_for_same_seed_and_differs_for_another(string name)
     {
         var scenario = BuiltInScenarios.Load(name);
-        var reported = JsonTraceRenderer.Render(ScenarioRunner.Run(scenario, 7));
-        Assert.Equal(reported, JsonTraceRenderer.Render(ScenarioRunner.Run(ScenarioParser.Parse(name, BuiltInScenarios.Text(name)!), 7)));
-        Assert.NotEqual(reported, JsonTraceRenderer.Render(ScenarioRunner.Run(scenario, 8)));
+        var rendered = JsonTraceRenderer.Render(ScenarioRunner.Run(scenario, 7));
+        Assert.Equal(rendered, JsonTraceRenderer.Render(ScenarioRunner.Run(ScenarioParser.Parse(name, BuiltInScenarios.Text(name)!), 7)));
+        Assert.NotEqual(rendered, JsonTraceRenderer.Render(ScenarioRunner.Run(scenario, 8)));
     }
 
     [Theory]

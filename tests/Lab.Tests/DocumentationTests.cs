@@ -20,8 +20,8 @@ public sealed class DocumentationTests
     public void Documented_trace_matches_current_output()
     {
         // The page shows the first step.
-        var reported = TextTraceRenderer.Render(ScenarioRunner.Run(BuiltInScenarios.Load("2pc-abort"), 1)).Split("\n\n▌ The other participants")[0];
-        Assert.Contains(string.Join('\n', reported.Split('\n').Select(l => l.Length > 0 ? "    " + l : l)), Text, StringComparison.Ordinal);
+        var rendered = TextTraceRenderer.Render(ScenarioRunner.Run(BuiltInScenarios.Load("2pc-abort"), 1)).Split("\n\n▌ The other participants")[0];
+        Assert.Contains(string.Join('\n', rendered.Split('\n').Select(l => l.Length > 0 ? "    " + l : l)), Text, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -120,17 +120,17 @@ public sealed class OptionsTests
     [InlineData("localhost:x", "/orleans", "'x' in 'localhost:x' is not a port")]
     [InlineData("localhost:1", "orleans", "must begin with a slash")]
     [InlineData("", "/orleans", "No GrainKeeper servers are configured")]
-    public async Task Invalid_provider_options_prevent_silo_start(string servers, string root, string said)
+    public async Task Invalid_provider_options_prevent_silo_start(string servers, string root, string expectedMessage)
     {
         using var host = Build(silo => silo.UseGrainKeeperClustering((GrainKeeperClusteringOptions o) => (o.Client.Servers, o.Root) = (servers, root)));
         var error = await Assert.ThrowsAsync<OrleansConfigurationException>(() => host.StartAsync());
-        Assert.Contains(said, error.Message, StringComparison.Ordinal);
+        Assert.Contains(expectedMessage, error.Message, StringComparison.Ordinal);
     }
 
     [Theory]
     [InlineData(null, "call AddGrainKeeperGrainDirectory()")]
     [InlineData("localhost:2", "in the same session, but all directories have other Client options or another ServiceKey: use the same ones for both")]
-    public async Task Silo_with_enforced_single_activation_starts_only_with_directory_in_same_session(string? directory, string said)
+    public async Task Silo_with_enforced_single_activation_starts_only_with_directory_in_same_session(string? directory, string expectedMessage)
     {
         using var host = Build(silo =>
         {
@@ -142,7 +142,7 @@ public sealed class OptionsTests
         });
         var error = await Assert.ThrowsAsync<OrleansConfigurationException>(() => host.StartAsync());
         Assert.StartsWith("EnforceSingleActivation of the grain storage 'strict' needs a grain directory in GrainKeeper", error.Message, StringComparison.Ordinal);
-        Assert.EndsWith(said, error.Message, StringComparison.Ordinal);
+        Assert.EndsWith(expectedMessage, error.Message, StringComparison.Ordinal);
     }
 
     private static IHost Build(Action<ISiloBuilder> configure)

@@ -137,7 +137,7 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         var transfer = teller.TransferAsync(from: 1, to: 0, 10);
         await process.WaitForLineAsync(line => line == "committing", _timeout);
         process.Signal(Signals.Stop);
-        await process.SayAsync("continue");
+        await process.WriteLineAsync("continue");
 
         await DeclareDeadAsync(membership, "suspended");
         await Assert.ThrowsAnyAsync<Exception>(() => transfer);

@@ -25,10 +25,10 @@ public sealed class BlockedOutputTests
             var client = await GrainKeeperClient.ConnectAsync(ensemble.ClientOf(1));
             for (var i = 0; i < Strangers; i++)
             {
-                using var unknownSender = new TcpClient();
-                await unknownSender.ConnectAsync(IPAddress.Loopback, ensemble.ClientPort(1));
-                await unknownSender.GetStream().WriteAsync("what?"u8.ToArray());
-                Assert.Equal(0, await unknownSender.GetStream().ReadAsync(new byte[1]).AsTask().WaitAsync(TimeSpan.FromSeconds(30)));
+                using var garbageSender = new TcpClient();
+                await garbageSender.ConnectAsync(IPAddress.Loopback, ensemble.ClientPort(1));
+                await garbageSender.GetStream().WriteAsync("what?"u8.ToArray());
+                Assert.Equal(0, await garbageSender.GetStream().ReadAsync(new byte[1]).AsTask().WaitAsync(TimeSpan.FromSeconds(30)));
             }
 
             await client.CreateAsync("/served");

@@ -7,7 +7,7 @@ namespace GrainKeeper.Process.Tests;
 /// <summary>Tests the resource usage of an idle server.</summary>
 public sealed class IdleServerTests
 {
-    private const int MostWakes = 90;
+    private const int MaxWakeups = 90;
 
     /// <remarks>How often its threads wake depends on its timers, not on the machine's speed. It is about 55 times per second, and was 140 before Orleans' timers were made less frequent.</remarks>
     [Fact]
@@ -24,9 +24,9 @@ public sealed class IdleServerTests
                 var (before, watch) = (Wakes(server), Stopwatch.StartNew());
                 await Task.Delay(3_000);
                 rate = Wakes(server).Sum(t => t.Value - before.GetValueOrDefault(t.Key)) / watch.Elapsed.TotalSeconds;
-                return rate < MostWakes;
+                return rate < MaxWakeups;
             },
-            $"its threads woke fewer than {MostWakes} times a second",
+            $"its threads woke fewer than {MaxWakeups} times a second",
             60_000,
             () => $"{rate:F0} times a second");
     }

@@ -90,11 +90,11 @@ public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixt
         ensemble.Start(2);
         await Eventually.Is(() => ensemble.StateOf(2) != ServerState.Unknown, "the server has loaded its data", 90_000, () => ensemble.Tails);
         await ensemble.KillAsync(2);
-        using var unknownSender = ServerProgram.Start(["serve", "--id", "3", "--config", ensemble.ConfigurationFile, "--set", "dataDir=" + ensemble.DataOf(2)]);
-        Assert.Equal(CannotStart, await unknownSender.WaitForExitAsync(TimeSpan.FromSeconds(90)));
+        using var wrongServer = ServerProgram.Start(["serve", "--id", "3", "--config", ensemble.ConfigurationFile, "--set", "dataDir=" + ensemble.DataOf(2)]);
+        Assert.Equal(CannotStart, await wrongServer.WaitForExitAsync(TimeSpan.FromSeconds(90)));
 
         // The message comes from the log that is opened first.
-        Assert.Matches("FATAL .* belongs to cluster process-tests, server 2(, tree root)?, but this server is cluster process-tests, server 3", unknownSender.Output);
+        Assert.Matches("FATAL .* belongs to cluster process-tests, server 2(, tree root)?, but this server is cluster process-tests, server 3", wrongServer.Output);
     }
 
     [Fact]

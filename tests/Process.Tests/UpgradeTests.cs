@@ -15,7 +15,7 @@ namespace GrainKeeper.Process.Tests;
 public sealed class UpgradeTests(ITestOutputHelper output)
 {
     private const string OtherTree = "other";
-    private const int MostTries = 100;
+    private const int MaxAttempts = 100;
 
     /// <summary>The digest of super:secret.</summary>
     private const string Digest = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -131,7 +131,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
             TransactionOutcome? outcome = null;
             for (var tries = 0; outcome is not TransactionOutcome.Committed; tries++)
             {
-                Assert.True(tries < MostTries, $"{path}{protocol}: {outcome}");
+                Assert.True(tries < MaxAttempts, $"{path}{protocol}: {outcome}");
                 var transaction = (await client.Transactions.BeginAsync(new TransactionSettings { Protocol = protocol })).Tree("root", create).Tree(OtherTree, create);
                 do
                 {

@@ -16,7 +16,7 @@ public sealed class CClientTests(Ensemble ensemble)
         using var client = ChildProcess.Start(program, [ensemble.Servers.Hosts, "/c-" + Guid.NewGuid().ToString("N")]);
         var (line, _) = await client.WaitForLineAsync(l => l.StartsWith("KILL ", StringComparison.Ordinal), Timeout);
         var killed = ensemble.KillServerAt(line["KILL ".Length..]);
-        await client.SayAsync("dead");
+        await client.WriteLineAsync("dead");
 
         Assert.True(await client.WaitForExitAsync(Timeout) == 0, client.Output);
         Assert.Contains("ok", client.Output.Split('\n'));
@@ -39,11 +39,11 @@ public sealed class CClientTests(Ensemble ensemble)
             ($"delete {root}", "rc = 0"), ($"get {root}", "rc = -101"),
         })
         {
-            await client.SayAsync(command);
+            await client.WriteLineAsync(command);
             await Expect(answer);
         }
 
-        await client.SayAsync("quit");
+        await client.WriteLineAsync("quit");
         await client.WaitForExitAsync(Timeout);
     }
 }

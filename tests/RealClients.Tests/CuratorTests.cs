@@ -24,8 +24,8 @@ public sealed class CuratorTests(Ensemble ensemble, CuratorPrograms programs, Cu
     [InlineData("namespaces")]
     public async Task Curator_recipe_succeeds(string recipe)
     {
-        var said = await run.OutputAsync(programs, ensemble.Servers.Hosts);
+        var printed = await run.OutputAsync(programs, ensemble.Servers.Hosts);
 
-        Assert.True(said.Split('\n').Contains("ok " + recipe), said);
+        Assert.True(printed.Split('\n').Contains("ok " + recipe), printed);
     }
 }

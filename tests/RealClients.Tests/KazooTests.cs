@@ -21,7 +21,7 @@ public sealed partial class KazooTests(Ensemble ensemble)
         {
             var (line, _) = await client.WaitForLineAsync(l => l.StartsWith("KILL ", StringComparison.Ordinal), Timeout);
             killed = ensemble.KillServerAt(line["KILL ".Length..]);
-            await client.SayAsync("dead");
+            await client.WriteLineAsync("dead");
         }
 
         var code = await client.WaitForExitAsync(Timeout);

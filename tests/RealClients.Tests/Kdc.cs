@@ -51,7 +51,7 @@ internal sealed class Kdc : IDisposable
             """);
         await ChildProcess.RunAsync("/usr/sbin/kdb5_util", ["create", "-s", "-r", "GK.TEST", "-P", "master"], environment: environment);
         var made = ChildProcess.Start("/usr/sbin/kadmin.local", [], environment: environment);
-        await made.SayAsync($"addprinc -randkey {Server}\naddprinc -randkey {Client}\nktadd -k {directory}/server.keytab {Server}\nktadd -k {directory}/client.keytab {Client}\nquit\n");
+        await made.WriteLineAsync($"addprinc -randkey {Server}\naddprinc -randkey {Client}\nktadd -k {directory}/server.keytab {Server}\nktadd -k {directory}/client.keytab {Client}\nquit\n");
         await made.WaitForExitAsync(TimeSpan.FromSeconds(60));
         made.Dispose();
 

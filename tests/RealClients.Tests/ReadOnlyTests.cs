@@ -30,7 +30,7 @@ public sealed class ReadOnlyTests
         await kazoo.WaitForLineAsync(l => l == "READ-ONLY", Timeout);
 
         lost.End();
-        await kazoo.SayAsync("back");
+        await kazoo.WriteLineAsync("back");
         Assert.True(await kazoo.WaitForExitAsync(Timeout) == 0, kazoo.Output);
         Assert.Contains("ok", kazoo.Output.Split('\n'));
         await zkCli.ConnectedAsync("SyncConnected");

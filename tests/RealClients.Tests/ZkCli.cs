@@ -22,7 +22,7 @@ internal sealed class ZkCli : IDisposable
     /// <summary>Enters a command, and waits for a line that contains a text.</summary>
     public async Task ExpectAsync(string command, string text)
     {
-        await _client.SayAsync(command);
+        await _client.WriteLineAsync(command);
         await WaitForOutputAsync(l => l.Contains(text, StringComparison.Ordinal) && !l.Contains(command, StringComparison.Ordinal));
     }
 
@@ -30,7 +30,7 @@ internal sealed class ZkCli : IDisposable
     /// <returns>The complete output.</returns>
     public async Task<string> FinishAsync(string script)
     {
-        await _client.SayAsync(script);
+        await _client.WriteLineAsync(script);
         await _client.WaitForExitAsync(Timeout);
         return _client.Output;
     }

@@ -118,10 +118,10 @@ public sealed partial class ZkCliTests(Ensemble ensemble, ZooKeeperWithQuotas re
         await using var client = await GrainKeeperClient.ConnectAsync(new GrainKeeperClientOptions { Servers = ConnectString.Parse(ensemble.Servers.Gateways) });
         await client.CreateAsync(chroot);
 
-        var said = await RunAsync(ensemble.Servers.Hosts + chroot, "create /below y\nget /below\nls /\nquit\n");
+        var printed = await RunAsync(ensemble.Servers.Hosts + chroot, "create /below y\nget /below\nls /\nquit\n");
 
-        Assert.Contains("Created /below\n", said, StringComparison.Ordinal);
-        Assert.Contains("\ny\n[below]", said, StringComparison.Ordinal);
+        Assert.Contains("Created /below\n", printed, StringComparison.Ordinal);
+        Assert.Contains("\ny\n[below]", printed, StringComparison.Ordinal);
         await client.SyncAsync(chroot);
         Assert.Equal(["below"], (await client.GetChildrenAsync(chroot)).Names);
     }
@@ -131,10 +131,10 @@ public sealed partial class ZkCliTests(Ensemble ensemble, ZooKeeperWithQuotas re
     {
         using var client = ZkCli.StartAs(ensemble.JaasFile, ensemble.Servers.Hosts);
         await client.ConnectedAsync("SaslAuthenticated");
-        var said = await client.FinishAsync("create /java-sasl x auth::cdrwa\ngetAcl /java-sasl\nwhoami\ndelete /java-sasl\nquit\n");
+        var printed = await client.FinishAsync("create /java-sasl x auth::cdrwa\ngetAcl /java-sasl\nwhoami\ndelete /java-sasl\nquit\n");
 
-        Assert.Contains("'sasl,'bob\n: cdrwa\n", said, StringComparison.Ordinal);
-        Assert.Contains("sasl: bob\n", said, StringComparison.Ordinal);
+        Assert.Contains("'sasl,'bob\n: cdrwa\n", printed, StringComparison.Ordinal);
+        Assert.Contains("sasl: bob\n", printed, StringComparison.Ordinal);
     }
 
     private static async Task<string> WatchAsync(string hosts)

@@ -16,12 +16,12 @@ public sealed class CertificateValidatorTests
     {
         using var old = SelfSigned("CN=kafka", -2, 1);
         using var renewed = SelfSigned("CN=kafka", -1, 2);
-        using var unknownSender = SelfSigned("CN=kafka", -1, 2);
+        using var untrusted = SelfSigned("CN=kafka", -1, 2);
         foreach (var trusted in new[] { new X509Certificate2Collection { old, renewed }, new X509Certificate2Collection { renewed, old } })
         {
             Assert.Null(CertificateValidator.Validate(old, null, trusted));
             Assert.Null(CertificateValidator.Validate(renewed, null, trusted));
-            Assert.Equal("CN=kafka is self-signed and not among the trusted certificates", CertificateValidator.Validate(unknownSender, null, trusted));
+            Assert.Equal("CN=kafka is self-signed and not among the trusted certificates", CertificateValidator.Validate(untrusted, null, trusted));
         }
     }
 
@@ -31,7 +31,7 @@ public sealed class CertificateValidatorTests
         using var old = new CertificateAuthority("CN=authority");
         using var renewed = new CertificateAuthority("CN=authority");
         using var third = new CertificateAuthority("CN=authority");
-        using var unknownSender = new CertificateAuthority("CN=authority");
+        using var untrusted = new CertificateAuthority("CN=authority");
         using var lower = new CertificateAuthority("CN=lower", third);
         foreach (var order in new[] { old.Pem + renewed.Pem + third.Pem + lower.Pem, lower.Pem + third.Pem + renewed.Pem + old.Pem })
         {
@@ -43,7 +43,7 @@ public sealed class CertificateValidatorTests
                 Assert.Null(CertificateValidator.Validate(issued, null, trusted));
             }
 
-            using var forged = unknownSender.Issue("CN=alice");
+            using var forged = untrusted.Issue("CN=alice");
             Assert.Equal("CN=alice is signed by CN=authority, which is not trusted", CertificateValidator.Validate(forged, null, trusted));
         }
     }
@@ -65,7 +65,7 @@ public sealed class CertificateValidatorTests
     {
         using var temporaryConfiguration = TemporaryConfiguration.With(string.Empty);
         var (store, trust, _) = TestCertificates.Make(temporaryConfiguration.Directory);
-        using var unknownSender = SelfSigned("CN=mallory\nERROR", -1, 1);
+        using var untrusted = SelfSigned("CN=mallory\nERROR", -1, 1);
         using var log = new RecordingLog();
         using var loggers = LoggerFactory.Create(b => b.AddProvider(log));
         var rule = ClientCertificateRule.Need;
@@ -74,7 +74,7 @@ public sealed class CertificateValidatorTests
         for (var i = 0; i < 2; i++)
         {
             Assert.False(validate(this, null, null, default));
-            Assert.False(validate(this, unknownSender, null, default));
+            Assert.False(validate(this, untrusted, null, default));
         }
 
         var remedy = $"Clients need a valid certificate that is signed by an authority in {trust}, or is in that file itself.";

@@ -30,20 +30,20 @@ public sealed class EpochPromiseTests
     public void Leader_ignores_epoch_promise_made_to_its_previous_incarnation()
     {
         Step(new ZabInput.Elected(new ServerId(1)));
-        Hear(oldChannel, 0, new ZabMessage.FollowerInfo(new Epoch(1), false, Zxid.Zero));
+        Receive(oldChannel, 0, new ZabMessage.FollowerInfo(new Epoch(1), false, Zxid.Zero));
         Step(new ZabInput.Persisted(_effects.OfType<ZabEffect.WriteAcceptedEpoch>().Single().Token));
         Assert.Equal(new Epoch(3), _leader.Status.AcceptedEpoch);
 
-        Hear(oldChannel, 1, new ZabMessage.AckEpoch(new Epoch(1), Zxid.Zero, Zxid.Zero, true, Promised: new Epoch(2)));
+        Receive(oldChannel, 1, new ZabMessage.AckEpoch(new Epoch(1), Zxid.Zero, Zxid.Zero, true, Promised: new Epoch(2)));
         Assert.Equal(ZabPhase.Discovery, _leader.Status.Phase);
         Assert.DoesNotContain(_effects, e => e is ZabEffect.PeerProtocolViolation);
 
-        Hear(newChannel, 0, new ZabMessage.FollowerInfo(new Epoch(2), false, Zxid.Zero));
-        Hear(newChannel, 1, new ZabMessage.AckEpoch(new Epoch(1), Zxid.Zero, Zxid.Zero, true, Promised: new Epoch(3)));
+        Receive(newChannel, 0, new ZabMessage.FollowerInfo(new Epoch(2), false, Zxid.Zero));
+        Receive(newChannel, 1, new ZabMessage.AckEpoch(new Epoch(1), Zxid.Zero, Zxid.Zero, true, Promised: new Epoch(3)));
         Assert.Equal(ZabPhase.Synchronization, _leader.Status.Phase);
     }
 
-    private void Hear(long channel, long sequence, ZabMessage message) =>
+    private void Receive(long channel, long sequence, ZabMessage message) =>
         Step(new ZabInput.MessageReceived(new ServerId(2), new ZabEnvelope(channel, sequence, message)));
 
     private void Step(ZabInput input) => _leader.Step(new ReplicaInput.Zab(input), new Now(1_000, 0), _effects);

@@ -109,10 +109,10 @@ public sealed record RunnerOptions
                 ? protocol
                 : throw new ArgumentException($"{name} needs TwoPhase, ThreePhase or PaxosCommit");
 
-            long Number(long least) =>
-                ++i < arguments.Count && long.TryParse(arguments[i], NumberStyles.None, CultureInfo.InvariantCulture, out var value) && value >= least
+            long Number(long min) =>
+                ++i < arguments.Count && long.TryParse(arguments[i], NumberStyles.None, CultureInfo.InvariantCulture, out var value) && value >= min
                     ? value
-                    : throw new ArgumentException($"{name} needs a whole number of at least {least}");
+                    : throw new ArgumentException($"{name} needs a whole number of at least {min}");
         }
 
         return options;

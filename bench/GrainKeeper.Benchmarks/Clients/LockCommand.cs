@@ -17,7 +17,7 @@ internal static class LockCommand
     private const string Lock = "/dotnet-lock";
     private const string Parent = "/dotnet-writes";
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(30);
 
     public static RootCommand Create()
     {
@@ -68,14 +68,14 @@ internal static class LockCommand
         }
 
         await held.DisposeAsync();
-        await using var next = await waiting.WaitAsync(Patience, cancellationToken);
+        await using var next = await waiting.WaitAsync(OperationTimeout, cancellationToken);
         var missing = written.ToHashSet();
         await foreach (var name in contender.GetChildNamesAsync(Parent, cancellationToken: cancellationToken))
         {
             missing.Remove($"{Parent}/{name}");
         }
 
-        for (var left = Patience; events.Count < written.Count && left > TimeSpan.Zero; left -= Pause)
+        for (var left = OperationTimeout; events.Count < written.Count && left > TimeSpan.Zero; left -= Pause)
         {
             await Task.Delay(Pause, cancellationToken);
         }

@@ -14,7 +14,7 @@ namespace GrainKeeper.Benchmarks.Transactions;
 /// <summary>Compares the commit protocols: measures transactions over several trees, optionally with one slow participant.</summary>
 internal static class TxBenchmark
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(60);
     private static readonly JsonSerializerOptions Json = new() { PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower, Converters = { new JsonStringEnumConverter() } };
 
     public static string PathOf(int load) => string.Create(CultureInfo.InvariantCulture, $"/tx-{load}");
@@ -49,7 +49,7 @@ internal static class TxBenchmark
     private static async Task PrepareAsync(TxOptions options, List<string> names, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        limit.CancelAfter(Patience);
+        limit.CancelAfter(OperationTimeout);
         await using (var root = await GrainKeeperClient.ConnectAsync(new GrainKeeperClientOptions { Servers = options.Servers }, limit.Token))
         {
             await root.AddAuthAsync("digest", Encoding.UTF8.GetBytes(options.Credentials), limit.Token);
@@ -92,7 +92,7 @@ internal static class TxBenchmark
     private static async Task<TxRow> MeasureAsync(TxOptions options, IReadOnlyList<string> trees, int slow, int clients, CommitProtocol protocol, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        limit.CancelAfter(options.Warmup + options.Measured + Patience);
+        limit.CancelAfter(options.Warmup + options.Measured + OperationTimeout);
         var settings = new TransactionSettings { Protocol = protocol };
         var value = new byte[options.Size];
         await using var client = new TransactionClient(new GrainKeeperClientOptions { Servers = options.Servers });

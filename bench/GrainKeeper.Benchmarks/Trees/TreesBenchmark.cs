@@ -11,12 +11,12 @@ namespace GrainKeeper.Benchmarks.Trees;
 /// <summary>Sets values in several trees concurrently, to measure how the cost of the same load changes with the number of leaders, logs and elections.</summary>
 internal static class TreesBenchmark
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(60);
 
     public static async Task<int> RunAsync(TreesOptions options, TextWriter output, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        limit.CancelAfter(options.Warmup + options.Measured + Patience);
+        limit.CancelAfter(options.Warmup + options.Measured + OperationTimeout);
         var names = Enumerable.Range(1, options.Trees).Select(i => string.Create(CultureInfo.InvariantCulture, $"bench-{i}")).ToList();
         await CreateAsync(options, names, limit.Token);
         var leaders = await LeadersAsync(options, names, limit.Token);

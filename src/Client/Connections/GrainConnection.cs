@@ -5,9 +5,9 @@ namespace GrainKeeper.Client.Connections;
 /// <summary>A virtual connection to a replica: numbered batches of frames over grain calls.</summary>
 internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNodeTreeGrain replica, int server, long number) : IServerConnection
 {
-    private const int MaxRepeats = 3;
-    private static readonly TimeSpan FirstPause = TimeSpan.FromMilliseconds(5);
-    private static readonly TimeSpan LongestPause = TimeSpan.FromMilliseconds(200);
+    private const int MaxRetries = 3;
+    private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(5);
+    private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromMilliseconds(200);
 
     /// <summary>How long a receive waits on the server; short enough that the server does not treat the connection as idle.</summary>
     private const int WaitMilliseconds = 5_000;
@@ -21,7 +21,7 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
     public async ValueTask SendAsync(ReadOnlyMemory<byte> frames, CancellationToken cancellationToken)
     {
         var batch = new FrameBatch(++_sent, frames.ToArray());
-        var pause = FirstPause;
+        var pause = MinRetryDelay;
         while (true)
         {
             var outcome = await RetryAfterTimeoutAsync(() => GrainInvoker.InvokeAsync(clusterConnection, _ => replica.Send(number, batch), cancellationToken)).ConfigureAwait(false);
@@ -31,7 +31,7 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
                     return;
                 case SendOutcome.Busy:
                     await Task.Delay(pause, cancellationToken).ConfigureAwait(false);
-                    pause = pause * 2 < LongestPause ? pause * 2 : LongestPause;
+                    pause = pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay;
                     break;
                 default:
                     throw new ServerConnectionException(await GetCloseReasonAsync(cancellationToken).ConfigureAwait(false));
@@ -108,7 +108,7 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
             }
             catch (TimeoutException e)
             {
-                if (repeat == MaxRepeats)
+                if (repeat == MaxRetries)
                 {
                     clusterConnection.Discard();
                     throw new ServerConnectionException($"server {server} does not answer", e);

@@ -8,7 +8,7 @@ namespace GrainKeeper.Client;
 public sealed record GrainKeeperClientOptions
 {
     /// <summary>The servers accept frames of up to 16 MiB, including the length prefix.</summary>
-    private const int LargestFrame = (16 * 1024 * 1024) - 4;
+    private const int MaxFrameLimit = (16 * 1024 * 1024) - 4;
 
     /// <summary>The servers and the chroot.</summary>
     public required ConnectString Servers { get; init; }
@@ -110,7 +110,7 @@ public sealed record GrainKeeperClientOptions
         Require(MaxPendingEvents is >= 1 and <= 10_000_000, nameof(MaxPendingEvents), MaxPendingEvents, "1 to 10,000,000");
         Require(Enum.IsDefined(ReadConsistency), nameof(ReadConsistency), ReadConsistency, "Eventual, Sequential or Linearizable");
         Require(Credentials.Count <= 16, nameof(Credentials), Credentials.Count, "at most 16");
-        Require(MaxFrame >= 1_024 && MaxFrame <= LargestFrame, nameof(MaxFrame), MaxFrame, $"1,024 to {LargestFrame}");
+        Require(MaxFrame >= 1_024 && MaxFrame <= MaxFrameLimit, nameof(MaxFrame), MaxFrame, $"1,024 to {MaxFrameLimit}");
 
         void Require<T>(bool holds, string name, T value, string range)
         {

@@ -34,7 +34,7 @@ internal static class BackupFile
     /// <exception cref="FormatException">The file is not a backup, has a later format version, or is damaged.</exception>
     internal static async Task<BackupHeader> CheckAsync(FileStream file, CancellationToken token)
     {
-        await using (var lines = new BoundedLineReader(file, ExportReader.LongestLine))
+        await using (var lines = new BoundedLineReader(file, ExportReader.MaxLineLength))
         {
             var header = await lines.ReadAsync(token) is { } first ? Read(first) : null;
             if (header?.Gk != Begin)

@@ -31,7 +31,7 @@ internal static class BackupRestore
 
             await CreateTreesAsync(context, parsed, options, backup, token);
             stream.Seek(0, SeekOrigin.Begin);
-            await using var lines = new BoundedLineReader(stream, ExportReader.LongestLine);
+            await using var lines = new BoundedLineReader(stream, ExportReader.MaxLineLength);
             await lines.ReadAsync(token);
             var nodes = 0L;
             foreach (var tree in backup.Trees)

@@ -43,7 +43,7 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
     {
         await CollectAsync(moment, token);
         copy.Seek(0, SeekOrigin.Begin);
-        await using var lines = new BoundedLineReader(copy, ExportReader.LongestLine);
+        await using var lines = new BoundedLineReader(copy, ExportReader.MaxLineLength);
         var reader = new ExportReader(lines);
         await WriteLineAsync(output, await reader.BeginAsync(token) with { Zxid = OutputFormat.Zxid(moment) }, token);
         while (await reader.NextAsync(token) is { } node)

@@ -131,7 +131,7 @@ internal sealed class CertificateFolder(string directory)
 internal static class JavaKeyStore
 {
     /// <summary>The minimum length that keytool accepts.</summary>
-    internal const int ShortestPassword = 6;
+    internal const int MinPasswordLength = 6;
 
     private const int Iterations = 100_000;
 

@@ -145,9 +145,9 @@ internal static class CertsCommand
 
     private static Option<int> DaysOption(int usual) => new("--days") { Description = $"Validity in days, 1 to {MaxDays}; limited by the validity of the authority", DefaultValueFactory = _ => usual, CustomParser = NumberParser.Between(1, MaxDays) };
 
-    private static string PasswordFor(string file) => Environment.GetEnvironmentVariable(TlsOptions.Password) is { Length: >= JavaKeyStore.ShortestPassword } password
+    private static string PasswordFor(string file) => Environment.GetEnvironmentVariable(TlsOptions.Password) is { Length: >= JavaKeyStore.MinPasswordLength } password
         ? password
-        : throw new UsageException($"{file} needs a password: set {JavaKeyStore.ShortestPassword} characters or more in the variable {TlsOptions.Password}");
+        : throw new UsageException($"{file} needs a password: set {JavaKeyStore.MinPasswordLength} characters or more in the variable {TlsOptions.Password}");
 
     private static int DaysLeft(X509Certificate2 certificate, DateTimeOffset now) => (int)Math.Ceiling((certificate.NotAfter.ToUniversalTime() - now.UtcDateTime).TotalDays);
 

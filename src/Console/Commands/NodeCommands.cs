@@ -10,7 +10,7 @@ namespace GrainKeeper.Console.Commands;
 /// <summary>Commands that create and change nodes: create, set.</summary>
 internal static class NodeCommands
 {
-    private const long LongestTtl = (1L << 40) - 1;
+    private const long MaxTtl = (1L << 40) - 1;
 
     internal static IEnumerable<Command> All(CommandContext context) => [Create(context), Set(context)];
 
@@ -24,7 +24,7 @@ internal static class NodeCommands
         var ephemeral = new Option<bool>("--ephemeral", "-e") { Description = "Create an ephemeral node. The command keeps its session open until Ctrl-C" };
         var sequential = new Option<bool>("--sequential", "-s") { Description = "Append a number to the name" };
         var container = new Option<bool>("--container", "-c") { Description = "Create a container: the servers delete it some time after its last child" };
-        var ttl = new Option<long?>("--ttl", "-t") { Description = "Time to live in ms, or with a unit: 90s, 5m, 1h. The servers delete the node when it has been unchanged and without children for this time", CustomParser = NumberParser.OptionalBetween(1, LongestTtl, NumberUnit.Milliseconds) };
+        var ttl = new Option<long?>("--ttl", "-t") { Description = "Time to live in ms, or with a unit: 90s, 5m, 1h. The servers delete the node when it has been unchanged and without children for this time", CustomParser = NumberParser.OptionalBetween(1, MaxTtl, NumberUnit.Milliseconds) };
         var missing = new Option<bool>("--if-missing", "-m") { Description = "Succeed without a change if the node exists" };
         var output = OutputFormat.Make();
         var command = new Command("create", "Create a node and print its path") { path, data, acl, file, parents, ephemeral, sequential, container, ttl, missing, output };

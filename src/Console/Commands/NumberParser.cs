@@ -11,18 +11,18 @@ internal static class NumberParser
     private const decimal MaxNumber = 1_000_000_000_000_000_000_000m;
 
     /// <summary>Creates the parser of an option or argument that always has a value.</summary>
-    /// <param name="least">The smallest value.</param>
-    /// <param name="most">The largest value.</param>
+    /// <param name="min">The smallest value.</param>
+    /// <param name="max">The largest value.</param>
     /// <param name="unit">The unit of a number without one; null for counts.</param>
-    internal static Func<ArgumentResult, T> Between<T>(T least, T most, NumberUnit? unit = null)
-        where T : struct, INumber<T>, IMinMaxValue<T> => result => Parse(result, least, most, unit) ?? default;
+    internal static Func<ArgumentResult, T> Between<T>(T min, T max, NumberUnit? unit = null)
+        where T : struct, INumber<T>, IMinMaxValue<T> => result => Parse(result, min, max, unit) ?? default;
 
     /// <summary>Creates the parser of an option or argument that is null when it is not given.</summary>
     /// <inheritdoc cref="Between"/>
-    internal static Func<ArgumentResult, T?> OptionalBetween<T>(T least, T most, NumberUnit? unit = null)
-        where T : struct, INumber<T>, IMinMaxValue<T> => result => Parse(result, least, most, unit);
+    internal static Func<ArgumentResult, T?> OptionalBetween<T>(T min, T max, NumberUnit? unit = null)
+        where T : struct, INumber<T>, IMinMaxValue<T> => result => Parse(result, min, max, unit);
 
-    private static T? Parse<T>(ArgumentResult result, T least, T most, NumberUnit? unit)
+    private static T? Parse<T>(ArgumentResult result, T min, T max, NumberUnit? unit)
         where T : struct, INumber<T>, IMinMaxValue<T>
     {
         if (result.Tokens is not [var token])
@@ -30,13 +30,13 @@ internal static class NumberParser
             return null;
         }
 
-        if (Read(token.Value, unit) is { } value && value >= decimal.CreateChecked(least) && value <= decimal.CreateChecked(most) && (decimal.IsInteger(value) || typeof(T) == typeof(double)))
+        if (Read(token.Value, unit) is { } value && value >= decimal.CreateChecked(min) && value <= decimal.CreateChecked(max) && (decimal.IsInteger(value) || typeof(T) == typeof(double)))
         {
             return T.CreateChecked(value);
         }
 
         var name = result.Parent is OptionResult option ? option.Option.Name : result.Argument.Name;
-        var range = most == T.MaxValue ? least == T.MinValue ? "a whole number" : $"{Text(least)} or more" : $"{Text(least)} to {Text(most)}";
+        var range = max == T.MaxValue ? min == T.MinValue ? "a whole number" : $"{Text(min)} or more" : $"{Text(min)} to {Text(max)}";
         result.AddError($"{name} {token.Value}: give {range}{(unit is null ? string.Empty : $" {unit.Name}, as a number or with a unit: {unit.Examples}")}");
         return null;
     }

@@ -17,12 +17,12 @@ internal static class TreeCommand
         var path = context.PathArgument(isOptional: true);
         var depth = new Option<int>("--depth", "-d") { Description = "Maximum depth, 1 to 100", DefaultValueFactory = _ => 3, CustomParser = NumberParser.Between(1, 100) };
         var each = new Option<int>("--each", "-n") { Description = "Maximum number of children shown per node, 1 to 10000", DefaultValueFactory = _ => 50, CustomParser = NumberParser.Between(1, 10_000) };
-        var most = new Option<int>("--most") { Description = "Maximum number of nodes in total, 1 to 100000", DefaultValueFactory = _ => 2_000, CustomParser = NumberParser.Between(1, 100_000) };
+        var maxOption = new Option<int>("--most") { Description = "Maximum number of nodes in total, 1 to 100000", DefaultValueFactory = _ => 2_000, CustomParser = NumberParser.Between(1, 100_000) };
         var output = OutputFormat.Make();
-        var command = new Command("tree", "Draw the nodes below a node with their sizes, and count the nodes that are omitted") { path, depth, each, most, output };
+        var command = new Command("tree", "Draw the nodes below a node with their sizes, and count the nodes that are omitted") { path, depth, each, maxOption, output };
         command.SetAction((parsed, token) =>
         {
-            var limits = new Limits(parsed.GetValue(depth), parsed.GetValue(each), parsed.GetValue(most));
+            var limits = new Limits(parsed.GetValue(depth), parsed.GetValue(each), parsed.GetValue(maxOption));
             return context.OperateAsync(
                 parsed,
                 async (client, limited) =>
@@ -49,7 +49,7 @@ internal static class TreeCommand
     {
         var stat = await client.ExistsAsync(path, cancellationToken: token) ?? throw await client.MissingNodeAsync("tree", path, token);
         var top = new Branch { Name = path, Path = path, DataLength = stat.DataLength, NumChildren = stat.NumChildren };
-        var capacity = limits.Most - 1;
+        var remaining = limits.Most - 1;
         List<Branch> level = [top];
         for (var depth = 0; depth < limits.Depth && level.Count > 0; depth++)
         {
@@ -59,8 +59,8 @@ internal static class TreeCommand
                 var pages = await Task.WhenAll(parents.Select(p => PageAsync(client, p.Path, limits.Each, token)));
                 foreach (var (parent, page) in parents.Zip(pages))
                 {
-                    var shown = Math.Min(page?.Names.Count ?? 0, capacity);
-                    capacity -= shown;
+                    var shown = Math.Min(page?.Names.Count ?? 0, remaining);
+                    remaining -= shown;
                     parent.NumChildren = page?.Stat.NumChildren ?? 0;
                     parent.Children = [.. (page?.Names ?? []).Take(shown).Select(n => new Branch { Name = n, Path = parent.Path == "/" ? "/" + n : $"{parent.Path}/{n}" })];
                     next.AddRange(parent.Children);

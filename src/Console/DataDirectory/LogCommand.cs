@@ -48,12 +48,12 @@ internal static class LogCommand
         var from = new Option<string?>("--from") { Description = "The first zxid to show, as 0x100000001" };
         var until = new Option<string?>("--until") { Description = "The last zxid to show" };
         var path = new Option<string?>("--path", "-p") { Description = "Show only entries that change this node or a node below it" };
-        var most = new Option<int>("--most", "-n") { Description = "Maximum number of entries, of which the last are shown, 1 to 1000000", DefaultValueFactory = _ => 1_000, CustomParser = NumberParser.Between(1, 1_000_000) };
+        var maxOption = new Option<int>("--most", "-n") { Description = "Maximum number of entries, of which the last are shown, 1 to 1000000", DefaultValueFactory = _ => 1_000, CustomParser = NumberParser.Between(1, 1_000_000) };
         var output = OutputFormat.Make();
-        var command = new Command("show", "Show the log's entries: zxid, time, session, operation, paths, bytes. The data of nodes is not shown. Exits with 1 if a file is damaged") { directory, from, until, path, most, output };
+        var command = new Command("show", "Show the log's entries: zxid, time, session, operation, paths, bytes. The data of nodes is not shown. Exits with 1 if a file is damaged") { directory, from, until, path, maxOption, output };
         command.SetAction(parsed =>
         {
-            var filter = new LogEntryFilter(ZxidOf(parsed, from) ?? new Zxid(0), ZxidOf(parsed, until) ?? new Zxid(long.MaxValue), parsed.GetValue(path), parsed.GetValue(most));
+            var filter = new LogEntryFilter(ZxidOf(parsed, from) ?? new Zxid(0), ZxidOf(parsed, until) ?? new Zxid(long.MaxValue), parsed.GetValue(path), parsed.GetValue(maxOption));
             var found = filter.Read(ReplicaDirectory.Find(parsed.GetValue(directory)!, context.Tree(parsed)));
             if (OutputFormat.IsJson(parsed, output))
             {

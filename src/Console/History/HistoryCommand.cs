@@ -15,22 +15,22 @@ namespace GrainKeeper.Console.History;
 /// <summary>The command that lists the changes of a node: session, time, old and new data.</summary>
 internal static class HistoryCommand
 {
-    private const int LongestText = 32;
+    private const int MaxTextLength = 32;
 
     internal static Command Make(CommandContext context)
     {
         var path = context.PathArgument("The node's path; the node may have been deleted");
         var recursive = new Option<bool>("--recursive", "-r") { Description = "Also list the changes of all nodes below" };
-        var most = new Option<int>("--most", "-n") { Description = "Maximum number of changes, of which the last are shown, 1 to 100000", DefaultValueFactory = _ => 100, CustomParser = NumberParser.Between(1, 100_000) };
+        var maxOption = new Option<int>("--most", "-n") { Description = "Maximum number of changes, of which the last are shown, 1 to 100000", DefaultValueFactory = _ => 100, CustomParser = NumberParser.Between(1, 100_000) };
         var output = OutputFormat.Make();
-        var command = new Command("history", "List the changes of a node with session, time, old and new data, as far back as the servers' log reaches. The audit log (audit.enable) contains the identities of each session") { path, recursive, most, output };
+        var command = new Command("history", "List the changes of a node with session, time, old and new data, as far back as the servers' log reaches. The audit log (audit.enable) contains the identities of each session") { path, recursive, maxOption, output };
         command.SetAction((parsed, token) => context.WithClientAsync(
             parsed,
             async client =>
             {
                 var node = Core.Tree.PathValidator.Check(Encoding.UTF8.GetBytes(context.PathOf(parsed, path))).IsValid ? context.PathOf(parsed, path) : throw new UsageException($"'{context.PathOf(parsed, path)}' is not a valid path");
                 var pages = new HistoryPageReader(client, node, parsed.GetValue(recursive));
-                var (rows, leftOut) = await ReadAsync(context.Terminal, pages, node, parsed.GetValue(most), token);
+                var (rows, leftOut) = await ReadAsync(context.Terminal, pages, node, parsed.GetValue(maxOption), token);
                 if (OutputFormat.IsJson(parsed, output))
                 {
                     context.Terminal.Json(new { path = node, since = OutputFormat.Zxid(pages.Since), changes = rows.Select(Object) });
@@ -52,7 +52,7 @@ internal static class HistoryCommand
         return command;
     }
 
-    private static async Task<(IReadOnlyList<HistoryRow> Rows, long LeftOut)> ReadAsync(Terminal terminal, HistoryPageReader pages, string node, int most, CancellationToken token)
+    private static async Task<(IReadOnlyList<HistoryRow> Rows, long LeftOut)> ReadAsync(Terminal terminal, HistoryPageReader pages, string node, int maxOption, CancellationToken token)
     {
         var rows = new Queue<HistoryRow>();
         var values = new Dictionary<string, ReadOnlyMemory<byte>>(StringComparer.Ordinal);
@@ -71,7 +71,7 @@ internal static class HistoryCommand
                     values[change.Path] = change.Data;
                 }
 
-                if (rows.Count > most)
+                if (rows.Count > maxOption)
                 {
                     rows.Dequeue();
                     leftOut++;
@@ -109,8 +109,8 @@ internal static class HistoryCommand
         }
 
         // Data comes from clients; control characters must not break the line.
-        var text = string.Concat(Encoding.UTF8.GetString(known.Span[..Math.Min(known.Length, 4 * LongestText)]).Select(c => char.IsControl(c) ? ' ' : c));
-        return text.Length <= LongestText && known.Length <= 4 * LongestText ? $"'{text}'" : $"'{text[..Math.Min(text.Length, LongestText)]}…'";
+        var text = string.Concat(Encoding.UTF8.GetString(known.Span[..Math.Min(known.Length, 4 * MaxTextLength)]).Select(c => char.IsControl(c) ? ' ' : c));
+        return text.Length <= MaxTextLength && known.Length <= 4 * MaxTextLength ? $"'{text}'" : $"'{text[..Math.Min(text.Length, MaxTextLength)]}…'";
     }
 
     private static string NameOf(NodeChangeType type) => type switch

@@ -25,9 +25,9 @@ internal sealed class ResponsiveTable<T>
     internal Table Make(IReadOnlyList<T> rows, int width)
     {
         var columns = _columns.Select(c => (c.Name, c.Rank, c.IsNumber, Cells: rows.Select(c.Cell).ToList())).ToList();
-        while (columns.Sum(c => Width(c.Name, c.Cells)) + 1 > width && columns.MaxBy(c => c.Rank) is { Rank: > 0 } least)
+        while (columns.Sum(c => Width(c.Name, c.Cells)) + 1 > width && columns.MaxBy(c => c.Rank) is { Rank: > 0 } leastImportant)
         {
-            columns.Remove(least);
+            columns.Remove(leastImportant);
         }
 
         var table = new Table().Border(TableBorder.Simple);

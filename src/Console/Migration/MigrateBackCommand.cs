@@ -24,7 +24,7 @@ internal static class MigrateBackCommand
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(100);
 
     /// <summary>A session timeout above any server's maximum, so that the session gets the longest possible timeout.</summary>
-    private static readonly TimeSpan _longest = TimeSpan.FromDays(1);
+    private static readonly TimeSpan _maxSessionTimeout = TimeSpan.FromDays(1);
 
     internal static Command Make(CommandContext context)
     {
@@ -101,7 +101,7 @@ internal static class MigrateBackCommand
                 return ExitCode.Ok;
             },
             token,
-            options => options with { Tree = TreeName.Root, Servers = options.Servers with { Chroot = string.Empty }, SessionTimeout = _longest });
+            options => options with { Tree = TreeName.Root, Servers = options.Servers with { Chroot = string.Empty }, SessionTimeout = _maxSessionTimeout });
         if (isJson)
         {
             context.Terminal.Json(new { sessionsContinueAtZooKeeper = !isUndone });
@@ -120,10 +120,10 @@ internal static class MigrateBackCommand
     /// Waits until every session has reconnected and so has received its new password. ZooKeeper would end a session with the old password. A session whose client does not reconnect expires
     /// within the longest timeout. The wait therefore lasts at most twice that time: all remaining sessions then have the new password, even if newer sessions are disconnected.
     /// </summary>
-    private static async Task WaitForClientsAsync(CommandContext context, ParseResult parsed, TimeSpan longest, CancellationToken token)
+    private static async Task WaitForClientsAsync(CommandContext context, ParseResult parsed, TimeSpan timeout, CancellationToken token)
     {
         var begun = Stopwatch.GetTimestamp();
-        while (Stopwatch.GetElapsedTime(begun) < 2 * longest)
+        while (Stopwatch.GetElapsedTime(begun) < 2 * timeout)
         {
             var servers = (await EnsembleStatusPoller.ReadAsync(context, parsed, allTrees: false, token)).Servers.Select(s => s.Status).OfType<ServerStatus>().ToList();
             if (servers.Count > 0 && servers.Max(s => s.Sessions) <= servers.Sum(s => s.Connections))

@@ -31,7 +31,7 @@ internal static class MigrateCheckCommand
             {
                 await using var connection = await source.ConnectAsync(token);
                 members = await ZooKeeperMembers.ReadAsync(connection, token);
-                timeout = await source.ReadLongestTimeoutAsync(token);
+                timeout = await source.ReadMaxTimeoutAsync(token);
                 await CheckAsync(context, source, connection, members, report, parsed.GetValue(quick) ? 0 : parsed.GetValue(all) ? long.MaxValue : TreeSurvey.SampleSize, token);
             }
             catch (IOException e)

@@ -84,7 +84,7 @@ internal static class MigrateSwitchCommand
     }
 
     /// <summary>Asks ZooKeeper to replace its servers with the new ones. Waits a limited time for the new servers at each step.</summary>
-    private static async Task<int> ReplaceAsync(Terminal terminal, MigrationClient client, MigrationProgress progress, string? auth, bool isSure, TimeSpan patience, CancellationToken token)
+    private static async Task<int> ReplaceAsync(Terminal terminal, MigrationClient client, MigrationProgress progress, string? auth, bool isSure, TimeSpan switchTimeout, CancellationToken token)
     {
         var followed = progress.Answers.First(s => s.Source.Length > 0).Source;
         var source = MigrationSource.Parse(string.Join(',', followed), auth);
@@ -104,7 +104,7 @@ internal static class MigrateSwitchCommand
             }
 
             await client.SendAsync(new MigrationRequest { Action = MigrationAction.Join }, token);
-            (progress, var isJoined) = await MigrationProgress.WaitAsync(client, terminal, p => p.HasReached(MigrationState.Joined), patience, token);
+            (progress, var isJoined) = await MigrationProgress.WaitAsync(client, terminal, p => p.HasReached(MigrationState.Joined), switchTimeout, token);
             if (!isJoined && !isFollowing && await FindServingAsync(progress, token) is null)
             {
                 throw new IOException($"the new servers cannot join ZooKeeper, which may wait for them since an earlier switch. {Remedy(progress)}");
@@ -121,7 +121,7 @@ internal static class MigrateSwitchCommand
         {
             // Every quorum of the servers in the reconfig must overlap every quorum of the new ensemble, so the reconfig must name all voting servers.
             (progress, var isWhole) = await MigrationProgress.WaitAsync(
-                client, terminal, p => p.HasReached(MigrationState.Completed) || p.Servers.All(s => s.Server.Observer || s.Status is not null), patience, token);
+                client, terminal, p => p.HasReached(MigrationState.Completed) || p.Servers.All(s => s.Server.Observer || s.Status is not null), switchTimeout, token);
             if (progress.HasReached(MigrationState.Completed))
             {
                 return Report(terminal, progress);
@@ -147,7 +147,7 @@ internal static class MigrateSwitchCommand
                 return await AbandonAsync(terminal, client, followed, $"ZooKeeper refuses the new servers ({error})", token);
             }
 
-            if (Stopwatch.GetElapsedTime(begun) > patience)
+            if (Stopwatch.GetElapsedTime(begun) > switchTimeout)
             {
                 MigrateFollowCommands.Print(terminal, progress);
                 throw new IOException($"the switch is not complete yet: see 'gk migrate status'. {Remedy(progress)}");

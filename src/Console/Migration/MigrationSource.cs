@@ -33,7 +33,7 @@ internal sealed class MigrationSource
     private const int ProtocolVersion = 0x10000;
 
     /// <summary>The maximum id of an observer in ZooKeeper: 255 marks TTL nodes.</summary>
-    private const int LargestId = 254;
+    private const int MaxServerId = 254;
 
     /// <summary>A version that no node has.</summary>
     private const int ImpossibleVersion = int.MaxValue - 1;
@@ -74,7 +74,7 @@ internal sealed class MigrationSource
     internal Task<ZooKeeperConnection> ConnectAsync(CancellationToken token) => ZooKeeperConnection.OpenAsync(Servers, Credentials, isReadOnly: false, token);
 
     /// <summary>Returns the longest session timeout in ms that ZooKeeper grants.</summary>
-    internal async Task<int> ReadLongestTimeoutAsync(CancellationToken token)
+    internal async Task<int> ReadMaxTimeoutAsync(CancellationToken token)
     {
         await using var connection = await ZooKeeperConnection.OpenAsync(Servers, Credentials, isReadOnly: false, token, timeout: int.MaxValue);
         return connection.Timeout;
@@ -125,7 +125,7 @@ internal sealed class MigrationSource
     }
 
     /// <summary>Returns the ids that no server of ZooKeeper has.</summary>
-    internal static IReadOnlyList<int> FindFreeIds(IReadOnlyList<ZooKeeperMember> members) => [.. Enumerable.Range(1, LargestId).Except(members.Select(m => m.Id))];
+    internal static IReadOnlyList<int> FindFreeIds(IReadOnlyList<ZooKeeperMember> members) => [.. Enumerable.Range(1, MaxServerId).Except(members.Select(m => m.Id))];
 
     /// <summary>Sends an observer's first packet. The packet states that no epoch was promised, so it cannot influence an election.</summary>
     /// <returns>Whether the leader answers with its epoch.</returns>

@@ -13,7 +13,7 @@ internal sealed class TreeSurvey
     private const int UsualFrame = 0xfffff;
 
     /// <summary>The maximum of <c>jute.maxbuffer</c> in GrainKeeper, in bytes.</summary>
-    private const int LargestFrame = 33_488_896;
+    private const int MaxFrameSize = 33_488_896;
     private const string OwnNode = "/zookeeper/trees";
     private readonly InaccessibleNodes _locked = new();
     private string? _unreadable;
@@ -63,9 +63,9 @@ internal sealed class TreeSurvey
     /// <summary>Returns the problems that prevent the migration.</summary>
     internal IEnumerable<string> Problems()
     {
-        if (_largest.Bytes > LargestFrame)
+        if (_largest.Bytes > MaxFrameSize)
         {
-            yield return $"{_largest.Path} has {_largest.Bytes} bytes, and a node can have at most {LargestFrame} here: split it";
+            yield return $"{_largest.Path} has {_largest.Bytes} bytes, and a node can have at most {MaxFrameSize} here: split it";
         }
 
         if (_foreign is not null)
@@ -82,7 +82,7 @@ internal sealed class TreeSurvey
             yield return $"{_unreadableCount} nodes, for example {_unreadable}, could not be checked, nor those below them: use --source-auth";
         }
 
-        if (_largest.Bytes is > UsualFrame and <= LargestFrame)
+        if (_largest.Bytes is > UsualFrame and <= MaxFrameSize)
         {
             yield return $"{_largest.Path} has {_largest.Bytes} bytes: set jute.maxbuffer on the new servers to the value that ZooKeeper has";
         }

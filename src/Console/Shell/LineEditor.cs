@@ -5,7 +5,7 @@ namespace GrainKeeper.Console.Shell;
 internal sealed class LineEditor(IReadOnlyList<string> history)
 {
     /// <summary>The maximum length of a typed line. Larger data must come from a file.</summary>
-    internal const int Longest = 64 * 1024;
+    internal const int MaxLineLength = 64 * 1024;
 
     private int _shown = history.Count;
     private string _draft = string.Empty;
@@ -59,7 +59,7 @@ internal sealed class LineEditor(IReadOnlyList<string> history)
                 ShowHistory(_shown + 1);
                 break;
             default:
-                if (!char.IsControl(key.KeyChar) && Text.Length < Longest)
+                if (!char.IsControl(key.KeyChar) && Text.Length < MaxLineLength)
                 {
                     Replace(Cursor, Cursor, key.KeyChar.ToString());
                 }

@@ -7,7 +7,7 @@ internal sealed class ShellHistory
     internal const int MaxLines = 1_000;
 
     /// <summary>Longer lines are not saved, because they contain data rather than commands.</summary>
-    internal const int LongestLine = 2_000;
+    internal const int MaxLineLength = 2_000;
 
     private readonly string? _file;
     private readonly List<string> _lines = [];
@@ -79,7 +79,7 @@ internal sealed class ShellHistory
     }
 
     internal static bool IsFit(string line) =>
-        line.Length is > 0 and <= LongestLine
+        line.Length is > 0 and <= MaxLineLength
         && !char.IsWhiteSpace(line[0])
         && !line.Any(char.IsControl)
         && !line.Contains("--auth", StringComparison.OrdinalIgnoreCase)

@@ -147,9 +147,9 @@ internal sealed class TerminalLineReader(ShellHistory history, Func<string> prom
     private void Show(LineEditor line)
     {
         var before = prompt();
-        var capacity = Math.Max(10, System.Console.WindowWidth - before.Length - 2);
-        var from = Math.Max(0, line.Cursor - capacity);
-        var seen = line.Text.Substring(from, Math.Min(capacity, line.Text.Length - from));
+        var width = Math.Max(10, System.Console.WindowWidth - before.Length - 2);
+        var from = Math.Max(0, line.Cursor - width);
+        var seen = line.Text.Substring(from, Math.Min(width, line.Text.Length - from));
         var column = before.Length + 1 + (line.Cursor - from);
         System.Console.Out.Write(new StringBuilder("\r\x1b[32m").Append(before).Append("\x1b[0m ").Append(seen).Append("\x1b[K\r\x1b[").Append(column).Append('C').ToString());
     }

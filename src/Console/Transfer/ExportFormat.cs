@@ -47,7 +47,7 @@ internal sealed record ExportNode(string Path, ReadOnlyMemory<byte>? Data, IRead
 {
     private const string Container = "container";
     private const string Ttl = "ttl";
-    private const long LongestTtl = (1L << 40) - 1;
+    private const long MaxTtl = (1L << 40) - 1;
 
     internal static ExportNode Of(string path, NodeDetails node) => new(
         path,
@@ -82,8 +82,8 @@ internal sealed record ExportNode(string Path, ReadOnlyMemory<byte>? Data, IRead
     {
         (null, null) => (NodeKind.Persistent, null),
         (Container, null) => (NodeKind.Container, null),
-        (Ttl, > 0 and <= LongestTtl and var ms) => (NodeKind.Ttl, TimeSpan.FromMilliseconds(ms)),
-        _ => throw new FormatException($"kind '{Kind}' with ttlMs '{TtlMs}' is not valid: write no kind, '{Container}', or '{Ttl}' with 1 to {LongestTtl} ms"),
+        (Ttl, > 0 and <= MaxTtl and var ms) => (NodeKind.Ttl, TimeSpan.FromMilliseconds(ms)),
+        _ => throw new FormatException($"kind '{Kind}' with ttlMs '{TtlMs}' is not valid: write no kind, '{Container}', or '{Ttl}' with 1 to {MaxTtl} ms"),
     };
 }
 

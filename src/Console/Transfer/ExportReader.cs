@@ -8,7 +8,7 @@ namespace GrainKeeper.Console.Transfer;
 internal sealed class ExportReader(BoundedLineReader lines)
 {
     /// <summary>The maximum length of a line: a node of 32 MiB in base64, its path and its ACL.</summary>
-    internal const int LongestLine = 48 * 1024 * 1024;
+    internal const int MaxLineLength = 48 * 1024 * 1024;
 
     private long _nodes;
 
@@ -85,7 +85,7 @@ internal sealed class ExportReader(BoundedLineReader lines)
 }
 
 /// <summary>Reads the lines of a stream, with a limit on their length.</summary>
-internal sealed class BoundedLineReader(Stream input, int longest) : IAsyncDisposable
+internal sealed class BoundedLineReader(Stream input, int maxLength) : IAsyncDisposable
 {
     private readonly PipeReader _pipe = PipeReader.Create(input, new StreamPipeReaderOptions(bufferSize: 64 * 1024, leaveOpen: true));
 
@@ -107,9 +107,9 @@ internal sealed class BoundedLineReader(Stream input, int longest) : IAsyncDispo
             var read = await _pipe.ReadAsync(token);
             var feed = FindEnd(read.Buffer);
             var length = feed is { } at ? read.Buffer.Slice(0, at).Length : read.Buffer.Length;
-            if (length > longest)
+            if (length > maxLength)
             {
-                throw new FormatException($"line {Number + 1} is longer than {longest} bytes: this is not an export of gk");
+                throw new FormatException($"line {Number + 1} is longer than {maxLength} bytes: this is not an export of gk");
             }
 
             if (feed is null && !read.IsCompleted)

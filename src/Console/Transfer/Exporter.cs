@@ -42,7 +42,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         return end;
     }
 
-    private async Task WriteChildrenAsync(string parent, Action reported, CancellationToken token)
+    private async Task WriteChildrenAsync(string parent, Action onProgress, CancellationToken token)
     {
         var paths = client.GetChildNamesAsync(parent, cancellationToken: token).Select(n => parent == "/" ? "/" + n : $"{parent}/{n}").Where(p => p != without && !EnlistedTransactionRecord.IsOmitted(from, p));
         try
@@ -50,7 +50,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
             await foreach (var children in paths.Chunk(Width).WithCancellation(token))
             {
                 await WriteNodesAsync(children, token);
-                reported();
+                onProgress();
             }
         }
         catch (NoNodeException)

@@ -55,7 +55,7 @@ internal static class ImportCommand
     private static async Task<int> RunAsync(CommandContext context, GrainKeeperClient client, ImportArguments importArguments, CancellationToken token)
     {
         await using var text = await TextTranscoder.AsUtf8Async(importArguments.Stream, token);
-        await using var lines = new BoundedLineReader(text, ExportReader.LongestLine);
+        await using var lines = new BoundedLineReader(text, ExportReader.MaxLineLength);
         var reader = new ExportReader(lines);
         Importer? importer = null;
         try

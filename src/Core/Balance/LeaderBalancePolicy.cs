@@ -88,9 +88,9 @@ public sealed class LeaderBalancePolicy(ServerId self, long quiet)
     private static LeadershipTransfer? Choose(QuorumConfiguration configuration, Dictionary<string, ServerId> leaders)
     {
         var led = Count(configuration, leaders.Values).OrderBy(l => l.Key).ToList();
-        var (most, least) = (led.MaxBy(l => l.Value), led.MinBy(l => l.Value));
-        return most.Value - least.Value >= MinImbalance
-            ? new LeadershipTransfer(leaders.Where(l => l.Value == most.Key).Select(l => l.Key).OrderBy(t => t == RootTree).ThenBy(t => t, StringComparer.Ordinal).First(), most.Key, least.Key)
+        var (busiest, idlest) = (led.MaxBy(l => l.Value), led.MinBy(l => l.Value));
+        return busiest.Value - idlest.Value >= MinImbalance
+            ? new LeadershipTransfer(leaders.Where(l => l.Value == busiest.Key).Select(l => l.Key).OrderBy(t => t == RootTree).ThenBy(t => t, StringComparer.Ordinal).First(), busiest.Key, idlest.Key)
             : null;
     }
 

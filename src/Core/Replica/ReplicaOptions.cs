@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Replica;
 public sealed record ReplicaOptions
 {
     // A transaction contains the data of a request and more. Servers of version 0.1.0 stop when they must log a transaction above 32 MiB, and a batch between servers has at most 64 MiB.
-    private const int LargestFrame = (32 * 1024 * 1024) - (64 * 1024);
+    private const int MaxFrameLimit = (32 * 1024 * 1024) - (64 * 1024);
 
     /// <summary>The smallest <see cref="MaxReplyBytes"/>.</summary>
     public const int MinReplyBytes = 16 * 1024 * 1024;
@@ -157,7 +157,7 @@ public sealed record ReplicaOptions
     /// <summary>The valid range of each option.</summary>
     public static OptionRanges<ReplicaOptions> Ranges { get; } = new(
         (nameof(TickTime), o => o.TickTime, 10, 3_600_000),
-        (nameof(MaxFrame), o => o.MaxFrame, 1_024, LargestFrame),
+        (nameof(MaxFrame), o => o.MaxFrame, 1_024, MaxFrameLimit),
         (nameof(MaxReplyBytes), o => o.MaxReplyBytes, MinReplyBytes, 1024 * 1024 * 1024),
         (nameof(MaxTxnBytes), o => o.MaxTxnBytes, 65_536, 1024 * 1024 * 1024),
         (nameof(MaxOutstandingRequests), o => o.MaxOutstandingRequests, 1, 1_000_000),

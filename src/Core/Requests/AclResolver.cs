@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Requests;
 internal sealed class AclResolver(ulong seed)
 {
     private const int MaxCached = 1024;
-    private const int LargestCached = 512;
+    private const int MaxCachedSize = 512;
     private readonly Dictionary<ReadOnlyMemory<byte>, AclList> _cache = new(new ByteKeyComparer(seed));
     private readonly List<AclEntry> _entries = [];
 
@@ -59,7 +59,7 @@ internal sealed class AclResolver(ulong seed)
         }
 
         var acl = new AclList(_entries);
-        if (!dependsOnClient && vector.Raw.Length <= LargestCached)
+        if (!dependsOnClient && vector.Raw.Length <= MaxCachedSize)
         {
             if (_cache.Count >= MaxCached)
             {

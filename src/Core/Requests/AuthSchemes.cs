@@ -167,7 +167,7 @@ public static class DigestIdentity
 /// <summary>The ids of the <c>ip</c> scheme: an address, optionally with the number of leading bits to compare, for example <c>10.1.0.0/16</c>.</summary>
 internal static class IpRange
 {
-    private const int LongestAddress = 16;
+    private const int MaxAddressLength = 16;
     private static readonly SearchValues<char> DigitsAndDots = SearchValues.Create("0123456789.");
 
     public static bool TryParse(string id, out IPAddress address, out int bits)
@@ -192,8 +192,8 @@ internal static class IpRange
             return false;
         }
 
-        Span<byte> a = stackalloc byte[LongestAddress];
-        Span<byte> b = stackalloc byte[LongestAddress];
+        Span<byte> a = stackalloc byte[MaxAddressLength];
+        Span<byte> b = stackalloc byte[MaxAddressLength];
         have.TryWriteBytes(a, out _);
         wanted.TryWriteBytes(b, out _);
         var whole = bits / 8;

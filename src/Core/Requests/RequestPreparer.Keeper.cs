@@ -112,13 +112,13 @@ internal sealed partial class RequestPreparer
             return ErrorCode.NoAuth;
         }
 
-        var most = Math.Min(limit, MaxRemovedNodes - _removed);
-        if (node.Children >= most || IsTreeInUse(path.Span, node))
+        var max = Math.Min(limit, MaxRemovedNodes - _removed);
+        if (node.Children >= max || IsTreeInUse(path.Span, node))
         {
             return ErrorCode.NotEmpty;
         }
 
-        var code = node.Children == 0 ? ErrorCode.Ok : RemoveDescendants(path, node.Children, most - 1, caller, writer, zxid);
+        var code = node.Children == 0 ? ErrorCode.Ok : RemoveDescendants(path, node.Children, max - 1, caller, writer, zxid);
         if (code == ErrorCode.Ok)
         {
             _removed++;
@@ -129,7 +129,7 @@ internal sealed partial class RequestPreparer
         return code;
     }
 
-    private ErrorCode RemoveDescendants(ReadOnlyMemory<byte> top, int children, long most, Credentials caller, TxnWriter writer, Zxid zxid)
+    private ErrorCode RemoveDescendants(ReadOnlyMemory<byte> top, int children, long max, Credentials caller, TxnWriter writer, Zxid zxid)
     {
         if (changes.Visited - _visitedBefore > MaxVisitedNodes)
         {
@@ -156,7 +156,7 @@ internal sealed partial class RequestPreparer
             }
 
             allowed = acl;
-            if (++count > most || _scratch.Length + path.Length > maxLength)
+            if (++count > max || _scratch.Length + path.Length > maxLength)
             {
                 code = ErrorCode.NotEmpty;
                 return false;

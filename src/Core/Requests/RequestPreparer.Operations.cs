@@ -167,7 +167,7 @@ internal sealed partial class RequestPreparer
         var matches = type switch
         {
             OpCode.CreateContainer => kind == NodeKind.Container,
-            OpCode.CreateTtl => kind == NodeKind.Ttl && record.Ttl is > 0 and <= LongestTtl,
+            OpCode.CreateTtl => kind == NodeKind.Ttl && record.Ttl is > 0 and <= MaxTtl,
             _ => kind is NodeKind.Persistent or NodeKind.Ephemeral,
         };
         return matches ? ErrorCode.Ok : ErrorCode.BadArguments;

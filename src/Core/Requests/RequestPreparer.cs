@@ -19,7 +19,7 @@ namespace GrainKeeper.Core.Requests;
 /// <param name="seed">Seeds the hash function.</param>
 internal sealed partial class RequestPreparer(OutstandingChanges changes, RequestPreparerOptions rules, IReconfigurationContext ensemble, DataCapacityTracker dataCapacityTracker, ulong seed)
 {
-    private const long LongestTtl = (1L << 40) - 1;
+    private const long MaxTtl = (1L << 40) - 1;
     private const int BytesAroundPath = 8;
     private readonly AclResolver _acls = new(seed);
     private readonly ByteBuffer _scratch = new();

@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Requests;
 internal sealed class SlabAllocator
 {
     private const int SlabSize = 64 * 1024;
-    private const int LargestShared = SlabSize / 4;
+    private const int MaxSharedSize = SlabSize / 4;
     private byte[] _slab = [];
     private int _used;
 
@@ -20,7 +20,7 @@ internal sealed class SlabAllocator
 
     public ReadOnlyMemory<byte> Copy(ReadOnlySpan<byte> bytes)
     {
-        if (bytes.Length > LargestShared)
+        if (bytes.Length > MaxSharedSize)
         {
             var own = RetryingAllocator.AllocateBytes(bytes.Length);
             bytes.CopyTo(own);

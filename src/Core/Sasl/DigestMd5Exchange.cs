@@ -8,10 +8,10 @@ namespace GrainKeeper.Core.Sasl;
 /// <param name="nonce">An unpredictable value of letters and digits that no other exchange uses.</param>
 public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISaslExchange
 {
-    private const int LongestResponse = 4_096;
+    private const int MaxResponseLength = 4_096;
     private const int MaxLoggedNameLength = 100;
     private const string Uri = "zookeeper/" + DigestMd5Users.Realm;
-    private static readonly byte[][] Nobody = [new byte[MD5.HashSizeInBytes]];
+    private static readonly byte[][] UnknownUserKeys = [new byte[MD5.HashSizeInBytes]];
     private int _step;
 
     /// <inheritdoc/>
@@ -27,33 +27,33 @@ public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISas
 
     private SaslAnswer Check(ReadOnlySpan<byte> token)
     {
-        if (token.Length > LongestResponse)
+        if (token.Length > MaxResponseLength)
         {
-            return Fail($"the response has more than {LongestResponse} bytes");
+            return Fail($"the response has more than {MaxResponseLength} bytes");
         }
 
-        if (DigestMd5DirectiveParser.Parse(token) is not { } said)
+        if (DigestMd5DirectiveParser.Parse(token) is not { } fields)
         {
             return Fail("the response is not well-formed");
         }
 
-        if (!said.TryGetValue("username", out var user) || !said.TryGetValue("cnonce", out var clientNonce) || !said.TryGetValue("response", out var response)
-            || !said.TryGetValue("digest-uri", out var uri))
+        if (!fields.TryGetValue("username", out var user) || !fields.TryGetValue("cnonce", out var clientNonce) || !fields.TryGetValue("response", out var response)
+            || !fields.TryGetValue("digest-uri", out var uri))
         {
             return Fail("the response lacks username, cnonce, digest-uri or response");
         }
 
-        if (!Is(said, "realm", DigestMd5Users.Realm) || !Is(said, "nonce", nonce) || !Encoding.Latin1.GetString(uri).Equals(Uri, StringComparison.OrdinalIgnoreCase))
+        if (!Is(fields, "realm", DigestMd5Users.Realm) || !Is(fields, "nonce", nonce) || !Encoding.Latin1.GetString(uri).Equals(Uri, StringComparison.OrdinalIgnoreCase))
         {
             return Fail($"the response is for another challenge, realm or service than {Uri}");
         }
 
-        if (!Is(said, "qop", "auth", optional: true) || !Is(said, "charset", "utf-8", optional: true) || !Is(said, "nc", "00000001", optional: true))
+        if (!Is(fields, "qop", "auth", optional: true) || !Is(fields, "charset", "utf-8", optional: true) || !Is(fields, "nc", "00000001", optional: true))
         {
             return Fail("the response requests a protection, an encoding or a nonce count that was not offered");
         }
 
-        return Compare(NamesOf(user), [.. uri], clientNonce, said.GetValueOrDefault("authzid"), response);
+        return Compare(NamesOf(user), [.. uri], clientNonce, fields.GetValueOrDefault("authzid"), response);
     }
 
     private SaslAnswer Compare((string First, string Second) names, byte[] uri, byte[] clientNonce, byte[]? other, byte[] response)
@@ -62,7 +62,7 @@ public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISas
         var known = users.Find(name);
 
         // An unknown user costs the same work, so that the response time does not reveal which users exist.
-        foreach (var hash in known ?? Nobody)
+        foreach (var hash in known ?? UnknownUserKeys)
         {
             byte[] secret = [.. hash, (byte)':', .. Encoding.ASCII.GetBytes(nonce), (byte)':', .. clientNonce, .. other is null ? [] : (byte[])[(byte)':', .. other]];
             var key = Hex(secret);
@@ -85,8 +85,8 @@ public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISas
     // Clients that send UTF-8 do not always declare it.
     private static (string First, string Second) NamesOf(byte[] user) => (Encoding.UTF8.GetString(user), Encoding.Latin1.GetString(user));
 
-    private static bool Is(Dictionary<string, byte[]> said, string key, string value, bool optional = false) =>
-        said.TryGetValue(key, out var given) ? Encoding.Latin1.GetString(given) == value : optional;
+    private static bool Is(Dictionary<string, byte[]> fields, string key, string value, bool optional = false) =>
+        fields.TryGetValue(key, out var given) ? Encoding.Latin1.GetString(given) == value : optional;
 }
 
 /// <summary>Parses the directives of a DIGEST-MD5 message: <c>key=value,key="value"</c> (RFC 2831, 7.1).</summary>

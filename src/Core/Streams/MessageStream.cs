@@ -61,7 +61,7 @@ public sealed class MessageStream
     internal void DiscardPartialMessage() => _part = null;
 
     /// <summary>Writes the next frame's body after the number: whole messages, or a part of one that is too large.</summary>
-    internal StreamFrameType Take(Span<byte> capacity, out int length)
+    internal StreamFrameType Take(Span<byte> destination, out int length)
     {
         if (_sending.Remaining == 0)
         {
@@ -73,14 +73,14 @@ public sealed class MessageStream
         {
             var next = _sending.Next;
             length = 0;
-            while (next.Length > length && sizeof(int) + BinaryPrimitives.ReadInt32BigEndian(next[length..]) is var message && length + message <= capacity.Length)
+            while (next.Length > length && sizeof(int) + BinaryPrimitives.ReadInt32BigEndian(next[length..]) is var message && length + message <= destination.Length)
             {
                 length += message;
             }
 
             if (length > 0)
             {
-                _sending.Read(capacity[..length]);
+                _sending.Read(destination[..length]);
                 return StreamFrameType.Messages;
             }
 
@@ -89,10 +89,10 @@ public sealed class MessageStream
             _partLength = BinaryPrimitives.ReadInt32BigEndian(prefix);
         }
 
-        var part = Math.Min(_partLength - _partSent, capacity.Length - PartHeader);
-        BinaryPrimitives.WriteInt32BigEndian(capacity, _partSent);
-        BinaryPrimitives.WriteInt32BigEndian(capacity[sizeof(int)..], _partLength);
-        _sending.Read(capacity.Slice(PartHeader, part));
+        var part = Math.Min(_partLength - _partSent, destination.Length - PartHeader);
+        BinaryPrimitives.WriteInt32BigEndian(destination, _partSent);
+        BinaryPrimitives.WriteInt32BigEndian(destination[sizeof(int)..], _partLength);
+        _sending.Read(destination.Slice(PartHeader, part));
         length = part + PartHeader;
         _partSent += part;
         if (_partSent == _partLength)
@@ -106,7 +106,7 @@ public sealed class MessageStream
     /// <summary>Adds a received part of a message. The first part of a message replaces an incomplete one.</summary>
     /// <returns>The message when it is complete, otherwise null.</returns>
     /// <exception cref="FormatException">The part does not follow the previous one.</exception>
-    internal byte[]? TakePart(ReadOnlySpan<byte> body, int mostMessage)
+    internal byte[]? TakePart(ReadOnlySpan<byte> body, int maxMessage)
     {
         if (body.Length <= PartHeader)
         {
@@ -117,9 +117,9 @@ public sealed class MessageStream
         var part = body[PartHeader..];
         if (offset == 0)
         {
-            if (length < part.Length || length > mostMessage)
+            if (length < part.Length || length > maxMessage)
             {
-                throw new FormatException($"a message of {length} bytes; at most {mostMessage} are allowed");
+                throw new FormatException($"a message of {length} bytes; at most {maxMessage} are allowed");
             }
 
             (_part, _partReceived) = (RetryingAllocator.AllocateBytes(length), 0);
@@ -172,15 +172,15 @@ public sealed class MessageStream
         }
 
         /// <summary>Removes the next bytes, as many as fit.</summary>
-        public void Read(Span<byte> capacity)
+        public void Read(Span<byte> destination)
         {
-            while (!capacity.IsEmpty)
+            while (!destination.IsEmpty)
             {
                 var next = Next;
                 if (next.IsEmpty)
                 {
                     next = _long[_nextLong].Bytes.Span[_atOfLong..];
-                    next = next[..Math.Min(next.Length, capacity.Length)];
+                    next = next[..Math.Min(next.Length, destination.Length)];
                     _atOfLong += next.Length;
                     _longLeft -= next.Length;
                     if (_atOfLong == _long[_nextLong].Bytes.Length)
@@ -192,12 +192,12 @@ public sealed class MessageStream
                 }
                 else
                 {
-                    next = next[..Math.Min(next.Length, capacity.Length)];
+                    next = next[..Math.Min(next.Length, destination.Length)];
                     _at += next.Length;
                 }
 
-                next.CopyTo(capacity);
-                capacity = capacity[next.Length..];
+                next.CopyTo(destination);
+                destination = destination[next.Length..];
             }
         }
 

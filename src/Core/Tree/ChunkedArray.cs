@@ -103,13 +103,13 @@ internal sealed class ChunkedArray<T>
 /// </remarks>
 internal static class MemoryPrefaulter
 {
-    private const int SmallestPage = 4096;
+    private const int MinPageSize = 4096;
 
     /// <summary>Writes a default value to each page of an array, and returns the array. Use it only for large arrays without content.</summary>
     public static T[] Prefault<T>(T[] array)
         where T : unmanaged
     {
-        for (var i = 0; i < array.Length; i += Math.Max(1, SmallestPage / Unsafe.SizeOf<T>()))
+        for (var i = 0; i < array.Length; i += Math.Max(1, MinPageSize / Unsafe.SizeOf<T>()))
         {
             array[i] = default;
         }

@@ -65,10 +65,10 @@ internal sealed partial class NodeStore
     }
 
     /// <summary>Frees the memory of some removed nodes.</summary>
-    /// <param name="most">The maximum number of nodes.</param>
-    public void FreeDetached(int most)
+    /// <param name="max">The maximum number of nodes.</param>
+    public void FreeDetached(int max)
     {
-        for (var at = None; most > 0 && _detached.Count > 0; most--)
+        for (var at = None; max > 0 && _detached.Count > 0; max--)
         {
             at = at == None ? _detached[^1] : at;
             while (FirstChildOf(at) is not None and var child)

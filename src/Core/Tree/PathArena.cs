@@ -9,8 +9,8 @@ namespace GrainKeeper.Core.Tree;
 /// multiples of 4 bytes. Freed blocks are reused, the best fitting first. Strings longer than <see cref="MaxBlock"/> get their own array. So do all
 /// new strings once handles cannot address more large arrays, which costs memory but never fails.
 /// </summary>
-/// <param name="mostChunks">The maximum number of large arrays; by default almost 8 GiB of them.</param>
-internal sealed class PathArena(int mostChunks = int.MaxValue / PathArena.ChunkUnits)
+/// <param name="maxChunks">The maximum number of large arrays; by default almost 8 GiB of them.</param>
+internal sealed class PathArena(int maxChunks = int.MaxValue / PathArena.ChunkUnits)
 {
     public const int MaxBlock = 512;
 
@@ -129,7 +129,7 @@ internal sealed class PathArena(int mostChunks = int.MaxValue / PathArena.ChunkU
 
     private bool TryStartChunk()
     {
-        if (_chunkCount == mostChunks)
+        if (_chunkCount == maxChunks)
         {
             return false;
         }

@@ -219,7 +219,7 @@ internal sealed class SortedChildren
 /// Caches the sorted children of large nodes that clients list page by page. The total number of children is limited; each takes 4 to 8 bytes. An
 /// order is dropped if it was not requested while as many children were added and removed as it contains, so that writers do not maintain it forever.
 /// </summary>
-internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, int most = 8_000_000)
+internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, int max = 8_000_000)
 {
     private const int MinUnusedChanges = 4_096;
     private readonly Dictionary<int, SortedChildren> _orders = [];
@@ -238,9 +238,9 @@ internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, i
         }
 
         order = new SortedChildren(store, parent);
-        if (order.Count >= smallest && order.Count <= most)
+        if (order.Count >= smallest && order.Count <= max)
         {
-            MakeRoom(order.Count);
+            EvictFor(order.Count);
             _orders.Add(parent, order);
             order.Use(++_clock);
         }
@@ -277,9 +277,9 @@ internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, i
         }
     }
 
-    private void MakeRoom(int children)
+    private void EvictFor(int children)
     {
-        while (_orders.Count > 0 && children + _orders.Values.Sum(static o => (long)o.Count) > most)
+        while (_orders.Count > 0 && children + _orders.Values.Sum(static o => (long)o.Count) > max)
         {
             _orders.Remove(_orders.MinBy(static o => o.Value.LastUse).Key);
         }

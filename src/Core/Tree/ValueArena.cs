@@ -15,7 +15,7 @@ internal sealed class ValueArena
 
     // Above the threshold of the large object heap, where the garbage collector does not move arrays.
     private const int SlabBytes = 128 * 1024;
-    private const int SmallestSlab = 2048;
+    private const int MinSlabSize = 2048;
 
     // Each block ends with the number of its node.
     private const int OwnerBytes = sizeof(int);
@@ -174,7 +174,7 @@ internal sealed class ValueArena
         else if (length > (bytes?.Length ?? 0))
         {
             // The first array of a size grows by doubling, to keep small trees small.
-            Array.Resize(ref bytes, Math.Min(SlabBytes, Math.Max(SmallestSlab, (bytes?.Length ?? 0) * 2)));
+            Array.Resize(ref bytes, Math.Min(SlabBytes, Math.Max(MinSlabSize, (bytes?.Length ?? 0) * 2)));
         }
     }
 

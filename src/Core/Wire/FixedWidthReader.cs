@@ -34,12 +34,12 @@ internal ref struct FixedWidthReader(ReadOnlyMemory<byte> input, string format)
     public long Long(string field) => BinaryPrimitives.ReadInt64LittleEndian(Take(8, field));
 
     /// <summary>Reads bytes that follow their 32-bit length.</summary>
-    public ReadOnlyMemory<byte> Bytes(string field, int most = int.MaxValue)
+    public ReadOnlyMemory<byte> Bytes(string field, int max = int.MaxValue)
     {
         var length = Int(field);
-        if (length < 0 || length > most)
+        if (length < 0 || length > max)
         {
-            ThrowTooLong(length, most, field);
+            ThrowTooLong(length, max, field);
         }
 
         Take(length, field);
@@ -47,14 +47,14 @@ internal ref struct FixedWidthReader(ReadOnlyMemory<byte> input, string format)
     }
 
     /// <summary>Reads text that follows its 16-bit length.</summary>
-    public string Text(string field, int mostBytes)
+    public string Text(string field, int maxBytes)
     {
         var length = Short(field);
-        return length <= mostBytes ? Utf8(Take(length, field), field) : throw CreateError(field, $"{length} bytes, at most {mostBytes}");
+        return length <= maxBytes ? Utf8(Take(length, field), field) : throw CreateError(field, $"{length} bytes, at most {maxBytes}");
     }
 
     /// <summary>Reads text that follows its 32-bit length.</summary>
-    public string LongText(string field, int mostBytes) => Utf8(Bytes(field, mostBytes).Span, field);
+    public string LongText(string field, int maxBytes) => Utf8(Bytes(field, maxBytes).Span, field);
 
     public readonly void ExpectEnd()
     {
@@ -93,7 +93,7 @@ internal ref struct FixedWidthReader(ReadOnlyMemory<byte> input, string format)
     }
 
     [DoesNotReturn]
-    private readonly void ThrowTooLong(int length, int most, string field) => throw CreateError(field, $"{length} bytes, at most {most}");
+    private readonly void ThrowTooLong(int length, int max, string field) => throw CreateError(field, $"{length} bytes, at most {max}");
 
     [DoesNotReturn]
     private readonly void ThrowCut(int length, string field) => throw CreateError(field, $"{length} bytes are needed, {Remaining} are left");

@@ -106,7 +106,7 @@ internal sealed class LeaderRole : PeerRole
             case ZabChannel.SequenceCheck.Repeated:
                 return;
             case ZabChannel.SequenceCheck.Gap:
-                Learners.Drop(link, envelope.Message is ZabMessage.Leaving farewell ? $"server {from} leaves: {farewell.Reason}" : $"a message of server {from} was lost", now, effects);
+                Learners.Drop(link, envelope.Message is ZabMessage.Leaving leaving ? $"server {from} leaves: {leaving.Reason}" : $"a message of server {from} was lost", now, effects);
                 return;
             case ZabChannel.SequenceCheck.Next:
                 break;

@@ -88,7 +88,7 @@ internal sealed class LearnerRole : PeerRole
     {
         if (from != _leader || envelope.Channel != _channel.Number)
         {
-            AnswerStranger(from, envelope, effects);
+            AnswerOtherServer(from, envelope, effects);
             return;
         }
 
@@ -97,7 +97,7 @@ internal sealed class LearnerRole : PeerRole
             case ZabChannel.SequenceCheck.Repeated:
                 return;
             case ZabChannel.SequenceCheck.Gap:
-                Peer.Leave(envelope.Message is ZabMessage.Leaving farewell ? $"server {_leader} leaves: {farewell.Reason}" : $"a message of server {_leader} was lost");
+                Peer.Leave(envelope.Message is ZabMessage.Leaving leaving ? $"server {_leader} leaves: {leaving.Reason}" : $"a message of server {_leader} was lost");
                 return;
             case ZabChannel.SequenceCheck.Next:
                 break;
@@ -215,7 +215,7 @@ internal sealed class LearnerRole : PeerRole
 
     private void Send(ZabMessage message, List<Effect> effects) => _channel.Send(message, effects);
 
-    private void AnswerStranger(ServerId from, ZabEnvelope envelope, List<Effect> effects)
+    private void AnswerOtherServer(ServerId from, ZabEnvelope envelope, List<Effect> effects)
     {
         if (envelope is { Sequence: 0, Message: ZabMessage.FollowerInfo } && Peer.AdmitChannel(from, envelope.Channel))
         {
@@ -588,8 +588,8 @@ internal sealed class AdaptiveLeaderTimeout(ZabOptions options)
         if ((isLonger || isOver || Timeout == options.SyncTimeout) && now - _since >= WarmUpTime)
         {
             // At least three and a half heartbeats, so that one may be lost and the next one late.
-            var least = options.HeartbeatInterval * 7L / 2;
-            Timeout = Math.Min(options.SyncTimeout, Math.Max(least, Factor * Math.Max(_longest, _longestBefore)));
+            var min = options.HeartbeatInterval * 7L / 2;
+            Timeout = Math.Min(options.SyncTimeout, Math.Max(min, Factor * Math.Max(_longest, _longestBefore)));
         }
     }
 }

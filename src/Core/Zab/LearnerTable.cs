@@ -85,18 +85,18 @@ internal sealed class LearnerTable(ZabPeer peer)
     /// </summary>
     public long LargestBacklog(Now now)
     {
-        long most = 0;
+        long max = 0;
         for (var i = 0; i < Count; i++)
         {
             if (this[i] is { State: LearnerProgress.Stage.UpToDate, IsWitness: false } link
                 && now.Monotonic - link.LastAckAt <= peer.Options.SyncTimeout
                 && Configurations.IsParticipant(link.Id))
             {
-                most = Math.Max(most, Backlog(link));
+                max = Math.Max(max, Backlog(link));
             }
         }
 
-        return most;
+        return max;
     }
 
     public void Drop(LearnerProgress link, string reason, Now now, List<Effect> effects)

@@ -72,16 +72,16 @@ internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
     {
         get
         {
-            Zxid? least = null;
+            Zxid? earliest = null;
             for (var i = 0; i < learners.Count && Due != long.MaxValue; i++)
             {
-                if (learners[i] is { DeferredSince: not null } link && (least is null || link.Sent < least))
+                if (learners[i] is { DeferredSince: not null } link && (earliest is null || link.Sent < earliest))
                 {
-                    least = link.Sent;
+                    earliest = link.Sent;
                 }
             }
 
-            return least;
+            return earliest;
         }
     }
 

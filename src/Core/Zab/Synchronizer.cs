@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.Zab;
 /// </summary>
 internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, ProposalBroadcast broadcast)
 {
-    private const int LargestChunk = 256 * 1024;
+    private const int MaxChunkSize = 256 * 1024;
 
     private ZabHistory History => peer.History;
 
@@ -265,7 +265,7 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
 
     private void SendChunks(LearnerProgress link, SnapshotChunkWindow chunks, Now now, List<Effect> effects)
     {
-        var size = Math.Min(LargestChunk, Options.MaxBatchBytes);
+        var size = Math.Min(MaxChunkSize, Options.MaxBatchBytes);
         while (link.Reader is { } reader && chunks.HasCapacity)
         {
             var chunk = RetryingAllocator.Allocate(() => new ArrayBufferWriter<byte>(size));
@@ -295,8 +295,8 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
 /// Limits the snapshot chunks in transit to a learner. A few are enough when receipts return within milliseconds. For a distant server the window
 /// grows to twice the number of chunks that arrive within a round trip, until further chunks only wait longer.
 /// </summary>
-/// <param name="least">The number of chunks that may always be in transit.</param>
-internal sealed class SnapshotChunkWindow(int least)
+/// <param name="min">The number of chunks that may always be in transit.</param>
+internal sealed class SnapshotChunkWindow(int min)
 {
     /// <summary>The maximum number of chunks: 16 MiB, which the leader holds for each learner to which it sends its state.</summary>
     private const int MaxWindow = 64;
@@ -320,7 +320,7 @@ internal sealed class SnapshotChunkWindow(int least)
     public bool IsAwaited => Next > _received;
 
     /// <summary>Whether another chunk may be sent now.</summary>
-    public bool HasCapacity => Next - _received < least || (Next - _received < _size && _credit > 0);
+    public bool HasCapacity => Next - _received < min || (Next - _received < _size && _credit > 0);
 
     /// <summary>Records that a chunk is sent.</summary>
     /// <param name="now">Monotonic ms.</param>
@@ -342,7 +342,7 @@ internal sealed class SnapshotChunkWindow(int least)
         {
             var took = Math.Max(now - mark.SentAt, 1);
             _shortest = Math.Min(_shortest, took);
-            _size = took < ShortRoundTrip ? least : Math.Clamp((int)(2 * (_received - mark.ReceivedThen) * _shortest / took), least, Math.Max(least, MaxWindow));
+            _size = took < ShortRoundTrip ? min : Math.Clamp((int)(2 * (_received - mark.ReceivedThen) * _shortest / took), min, Math.Max(min, MaxWindow));
             _mark = null;
         }
     }

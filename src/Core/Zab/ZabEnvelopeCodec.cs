@@ -200,7 +200,7 @@ public static class ZabEnvelopeCodec
             Tag.NewLeader => new ZabMessage.NewLeader(r.Epoch(), r.Zxid()),
             Tag.AckNewLeader => new ZabMessage.AckNewLeader(r.Zxid()),
             Tag.UpToDate => new ZabMessage.UpToDate(r.Zxid()),
-            Tag.Proposals => new ZabMessage.Proposals(DecodeTxns(ref r, least: 1, out var committed), committed),
+            Tag.Proposals => new ZabMessage.Proposals(DecodeTxns(ref r, min: 1, out var committed), committed),
             Tag.Ack => new ZabMessage.Ack(r.Zxid()),
             Tag.Commit => new ZabMessage.Commit(r.Zxid()),
             Tag.Ping => new ZabMessage.Ping(r.Zxid()),
@@ -228,7 +228,7 @@ public static class ZabEnvelopeCodec
 
     private static ZabMessage.HistoryPart DecodeHistoryPart(ref FixedWidthReader r)
     {
-        var txns = DecodeTxns(ref r, least: 0, out var common);
+        var txns = DecodeTxns(ref r, min: 0, out var common);
         return new ZabMessage.HistoryPart(common, txns);
     }
 
@@ -253,11 +253,11 @@ public static class ZabEnvelopeCodec
         }
     }
 
-    private static Txn[] DecodeTxns(ref FixedWidthReader r, int least, out Zxid position)
+    private static Txn[] DecodeTxns(ref FixedWidthReader r, int min, out Zxid position)
     {
         position = r.Zxid();
         var count = r.Int("count");
-        if (count < least || (long)count * TxnHeaderLength > r.Remaining)
+        if (count < min || (long)count * TxnHeaderLength > r.Remaining)
         {
             throw r.CreateError("count", $"{count} transactions do not fit the {r.Remaining} bytes left");
         }

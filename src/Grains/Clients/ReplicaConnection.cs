@@ -11,12 +11,12 @@ namespace GrainKeeper.Grains.Clients;
 
 /// <summary>A client's connection to a replica: passes frames from the client's endpoint to the replica's event loop, and limits how many are queued.</summary>
 internal sealed class ReplicaConnection(
-    ReplicaEventLoop loop, ConnectionId id, IPAddress address, string? certificate, int keptResults, IConnectionSink sink, LargeRequestLimiter largeRequestLimiter, (int Requests, long Bytes) mostQueued) : IReplicaConnection
+    ReplicaEventLoop loop, ConnectionId id, IPAddress address, string? certificate, int keptResults, IConnectionSink sink, LargeRequestLimiter largeRequestLimiter, (int Requests, long Bytes) maxQueued) : IReplicaConnection
 {
     private const int KeepAliveInterval = 500;
 
-    private readonly InputBudget _queuedRequests = new(mostQueued.Requests);
-    private readonly InputBudget _queuedBytes = new(mostQueued.Bytes);
+    private readonly InputBudget _queuedRequests = new(maxQueued.Requests);
+    private readonly InputBudget _queuedBytes = new(maxQueued.Bytes);
     private LargeRequestLimiter.Client? _large; // Made for the first large request: most clients never send one.
     private long _refused;
     private int _ended;

@@ -12,7 +12,7 @@ namespace GrainKeeper.Grains.Clients;
 internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionSink sink) : IReplicaConnection
 {
     private const int MaxInFlight = 64;
-    private const int LongestReason = 500;
+    private const int MaxReasonLength = 500;
 
     /// <summary>Longer than the longest wait for the outcome of a transaction.</summary>
     private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(30);
@@ -50,7 +50,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
     /// <inheritdoc/>
     public async ValueTask<bool> WaitToPostAsync(CancellationToken cancellationToken)
     {
-        Task capacity;
+        Task drained;
         lock (_gate)
         {
             if (_ended || _inFlight == 0)
@@ -59,10 +59,10 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
             }
 
             _capacity ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-            capacity = _capacity.Task;
+            drained = _capacity.Task;
         }
 
-        await capacity.WaitAsync(cancellationToken).ConfigureAwait(false);
+        await drained.WaitAsync(cancellationToken).ConfigureAwait(false);
         return true;
     }
 
@@ -105,11 +105,11 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
         writer.WriteInt(ReplyHeader.Size + answer.Length);
         new ReplyHeader(xid, 0, error).Write(writer);
         writer.WriteRaw(answer);
-        TaskCompletionSource? capacity;
+        TaskCompletionSource? drained;
         lock (_gate)
         {
             _inFlight--;
-            capacity = _capacity;
+            drained = _capacity;
             _capacity = null;
             if (!_ended && sink.TryWrite(frame.WrittenSpan))
             {
@@ -122,7 +122,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
             }
         }
 
-        capacity?.TrySetResult();
+        drained?.TrySetResult();
     }
 
     private static (int Xid, OpCode Type) Header(ReadOnlySpan<byte> frame)
@@ -135,7 +135,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
     private static CallWriter Reason(string message)
     {
         var reason = new CallWriter();
-        reason.Text(message.Length <= LongestReason ? message : message[..LongestReason]);
+        reason.Text(message.Length <= MaxReasonLength ? message : message[..MaxReasonLength]);
         return reason;
     }
 }

@@ -36,13 +36,13 @@ public sealed class ServerCallHandler(IGrainFactory grains)
                 answer.Record(await Tree(body).GetStatus(), ServerCallCodec.Write);
                 break;
             case OpCode.AllotTransaction or OpCode.SubmitTransaction or OpCode.AskTransaction or OpCode.ResolveTransaction:
-                answer.Record(await AskDoorAsync(type, body), TransactionCallCodec.Write);
+                answer.Record(await CallTransactionEndpointAsync(type, body), TransactionCallCodec.Write);
                 break;
             case OpCode.ListTransactions:
                 answer.Records(await Monitor(body, out var limit, out _).ListTransactions(limit), TransactionCallCodec.Write);
                 break;
             case OpCode.ListLoggedTransactions:
-                answer.Record(await Monitor(body, out var most, out var transactionProof).ListLogged(most, transactionProof), TransactionCallCodec.Write);
+                answer.Record(await Monitor(body, out var max, out var transactionProof).ListLogged(max, transactionProof), TransactionCallCodec.Write);
                 break;
             case OpCode.ShowTransaction:
                 answer.Records(await ShowAsync(body), TransactionCallCodec.Write);
@@ -74,7 +74,7 @@ public sealed class ServerCallHandler(IGrainFactory grains)
         return answer;
     }
 
-    private Task<TransactionAnswer> AskDoorAsync(OpCode type, ReadOnlyMemory<byte> body)
+    private Task<TransactionAnswer> CallTransactionEndpointAsync(OpCode type, ReadOnlyMemory<byte> body)
     {
         var reader = new CallReader(body.Span);
         var transactionGrain = grains.GetGrain<ITransactionGrain>(Key(ref reader));

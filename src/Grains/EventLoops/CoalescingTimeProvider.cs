@@ -220,7 +220,7 @@ internal sealed class CoalescedTimer(CoalescingTimeProvider clock, Action elapse
 /// <summary>Checks the thread pool of a server's process for starvation, on the thread that all timers share.</summary>
 internal static class ThreadPoolGuardTimer
 {
-    private static readonly CoalescedTimer Timer = CoalescingTimeProvider.Instance.Create(Look);
+    private static readonly CoalescedTimer Timer = CoalescingTimeProvider.Instance.Create(CheckThreadPool);
 
     /// <summary>Starts the checks, unless they have already been started.</summary>
     public static void Start()
@@ -231,7 +231,7 @@ internal static class ThreadPoolGuardTimer
         }
     }
 
-    private static void Look()
+    private static void CheckThreadPool()
     {
         var next = ThreadPoolStarvationGuard.OfProcess.CheckForStarvation(Environment.TickCount64);
         Timer.Change(next, canWait: next == ThreadPoolStarvationGuard.Calm);

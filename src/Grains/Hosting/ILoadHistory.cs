@@ -6,6 +6,6 @@ namespace GrainKeeper.Grains.Hosting;
 public interface ILoadHistory
 {
     /// <summary>Returns the last samples.</summary>
-    /// <param name="most">The maximum number of samples.</param>
-    ServerLoad Read(int most);
+    /// <param name="max">The maximum number of samples.</param>
+    ServerLoad Read(int max);
 }

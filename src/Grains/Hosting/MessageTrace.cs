@@ -18,7 +18,7 @@ internal sealed class MessageTrace(TimeProvider time)
     private const int MaxRoutineInWindow = 4;
 
     /// <summary>Recording stops after this time without a read. Watching clients read every second.</summary>
-    private static readonly TimeSpan _longestPause = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan _maxPause = TimeSpan.FromSeconds(10);
 
     private readonly Lock _gate = new();
     private readonly Queue<ProtocolEvent> _events = new();
@@ -77,7 +77,7 @@ internal sealed class MessageTrace(TimeProvider time)
         var now = (time.GetUtcNow().UtcTicks - DateTimeOffset.UnixEpoch.UtcTicks) / TimeSpan.TicksPerMicrosecond;
         lock (_gate)
         {
-            if (time.GetElapsedTime(_wantedAt) > _longestPause)
+            if (time.GetElapsedTime(_wantedAt) > _maxPause)
             {
                 _isWanted = false;
                 return null;

@@ -96,9 +96,9 @@ public sealed partial class ClientMemoryLimiter : IDisposable
     /// <summary>Adds to what is held unless much is held already.</summary>
     private bool TryAdd(long bytes, bool known)
     {
-        var most = known ? Limit / 4 * 3 : Limit / 2;
+        var max = known ? Limit / 4 * 3 : Limit / 2;
         var held = Interlocked.Read(ref _held);
-        while (held + Interlocked.Read(ref _requests) + bytes <= most)
+        while (held + Interlocked.Read(ref _requests) + bytes <= max)
         {
             var before = Interlocked.CompareExchange(ref _held, held + bytes, held);
             if (before == held)

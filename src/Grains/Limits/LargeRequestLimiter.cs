@@ -91,12 +91,12 @@ internal sealed class LargeRequestLimiter
     }
 
     /// <summary>Admits others instead of requests that have no reply for a long time. Clients call it regularly while they wait.</summary>
-    /// <param name="patience">That time in milliseconds.</param>
-    public void ReleaseStalled(int patience = AdmissionTimeout)
+    /// <param name="timeout">That time in milliseconds.</param>
+    public void ReleaseStalled(int timeout = AdmissionTimeout)
     {
         lock (_gate)
         {
-            while (_admitted.First is { Value: var first } && Environment.TickCount64 - first.Since >= patience)
+            while (_admitted.First is { Value: var first } && Environment.TickCount64 - first.Since >= timeout)
             {
                 _admitted.RemoveFirst();
                 first.Place = null;

@@ -123,7 +123,7 @@ public sealed record ServerLimits
     /// <param name="treeBytes">The size of all trees.</param>
     internal long GetAmpleDisk(long treeBytes) => (treeBytes + (4 * LogSegment)) * (DiskCopies + 1);
 
-    private static long ReduceDefault(long value, long usual, long most) => value == usual ? Math.Min(value, most) : value;
+    private static long ReduceDefault(long value, long usual, long max) => value == usual ? Math.Min(value, max) : value;
 
     private long GetDefaultClientMemory(long treeBytes) => Math.Clamp(
         (Heap - treeBytes) / 4,

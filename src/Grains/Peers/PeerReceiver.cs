@@ -159,7 +159,7 @@ internal sealed class PeerReceiver<T>
 
         if (!IsProven(sender, batch.SenderIncarnation, batch.TreeCreated, batch.Proof))
         {
-            NoteStranger(sender);
+            ReportUnknownPeer(sender);
             return Answer(
                 PeerBatchOutcome.Refused,
                 $"the batch does not prove that server {sender} sent it: only servers that know the ensemble's secret may call this (secretFile, the same on all servers)");
@@ -211,7 +211,7 @@ internal sealed class PeerReceiver<T>
         return proven;
     }
 
-    private void NoteStranger(ServerId claimed)
+    private void ReportUnknownPeer(ServerId claimed)
     {
         GrainKeeperMetrics.UnknownPeerRejected();
         _unknownSenders++;

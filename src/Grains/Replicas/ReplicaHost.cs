@@ -25,7 +25,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
 
     private readonly TreeContext _context;
     private readonly ReplicaEventLoop _loop;
-    private readonly (int Requests, long Bytes) _mostQueued;
+    private readonly (int Requests, long Bytes) _maxQueued;
 
     /// <param name="context">The tree.</param>
     /// <param name="election">Elects the leader.</param>
@@ -35,7 +35,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
     {
         var logger = context.Loggers.CreateLogger<ReplicaHost>();
         _context = context;
-        _mostQueued = context.Options.Replica.QueuedPerConnection;
+        _maxQueued = context.Options.Replica.QueuedPerConnection;
         _loop = new ReplicaEventLoop(context, election, treesListed, loading, logger);
         History = new NodeHistoryReader(this, logger);
     }
@@ -112,7 +112,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
             return null;
         }
 
-        var connection = new ReplicaConnection(_loop, ConnectionIdGenerator.Next(), address, certificate, keptResults, sink, _context.Memory.Large, _mostQueued) { Who = caller };
+        var connection = new ReplicaConnection(_loop, ConnectionIdGenerator.Next(), address, certificate, keptResults, sink, _context.Memory.Large, _maxQueued) { Who = caller };
         return _loop.Post(new ReplicaEvent.ClientConnected(connection)) ? connection : null;
     }
 
@@ -140,12 +140,12 @@ internal sealed class ReplicaHost : IAsyncDisposable
     /// <summary>
     /// Prepares the end of a leadership: new writes wait until earlier ones are committed and prepared transactions are completed. Completes at once if this server does not lead.
     /// </summary>
-    /// <param name="patience">The maximum duration in milliseconds.</param>
-    public async Task DrainAsync(int patience)
+    /// <param name="timeout">The maximum duration in milliseconds.</param>
+    public async Task DrainAsync(int timeout)
     {
         var pause = Random.Shared.NextInt64(1, long.MaxValue);
         PauseWrites(pause);
-        for (var until = Environment.TickCount64 + patience; Environment.TickCount64 < until; await Task.Delay(1))
+        for (var until = Environment.TickCount64 + timeout; Environment.TickCount64 < until; await Task.Delay(1))
         {
             if (await InspectAsync(core => core.GetPausedTree(pause, [])) is not { } tree || (tree.IsSettled && tree.Transactions.Count == 0))
             {

@@ -12,7 +12,7 @@ internal static class StandbyEnvelope
     private const int MacLength = HMACSHA256.HashSizeInBytes;
     private const int CompressedAbove = 512;
     private const int Window = 20;
-    private const int LargestAnswer = 128 * 1024 * 1024;
+    private const int MaxAnswerSize = 128 * 1024 * 1024;
 
     /// <summary>Signs a question.</summary>
     /// <param name="key">The key of the pair.</param>
@@ -72,7 +72,7 @@ internal static class StandbyEnvelope
             return compressed;
         }
 
-        var answer = length is > 0 and <= LargestAnswer ? new byte[length] : [];
+        var answer = length is > 0 and <= MaxAnswerSize ? new byte[length] : [];
         return answer.Length > 0 && BrotliDecoder.TryDecompress(compressed.Span, answer, out var written) && written == length ? answer : null;
     }
 

@@ -67,10 +67,10 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     /// <summary>
     /// Waits until the transactions that this host coordinates are decided: the next leader has no record of an undecided one, and aborts it. New callers are asked to try again in the meantime.
     /// </summary>
-    /// <param name="patience">The maximum wait, in milliseconds.</param>
-    public async Task DrainAsync(int patience)
+    /// <param name="timeout">The maximum wait, in milliseconds.</param>
+    public async Task DrainAsync(int timeout)
     {
-        var until = Environment.TickCount64 + patience;
+        var until = Environment.TickCount64 + timeout;
         while (await host.InvokeAsync(Drain) && Environment.TickCount64 < until)
         {
             await Task.Delay(DrainPause);

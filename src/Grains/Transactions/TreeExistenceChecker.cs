@@ -22,7 +22,7 @@ namespace GrainKeeper.Grains.Transactions;
 internal sealed class TreeExistenceChecker(ServerId self, TreeHosts trees, IGrainFactory grains, IPeerLiveness liveness, TimeSpan timeout, ILogger logger)
 {
     // Reading the records of this role only serves as a barrier. The role never exists.
-    private static readonly TransactionRoleKey Nobody = new(new TransactionId(TreeName.Root, 1, 1), TransactionRole.Coordinator);
+    private static readonly TransactionRoleKey ProbeRole = new(new TransactionId(TreeName.Root, 1, 1), TransactionRole.Coordinator);
     private readonly Lock _gate = new();
     private Task<string[]?> _asking = Task.FromResult<string[]?>(null);
     private Task<string[]?>? _next;
@@ -37,7 +37,7 @@ internal sealed class TreeExistenceChecker(ServerId self, TreeHosts trees, IGrai
     {
         if (trees.Find(TreeName.Root)?.Replica is not { } replica
             || await replica.InspectAsync(ReplicaReportParts.None, 0) is not { Status: { Role: ReplicaRole.Leading } before }
-            || await replica.TransactionLogClient.ReadAsync(before.CurrentEpoch.Value, Nobody) is null)
+            || await replica.TransactionLogClient.ReadAsync(before.CurrentEpoch.Value, ProbeRole) is null)
         {
             return null;
         }

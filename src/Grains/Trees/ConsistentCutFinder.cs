@@ -170,8 +170,8 @@ internal sealed class WritePauser(LocalServer local, TreeHosts trees)
         replica.ResumeWrites(pause);
 
         // If a quorum still accepts a record from this leader, there was no other leader in the meantime.
-        var nobody = new TransactionRoleKey(new TransactionId(name, 1, 1), TransactionRole.Coordinator);
-        return await replica.TransactionLogClient.ReadAsync(tree.Epoch.Value, nobody) is not null;
+        var probeRole = new TransactionRoleKey(new TransactionId(name, 1, 1), TransactionRole.Coordinator);
+        return await replica.TransactionLogClient.ReadAsync(tree.Epoch.Value, probeRole) is not null;
     }
 
     /// <summary>Creates the answer for a tree that is not paused, with the reason.</summary>

@@ -98,8 +98,8 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
         FindData(tree)?.InspectAsync(core => core.Queries.FindNode(question)).WaitAsync(cancellationToken) ?? Task.FromResult<NodeReport?>(null);
 
     /// <inheritdoc/>
-    public Task<SessionPage?> ListSessionsAsync(string tree, Credentials caller, long from, int most, CancellationToken cancellationToken) =>
-        FindData(tree)?.InspectAsync(core => core.Queries.ListSessions(caller, from, most, MaxPaths)).WaitAsync(cancellationToken) ?? Task.FromResult<SessionPage?>(null);
+    public Task<SessionPage?> ListSessionsAsync(string tree, Credentials caller, long from, int max, CancellationToken cancellationToken) =>
+        FindData(tree)?.InspectAsync(core => core.Queries.ListSessions(caller, from, max, MaxPaths)).WaitAsync(cancellationToken) ?? Task.FromResult<SessionPage?>(null);
 
     /// <inheritdoc/>
     public Task<ReplicaState?> CopyAsync(string tree, CancellationToken cancellationToken) =>
@@ -182,10 +182,10 @@ public interface ITreeViewer
     /// <param name="tree">The tree.</param>
     /// <param name="who">The user.</param>
     /// <param name="from">The first id to include.</param>
-    /// <param name="most">The maximum number of sessions.</param>
+    /// <param name="max">The maximum number of sessions.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
     /// <returns>Null if the tree is not running on this server.</returns>
-    Task<SessionPage?> ListSessionsAsync(string tree, Credentials who, long from, int most, CancellationToken cancellationToken);
+    Task<SessionPage?> ListSessionsAsync(string tree, Credentials who, long from, int max, CancellationToken cancellationToken);
 
     /// <summary>Returns the changes of a node, one part of the log at a time.</summary>
     /// <param name="tree">The tree.</param>

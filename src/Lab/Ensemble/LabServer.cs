@@ -327,15 +327,15 @@ internal sealed class QuorumCounts(ServerId self, QuorumConfiguration configurat
         _acknowledged.Clear();
     }
 
-    internal string Voters(Vote vote, long round) => Tell(_votes.Where(v => v.Value.Vote.Leader == vote.Leader && (v.Value.Round == round || v.Value.Round == 0)).Select(v => v.Key), withSelf: true);
+    internal string Voters(Vote vote, long round) => DescribeServers(_votes.Where(v => v.Value.Vote.Leader == vote.Leader && (v.Value.Round == round || v.Value.Round == 0)).Select(v => v.Key), withSelf: true);
 
-    internal string Promises() => Tell(_promised, withSelf: true);
+    internal string Promises() => DescribeServers(_promised, withSelf: true);
 
-    internal string Synchronized() => Tell(_synchronized, withSelf: true);
+    internal string Synchronized() => DescribeServers(_synchronized, withSelf: true);
 
-    internal string Acknowledged(Zxid zxid, Zxid ownDurable) => Tell(_acknowledged.Where(a => a.Value >= zxid).Select(a => a.Key), ownDurable >= zxid);
+    internal string Acknowledged(Zxid zxid, Zxid ownDurable) => DescribeServers(_acknowledged.Where(a => a.Value >= zxid).Select(a => a.Key), ownDurable >= zxid);
 
-    private string Tell(IEnumerable<ServerId> servers, bool withSelf)
+    private string DescribeServers(IEnumerable<ServerId> servers, bool withSelf)
     {
         ServerId[] counted = [.. servers.Concat(withSelf ? [self] : []).Distinct().Where(configuration.IsParticipant).Order()];
         return $"{counted.Length} of {configuration.Participants.Count} ({string.Join(", ", counted)})";

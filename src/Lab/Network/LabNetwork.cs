@@ -9,8 +9,8 @@ namespace GrainKeeper.Lab.Network;
 /// </summary>
 internal sealed class LabNetwork(EventLoop loop, SimRandom random, TraceRecorder trace) : VirtualNetwork(loop, spacing: 1)
 {
-    private const long ShortestDelay = 800;
-    private const long LongestDelay = 3_000;
+    private const long MinDelay = 800;
+    private const long MaxDelay = 3_000;
 
     /// <summary>The time after which servers detect a partition.</summary>
     private const long PartitionDetectionTime = EventLoop.Second;
@@ -158,7 +158,7 @@ internal sealed class LabNetwork(EventLoop loop, SimRandom random, TraceRecorder
         b.PeerLost(a.Id);
     }
 
-    private long Delay() => random.Between(ShortestDelay, LongestDelay);
+    private long Delay() => random.Between(MinDelay, MaxDelay);
 }
 
 /// <summary>Drops the next messages in one direction.</summary>

@@ -54,7 +54,7 @@ internal sealed class ChartLayout
     internal static double WidthOf(string text, double size) => text.Sum(LetterWidth) * size;
 
     /// <summary>Breaks a text into lines of a width; if there are too many, the last one ends with ….</summary>
-    internal static IReadOnlyList<string> Break(string text, double width, double size, int most)
+    internal static IReadOnlyList<string> Break(string text, double width, double size, int max)
     {
         var lines = new List<string>();
         var line = string.Empty;
@@ -73,9 +73,9 @@ internal sealed class ChartLayout
         }
 
         lines.Add(line);
-        if (lines.Count > most)
+        if (lines.Count > max)
         {
-            lines.RemoveRange(most, lines.Count - most);
+            lines.RemoveRange(max, lines.Count - max);
             lines[^1] += " …";
         }
 

@@ -71,9 +71,9 @@ public static class HtmlTraceRenderer
         foreach (var section in TraceLayout.Of(scenarioTrace))
         {
             page.Append(CultureInfo.InvariantCulture, $"<section id=\"step-{++number}\">\n<div class=\"words\"><div class=\"stay\">\n<a class=\"number\" href=\"#step-{number}\">{number}</a>\n");
-            foreach (var said in section.Narration)
+            foreach (var narration in section.Narration)
             {
-                page.Append(CultureInfo.InvariantCulture, $"<p>{Encode(said)}</p>\n");
+                page.Append(CultureInfo.InvariantCulture, $"<p>{Encode(narration)}</p>\n");
             }
 
             AppendLines(page, "commands", section.Commands.Select(c => $"<li>{Encode(c.Text)}</li>"));

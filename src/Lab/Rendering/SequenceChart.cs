@@ -283,8 +283,8 @@ internal sealed class SequenceChart
     {
         var (first, last) = (processes.Min(_geometry.X), processes.Max(_geometry.X));
         var right = _geometry.Width - last >= first - _geometry.Left;
-        var capacity = right ? _geometry.Width - last - 14 : first - _geometry.Left - 14;
-        foreach (var line in ChartLayout.Break(text, capacity * 0.94, _geometry.FontSize - 0.5, 4))
+        var availableWidth = right ? _geometry.Width - last - 14 : first - _geometry.Left - 14;
+        foreach (var line in ChartLayout.Break(text, availableWidth * 0.94, _geometry.FontSize - 0.5, 4))
         {
             var width = ChartLayout.WidthOf(line, _geometry.FontSize - 0.5);
             var x = right ? last + 10 : first - 10;

@@ -46,9 +46,9 @@ public static class TextTraceRenderer
     {
         var text = new StringBuilder();
         text.AppendLine();
-        foreach (var said in section.Narration)
+        foreach (var narration in section.Narration)
         {
-            Wrap(text, said, "▌ ");
+            Wrap(text, narration, "▌ ");
         }
 
         foreach (var command in section.Commands)

@@ -362,7 +362,7 @@ internal sealed class ScenarioNames
     internal IEnumerable<string> EndpointNames => Clients.Concat(ProcessNames);
 
     /// <summary>Adds the names defined by a line.</summary>
-    internal void Add(List<string> names, ScenarioTokenizer reader, string what, int most)
+    internal void Add(List<string> names, ScenarioTokenizer reader, string what, int max)
     {
         while (reader.TryWord(out var name))
         {
@@ -379,9 +379,9 @@ internal sealed class ScenarioNames
             names.Add(name);
         }
 
-        if (names.Count is 0 || names.Count > most)
+        if (names.Count is 0 || names.Count > max)
         {
-            throw reader.CreateError($"{names.Count} {what}s: use 1 to {most}");
+            throw reader.CreateError($"{names.Count} {what}s: use 1 to {max}");
         }
     }
 

@@ -42,15 +42,15 @@ internal sealed class TraceLayout
     {
         switch (happened)
         {
-            case ScenarioEvent.Said said:
+            case ScenarioEvent.Said narration:
                 if (_section.IsBegun)
                 {
-                    AddGap(said.At);
+                    AddGap(narration.At);
                     _section = new TraceSection();
                     _sections.Add(_section);
                 }
 
-                _section.Narration.Add(said.Text);
+                _section.Narration.Add(narration.Text);
                 break;
             case ScenarioEvent.Commanded commanded:
                 _section.Commands.Add(commanded);

@@ -310,8 +310,8 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     {
         Core++;
         Replica = MakeReplica();
-        var tell = ForThisCore();
-        _disk.Open(token => tell(new ZabInput.Persisted(token, IsWitness ? _disk.Image.LogStart : default)));
+        var report = ForThisCore();
+        _disk.Open(token => report(new ZabInput.Persisted(token, IsWitness ? _disk.Image.LogStart : default)));
         Loaded();
         var image = _disk.Image;
         NotifyLater(new QuorumPeerInput.Loaded(image.Last, image.CurrentEpoch, Replica.Status.IsHistoryLost));

@@ -9,7 +9,7 @@ public static class CertificateValidator
     /// <summary>Limits how often a chain is rebuilt with other certificates of the same name.</summary>
     private const int MaxAttempts = 32;
 
-    private const int LongestName = 200;
+    private const int MaxNameLength = 200;
 
     /// <summary>Validates a certificate. It must be signed by a trusted authority, directly or through intermediate authorities, or be one of the trusted certificates itself.</summary>
     /// <param name="certificate">The certificate.</param>
@@ -92,8 +92,8 @@ public static class CertificateValidator
 
     private static string OneLine(string name)
     {
-        var line = string.Concat(name.Take(LongestName).Select(c => char.IsControl(c) ? ' ' : c));
-        return name.Length > LongestName ? line + "…" : line;
+        var line = string.Concat(name.Take(MaxNameLength).Select(c => char.IsControl(c) ? ' ' : c));
+        return name.Length > MaxNameLength ? line + "…" : line;
     }
 
     private static string Date(DateTime time) => time.ToString("yyyy-MM-dd", CultureInfo.InvariantCulture);

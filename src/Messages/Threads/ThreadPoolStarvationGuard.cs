@@ -73,12 +73,12 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
             return current.PendingWorkItems == 0 ? Calm : Quick;
         }
 
-        var least = (int)Math.Min(MaxThreads, current.Threads + Math.Min(current.PendingWorkItems, Math.Max(MinGrowth, 2 * current.Threads)));
-        if (least > current.MinThreads)
+        var min = (int)Math.Min(MaxThreads, current.Threads + Math.Min(current.PendingWorkItems, Math.Max(MinGrowth, 2 * current.Threads)));
+        if (min > current.MinThreads)
         {
             _usual = _forcedSize == 0 ? current.MinThreads : _usual;
-            Volatile.Write(ref _forcedSize, least);
-            Volatile.Write(ref _isHeld, !setSize(least));
+            Volatile.Write(ref _forcedSize, min);
+            Volatile.Write(ref _isHeld, !setSize(min));
         }
 
         _unblockedSince = now + Timeout;
@@ -128,13 +128,13 @@ internal readonly record struct ThreadPoolStatistics(int Threads, int MinThreads
     /// <summary>Reads the statistics, but only the necessary ones while no work item is queued.</summary>
     public static ThreadPoolStatistics Take()
     {
-        ThreadPool.GetMinThreads(out var least, out _);
+        ThreadPool.GetMinThreads(out var min, out _);
         if (ThreadPool.PendingWorkItemCount is not (> 0 and var waiting))
         {
-            return new ThreadPoolStatistics(0, least, 0, 0, 0);
+            return new ThreadPoolStatistics(0, min, 0, 0, 0);
         }
 
-        return new ThreadPoolStatistics(ThreadPool.ThreadCount, least, waiting, ThreadPool.CompletedWorkItemCount, (long)Environment.CpuUsage.TotalTime.TotalMilliseconds);
+        return new ThreadPoolStatistics(ThreadPool.ThreadCount, min, waiting, ThreadPool.CompletedWorkItemCount, (long)Environment.CpuUsage.TotalTime.TotalMilliseconds);
     }
 
     /// <summary>Whether most of the pool's threads sleep, rather than run or wait for a processor. True if the system does not report it.</summary>
@@ -182,11 +182,11 @@ internal static class ThreadPoolSize
     /// <returns>False if the runtime configuration fixes it.</returns>
     public static bool Set(int threads)
     {
-        ThreadPool.GetMinThreads(out _, out var leastPorts);
-        ThreadPool.GetMaxThreads(out var most, out var mostPorts);
-        ThreadPool.SetMinThreads(threads, leastPorts);
-        ThreadPool.GetMinThreads(out var least, out _);
-        if (least != threads)
+        ThreadPool.GetMinThreads(out _, out var minPorts);
+        ThreadPool.GetMaxThreads(out var max, out var maxPorts);
+        ThreadPool.SetMinThreads(threads, minPorts);
+        ThreadPool.GetMinThreads(out var min, out _);
+        if (min != threads)
         {
             return false;
         }
@@ -194,8 +194,8 @@ internal static class ThreadPoolSize
         if (ThreadPool.ThreadCount > threads || threads < Environment.ProcessorCount)
         {
             // A lower minimum alone does not shrink the pool: only a maximum does.
-            ThreadPool.SetMaxThreads(threads, mostPorts);
-            ThreadPool.SetMaxThreads(most, mostPorts);
+            ThreadPool.SetMaxThreads(threads, maxPorts);
+            ThreadPool.SetMaxThreads(max, maxPorts);
         }
 
         return true;

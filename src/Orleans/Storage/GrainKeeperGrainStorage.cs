@@ -40,11 +40,11 @@ internal sealed class GrainKeeperGrainStorage(
     {
         var writer = WriterOf<T>(stateName, grainId);
         var data = options.GrainStorageSerializer.Serialize(grainState.State).ToMemory();
-        var most = nodes.MaxRequestSize - (writer is null ? BesideState : 2 * BesideState);
-        if (data.Length > most)
+        var max = nodes.MaxRequestSize - (writer is null ? BesideState : 2 * BesideState);
+        if (data.Length > max)
         {
             throw new OrleansException(
-                $"The state {stateName} of grain {grainId} has {data.Length} bytes, but GrainKeeper stores at most {most} in one node: reduce the state, or raise jute.maxbuffer on all servers, then MaxFrame in the settings that contain the client's Servers");
+                $"The state {stateName} of grain {grainId} has {data.Length} bytes, but GrainKeeper stores at most {max} in one node: reduce the state, or raise jute.maxbuffer on all servers, then MaxFrame in the settings that contain the client's Servers");
         }
 
         var key = EntryKey.Of(grainId, stateName);

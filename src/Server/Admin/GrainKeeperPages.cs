@@ -48,10 +48,10 @@ internal sealed class PageAccessFilter(AdminAuthorization gate)
     {
         context.Response.Headers.XContentTypeOptions = "nosniff";
         context.Response.Headers["Cross-Origin-Resource-Policy"] = "same-origin";
-        var said = context.GetEndpoint()?.Metadata;
-        if (said?.GetMetadata<IAllowAnonymous>() is null)
+        var metadata = context.GetEndpoint()?.Metadata;
+        if (metadata?.GetMetadata<IAllowAnonymous>() is null)
         {
-            if (said?.GetMetadata<IAuthorizeData>() is not null || said?.GetMetadata<AuthorizationPolicy>() is not null)
+            if (metadata?.GetMetadata<IAuthorizeData>() is not null || metadata?.GetMetadata<AuthorizationPolicy>() is not null)
             {
                 context.Features.Set(HostAuthorizedFeature.Instance);
             }

@@ -18,7 +18,7 @@ internal sealed class HealthProbe(IServiceProvider services, ITreeStatusSource t
     public const string Root = "root";
 
     /// <summary>A replica that has not responded for this long is considered to hang permanently.</summary>
-    private const int LongestSilence = 30_000;
+    private const int MaxSilence = 30_000;
 
     private readonly ConcurrentDictionary<string, ReplicaProbe> _probes = new(StringComparer.Ordinal);
 
@@ -48,7 +48,7 @@ internal sealed class HealthProbe(IServiceProvider services, ITreeStatusSource t
         if (trees.IsLoaded(Root) && _probes.GetOrAdd(Root, name => new ReplicaProbe(name, replicas)) is var probe)
         {
             await probe.QueryAsync();
-            return probe.Silence > LongestSilence ? $"the replica of tree {Root} has not responded for {probe.Silence / 1_000} s" : null;
+            return probe.Silence > MaxSilence ? $"the replica of tree {Root} has not responded for {probe.Silence / 1_000} s" : null;
         }
 
         return null;

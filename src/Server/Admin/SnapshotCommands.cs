@@ -142,13 +142,13 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
 
     private async Task<SnapshotCommandResult> RestoreAsync(HttpContext context)
     {
-        var most = MemoryBudget / CostOfFile;
-        if (context.Request.ContentLength is { } length && length > most)
+        var max = MemoryBudget / CostOfFile;
+        if (context.Request.ContentLength is { } length && length > max)
         {
-            return new SnapshotCommandResult(StatusCodes.Status413PayloadTooLarge, $"the snapshot has {length} bytes, but the remaining memory allows only {most}: import it into stopped servers (docs/use/import.md), or add memory");
+            return new SnapshotCommandResult(StatusCodes.Status413PayloadTooLarge, $"the snapshot has {length} bytes, but the remaining memory allows only {max}: import it into stopped servers (docs/use/import.md), or add memory");
         }
 
-        context.Features.Get<IHttpMaxRequestBodySizeFeature>()?.MaxRequestBodySize = Math.Max(most, 1);
+        context.Features.Get<IHttpMaxRequestBodySizeFeature>()?.MaxRequestBodySize = Math.Max(max, 1);
         context.Features.Get<IHttpBodyControlFeature>()?.AllowSynchronousIO = true;
         var report = await new SnapshotRestore(trees).RunAsync(HealthProbe.Root, context.Request.Body, context.RequestAborted);
         LogRestored(report.Created, report.Changed, report.Deleted, report.Last.ToString());

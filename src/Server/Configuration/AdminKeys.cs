@@ -13,7 +13,7 @@ internal static class AdminKeys
 
     private static readonly NumberKey Port = NumberKey.Port(
         "admin.serverPort", "the port; 0 = a free one, which the log shows",
-        (c, v) => c.Clients.AdminPort is null ? c : c with { Clients = c.Clients with { AdminPort = (int)v } }, least: 0, usual: ServerConfiguration.Defaults.Clients.AdminPort);
+        (c, v) => c.Clients.AdminPort is null ? c : c with { Clients = c.Clients with { AdminPort = (int)v } }, min: 0, usual: ServerConfiguration.Defaults.Clients.AdminPort);
 
     private static readonly BooleanKey PortUnification = new("admin.portUnification", false,
         "accepts HTTP and HTTPS, with the certificate of `ssl.quorum.keyStore`") { IsLenient = true };
@@ -28,7 +28,7 @@ internal static class AdminKeys
     private static readonly TextKey MetricsProvider = new(
         "metricsProvider.className", "name", "`…PrometheusMetricsProvider` opens an additional port, only for `/metrics`");
 
-    private static readonly NumberKey MetricsPort = NumberKey.Port("metricsProvider.httpPort", "its port", least: 0, usual: 7000) with { IsLenient = true };
+    private static readonly NumberKey MetricsPort = NumberKey.Port("metricsProvider.httpPort", "its port", min: 0, usual: 7000) with { IsLenient = true };
 
     private static readonly TextKey MetricsHost = KeyFactories.Admin.Text("metricsProvider.httpHost", "host", "its address",
         (o, text) => o with { MetricsHost = text }) with { Default = "all" };

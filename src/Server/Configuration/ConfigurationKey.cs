@@ -81,8 +81,8 @@ internal sealed record NumberKey(
         }
     }
 
-    public static NumberKey Port(string name, string meaning, Func<ServerConfiguration, long, ServerConfiguration>? set = null, long least = 1, long? usual = null) =>
-        new(name, string.Empty, least, 65_535, usual, meaning, set) { Hint = "(a TCP port)" };
+    public static NumberKey Port(string name, string meaning, Func<ServerConfiguration, long, ServerConfiguration>? set = null, long min = 1, long? usual = null) =>
+        new(name, string.Empty, min, 65_535, usual, meaning, set) { Hint = "(a TCP port)" };
 
     public override ServerConfiguration Apply(ServerConfiguration configuration, ValueReader values) =>
         Set is not null && Read(values) is { } value ? Set(configuration, value) : configuration;

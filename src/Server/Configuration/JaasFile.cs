@@ -181,9 +181,9 @@ internal sealed class JaasTokenizer
             return c switch { 'a' => '\a', 'b' => '\b', 'f' => '\f', 'n' => '\n', 'r' => '\r', 't' => '\t', 'v' => '\v', _ => c };
         }
 
-        var most = c <= '3' ? 3 : 2;
+        var max = c <= '3' ? 3 : 2;
         var code = c - '0';
-        for (var digits = 1; digits < most && !AtEnd && _text[_at] is >= '0' and <= '7'; digits++)
+        for (var digits = 1; digits < max && !AtEnd && _text[_at] is >= '0' and <= '7'; digits++)
         {
             code = (code * 8) + _text[_at++] - '0';
         }

@@ -31,12 +31,12 @@ internal sealed record KeyFactory<T>(Func<ServerConfiguration, T> Get, Func<Serv
     /// <summary>Creates a key with the range of its option.</summary>
     public NumberKey Number(string name, string unit, string option, string meaning, Func<T, long, T>? set = null)
     {
-        var (_, value, least, most) = Ranges![option];
-        return new NumberKey(name, unit, least, most, value(Defaults), meaning, set is null ? null : (c, v) => Put(c, set(Get(c), v)));
+        var (_, value, min, max) = Ranges![option];
+        return new NumberKey(name, unit, min, max, value(Defaults), meaning, set is null ? null : (c, v) => Put(c, set(Get(c), v)));
     }
 
-    public NumberKey Number(string name, string unit, long least, long most, Func<T, long> value, string meaning, Func<T, long, T> set) =>
-        new(name, unit, least, most, value(Defaults), meaning, (c, v) => Put(c, set(Get(c), v)));
+    public NumberKey Number(string name, string unit, long min, long max, Func<T, long> value, string meaning, Func<T, long, T> set) =>
+        new(name, unit, min, max, value(Defaults), meaning, (c, v) => Put(c, set(Get(c), v)));
 
     public BooleanKey Switch(string name, Func<T, bool> value, string meaning, Func<T, bool, T> set) =>
         new(name, value(Defaults), meaning, (c, on) => Put(c, set(Get(c), on)));

@@ -11,7 +11,7 @@ internal static class SaslKeys
     private const string ModuleOfJava = "Krb5LoginModule";
 
     // Every forwarded request contains the name.
-    private const int LongestName = 1_024;
+    private const int MaxNameLength = 1_024;
     private static readonly string[] KnownSchemes = ["sasl", "digest", "x509", "ip"];
 
     private static readonly TextKey Jaas = new("sasl.jaasFile", "path", "JAAS file with SASL users or a Kerberos key. Mode 600")
@@ -134,9 +134,9 @@ internal static class SaslKeys
         foreach (var (option, password, line) in modules.SelectMany(m => m.Options).Where(o => o.Key.StartsWith(UserPrefix, StringComparison.Ordinal)))
         {
             var name = option[UserPrefix.Length..];
-            if (name.Length == 0 || Encoding.UTF8.GetByteCount(name) > LongestName)
+            if (name.Length == 0 || Encoding.UTF8.GetByteCount(name) > MaxNameLength)
             {
-                values.ErrorIn(path, line, key, $"a user name must have 1 to {LongestName} bytes", $"write {UserPrefix}NAME=\"PASSWORD\"");
+                values.ErrorIn(path, line, key, $"a user name must have 1 to {MaxNameLength} bytes", $"write {UserPrefix}NAME=\"PASSWORD\"");
             }
             else if (password.Contains("${", StringComparison.Ordinal))
             {

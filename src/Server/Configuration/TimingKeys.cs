@@ -54,13 +54,13 @@ internal static class TimingKeys
         var heartbeat = (int)(HeartbeatInterval.Read(values) ?? Math.Clamp(sync / 4, HeartbeatInterval.Min, HeartbeatInterval.DefaultValue!.Value));
         CheckHeartbeat(values, heartbeat, sync, "sync", SyncTimeout, SyncLimit);
         CheckHeartbeat(values, heartbeat, init, "init", InitTimeout, InitLimit);
-        var (least, most) = ReadSessionTimeouts(values, replica.TickTime);
+        var (min, max) = ReadSessionTimeouts(values, replica.TickTime);
         return configuration with
         {
             Replica = replica with
             {
-                MinSessionTimeout = least,
-                MaxSessionTimeout = most,
+                MinSessionTimeout = min,
+                MaxSessionTimeout = max,
                 Zab = replica.Zab with
                 {
                     HeartbeatInterval = heartbeat,
@@ -74,17 +74,17 @@ internal static class TimingKeys
 
     private static (int? Least, int? Most) ReadSessionTimeouts(ValueReader values, int tick)
     {
-        var most = MaxSessionTimeout.Read(values);
-        var least = MinSessionTimeout.Read(values) ?? (most < tick * 2L ? most : null);
-        if ((least ?? tick * 2L) > (most ?? tick * 20L))
+        var max = MaxSessionTimeout.Read(values);
+        var min = MinSessionTimeout.Read(values) ?? (max < tick * 2L ? max : null);
+        if ((min ?? tick * 2L) > (max ?? tick * 20L))
         {
             values.Error(
                 values.Has(MinSessionTimeout) ? MinSessionTimeout : MaxSessionTimeout,
-                Text($"the smallest session timeout, {least ?? tick * 2L} ms, is above the largest, {most ?? tick * 20L} ms (defaults: 2 and 20 ticks)"),
+                Text($"the smallest session timeout, {min ?? tick * 2L} ms, is above the largest, {max ?? tick * 20L} ms (defaults: 2 and 20 ticks)"),
                 "set minSessionTimeout below maxSessionTimeout");
         }
 
-        return ((int?)least, (int?)most);
+        return ((int?)min, (int?)max);
     }
 
     private static void CheckHeartbeat(ValueReader values, int heartbeat, int timeout, string name, ConfigurationKey direct, ConfigurationKey limit)

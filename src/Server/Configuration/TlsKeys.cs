@@ -105,7 +105,7 @@ internal static class TlsKeys
 /// <summary>The keys of a certificate file: its location and its password.</summary>
 internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
 {
-    private const int LongestPassword = 4096;
+    private const int MaxPasswordLength = 4096;
     private const string Forms = "PEM, PKCS#12 or JKS";
 
     public TextKey Location { get; } = new(store + ".location", Forms, meaning) { Form = ValueSyntax.Path };
@@ -178,15 +178,15 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
         try
         {
             using var reader = new StreamReader(path);
-            var text = new char[LongestPassword + 1];
+            var text = new char[MaxPasswordLength + 1];
             var length = reader.ReadBlock(text);
-            if (Array.IndexOf(text, TextFileReader.Damaged, 0, Math.Min(length, LongestPassword)) >= 0)
+            if (Array.IndexOf(text, TextFileReader.Damaged, 0, Math.Min(length, MaxPasswordLength)) >= 0)
             {
                 values.Error(PasswordPath, "the file is not UTF-8", "save it as UTF-8");
             }
-            else if (length > LongestPassword)
+            else if (length > MaxPasswordLength)
             {
-                values.Error(PasswordPath, $"the file has more than {LongestPassword} characters", "set the path of a file that contains only the password");
+                values.Error(PasswordPath, $"the file has more than {MaxPasswordLength} characters", "set the path of a file that contains only the password");
             }
             else
             {

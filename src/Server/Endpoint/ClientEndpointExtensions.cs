@@ -21,7 +21,7 @@ namespace GrainKeeper.Silo.Endpoint;
 public static class ClientEndpointExtensions
 {
     // A client may request several nodes of the maximum size before it reads the first response.
-    private const int SmallestPendingOutput = 16 * 1024 * 1024;
+    private const int MinPendingOutput = 16 * 1024 * 1024;
 
     /// <summary>Registers the services that the ports need. <see cref="ListenForZooKeeperClients"/> opens the ports.</summary>
     public static IServiceCollection AddZooKeeperEndpoint(this IServiceCollection services, ClientEndpointOptions options, ServerConfiguration server) =>
@@ -48,7 +48,7 @@ public static class ClientEndpointExtensions
         MaxConnectionsPerAddress = server.Clients.MaxConnectionsPerAddress,
         MaxConnections = server.Clients.MaxConnections,
         MaxFrame = server.Replica.MaxFrame,
-        MaxPendingOutput = Math.Max(SmallestPendingOutput, 4 * server.Replica.MaxFrame),
+        MaxPendingOutput = Math.Max(MinPendingOutput, 4 * server.Replica.MaxFrame),
         FourLetterWords = server.Clients.FourLetterWords,
     };
 

@@ -12,7 +12,7 @@ namespace GrainKeeper.Silo.Endpoint;
 /// </summary>
 internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, ConnectionStatistics record, ClientMemoryLimiter memory, ClientMemoryLimiter.Client use, Action<string> closed) : IConnectionSink
 {
-    private const int LargestPiece = 256 * 1024;
+    private const int MaxSegmentSize = 256 * 1024;
     private readonly Lock _lock = new();
     private PendingOutputBuffer? _waiting;
     private Action? _taken;
@@ -236,9 +236,9 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
     {
         while (!frames.IsEmpty)
         {
-            var capacity = writer.GetSpan(Math.Min(frames.Length, LargestPiece));
-            var length = Math.Min(capacity.Length, frames.Length);
-            frames[..length].CopyTo(capacity);
+            var destination = writer.GetSpan(Math.Min(frames.Length, MaxSegmentSize));
+            var length = Math.Min(destination.Length, frames.Length);
+            frames[..length].CopyTo(destination);
             writer.Advance(length);
             frames = frames[length..];
         }
@@ -290,7 +290,7 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
             }
             else if (_waiting is { Length: > 0 })
             {
-                _sending = _waiting.MoveTo(writer, LargestPiece);
+                _sending = _waiting.MoveTo(writer, MaxSegmentSize);
                 Count();
                 return false;
             }
@@ -374,8 +374,8 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
 /// </summary>
 internal sealed class PendingOutputBuffer
 {
-    private const int SmallestPiece = 1024;
-    private const int LargestPiece = 64 * 1024;
+    private const int MinSegmentSize = 1024;
+    private const int MaxSegmentSize = 64 * 1024;
 
     private readonly Queue<(byte[] Piece, int Length)> _full = new();
     private byte[] _last = [];
@@ -392,7 +392,7 @@ internal sealed class PendingOutputBuffer
             if (_used == _last.Length)
             {
                 PutAside();
-                _last = ArrayPool<byte>.Shared.Rent((int)Math.Clamp(Math.Max(bytes.Length, Length / 2), SmallestPiece, LargestPiece));
+                _last = ArrayPool<byte>.Shared.Rent((int)Math.Clamp(Math.Max(bytes.Length, Length / 2), MinSegmentSize, MaxSegmentSize));
             }
 
             var length = Math.Min(bytes.Length, _last.Length - _used);
@@ -402,12 +402,12 @@ internal sealed class PendingOutputBuffer
         }
     }
 
-    /// <summary>Moves the first segments to a writer: at least one, and not much more than <paramref name="most"/> bytes.</summary>
+    /// <summary>Moves the first segments to a writer: at least one, and not much more than <paramref name="max"/> bytes.</summary>
     /// <returns>The number of moved bytes.</returns>
-    public int MoveTo(PipeWriter writer, int most)
+    public int MoveTo(PipeWriter writer, int max)
     {
         var moved = 0;
-        while (Length > 0 && moved < most)
+        while (Length > 0 && moved < max)
         {
             if (_full.Count == 0)
             {

@@ -6,9 +6,9 @@ namespace GrainKeeper.Silo.Endpoint;
 /// Limits the number and duration of pending handshakes: connections that have not yet sent a ConnectRequest or a four-letter word. All
 /// have the same timeout, so a single timer for the oldest one is sufficient. One timer for each took a tenth of a connection's memory.
 /// </summary>
-/// <param name="most">The maximum number of pending handshakes.</param>
+/// <param name="max">The maximum number of pending handshakes.</param>
 /// <param name="timeout">The timeout of each one in ms.</param>
-internal sealed class HandshakeLimiter(int most, int timeout) : IDisposable
+internal sealed class HandshakeLimiter(int max, int timeout) : IDisposable
 {
     private readonly Lock _lock = new();
     private readonly Queue<PendingHandshake> _waiting = new();
@@ -23,7 +23,7 @@ internal sealed class HandshakeLimiter(int most, int timeout) : IDisposable
     {
         lock (_lock)
         {
-            if (_count >= most)
+            if (_count >= max)
             {
                 return null;
             }

@@ -30,7 +30,7 @@ internal sealed class KerberosMechanism : ISaslMechanism
 /// <param name="settings">Defines how names are written in ACLs.</param>
 internal sealed class GssapiExchange(NegotiateAuthentication negotiation, KerberosSettings settings) : ISaslExchange
 {
-    private const int LongestToken = 65_536;
+    private const int MaxTokenLength = 65_536;
     private const byte NoLayer = 1;
     private NegotiateAuthentication? _context = negotiation;
     private bool _offered;
@@ -42,7 +42,7 @@ internal sealed class GssapiExchange(NegotiateAuthentication negotiation, Kerber
             return new SaslAnswer(Failure: "the exchange has already ended");
         }
 
-        var answer = token.Length > LongestToken ? new SaslAnswer(Failure: $"the token has more than {LongestToken} bytes") : Answer(context, token);
+        var answer = token.Length > MaxTokenLength ? new SaslAnswer(Failure: $"the token has more than {MaxTokenLength} bytes") : Answer(context, token);
         if (answer.Name is not null || answer.Failure is not null)
         {
             context.Dispose();

@@ -68,10 +68,10 @@ internal static class MonitorMetrics
         Line("commit_count", GrainKeeperMetrics.CountOf(RootTreeEvent.Commit));
         Line("revalidate_count", GrainKeeperMetrics.CountOf(RootTreeEvent.SessionRevalidation));
         Line("approximate_data_size", status.DataBytes);
-        if (FileDescriptors() is var (open, most))
+        if (FileDescriptors() is var (open, max))
         {
             Line("open_file_descriptor_count", open);
-            Line("max_file_descriptor_count", most);
+            Line("max_file_descriptor_count", max);
         }
 
         Line("uptime", Environment.TickCount64 - statistics.Since);

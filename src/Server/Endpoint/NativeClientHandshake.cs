@@ -16,7 +16,7 @@ namespace GrainKeeper.Silo.Endpoint;
 internal sealed class NativeClientHandshake
 {
     private const int PrefixLength = 2 * sizeof(int);
-    private const int LargestCall = (TransactionDescriptor.MaxParticipants + 1) * TransactionRequest.MaxPayload;
+    private const int MaxCallSize = (TransactionDescriptor.MaxParticipants + 1) * TransactionRequest.MaxPayload;
     private readonly HandshakeRequest _opening;
     private readonly ServerConfiguration _server;
 
@@ -76,7 +76,7 @@ internal sealed class NativeClientHandshake
 
     /// <summary>Returns the limits of the connection. Calls have a higher one, because a transaction may be larger than a node.</summary>
     public ClientEndpointOptions LimitsOf(ClientEndpointOptions options, ClientMemoryLimiter memory) =>
-        IsForCalls ? options with { MaxFrame = (int)Math.Max(options.MaxFrame, Math.Min(LargestCall, memory.Limit / 4)) } : options;
+        IsForCalls ? options with { MaxFrame = (int)Math.Max(options.MaxFrame, Math.Min(MaxCallSize, memory.Limit / 4)) } : options;
 
     /// <summary>Responds to the handshake. Nothing else may have been written before.</summary>
     /// <param name="output">The connection's output.</param>

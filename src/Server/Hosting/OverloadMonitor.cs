@@ -75,10 +75,10 @@ internal sealed partial class OverloadMonitor(ITreeStatusSource trees, EndpointS
 
     private string Describe(int heldBack, long waiting)
     {
-        var most = statistics.Open.MaxBy(c => c.Outstanding);
-        var largest = most is null ? string.Empty : FormattableString.Invariant($", {most.Outstanding} of them from client {most.Remote}, session 0x{most.SessionId:x}");
+        var busiest = statistics.Open.MaxBy(c => c.Outstanding);
+        var largest = busiest is null ? string.Empty : FormattableString.Invariant($", {busiest.Outstanding} of them from client {busiest.Remote}, session 0x{busiest.SessionId:x}");
         return FormattableString.Invariant($"clients send more requests than the server can process: {waiting} requests are waiting{largest}, and the server reads nothing more from {heldBack} {(heldBack == 1 ? "client" : "clients")} until these are answered")
-            + $". Reduce the load of {(most is null ? "the clients" : "that client")}, or find out why the servers are slow (docs/use/overload.md)";
+            + $". Reduce the load of {(busiest is null ? "the clients" : "that client")}, or find out why the servers are slow (docs/use/overload.md)";
     }
 
     [LoggerMessage(LogLevel.Warning, "Overload: {Problem}.")]

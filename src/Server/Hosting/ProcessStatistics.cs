@@ -43,8 +43,8 @@ internal sealed class ProcessStatistics(Func<(TimeSpan Used, long Now)> time, in
             memory = GC.GetGCMemoryInfo();
         }
 
-        var most = memory.TotalAvailableMemoryBytes;
-        var taken = Math.Clamp(memory.TotalCommittedBytes - memory.FragmentedBytes, 0, most);
+        var max = memory.TotalAvailableMemoryBytes;
+        var taken = Math.Clamp(memory.TotalCommittedBytes - memory.FragmentedBytes, 0, max);
         lock (_gate)
         {
             var current = time();
@@ -56,12 +56,12 @@ internal sealed class ProcessStatistics(Func<(TimeSpan Used, long Now)> time, in
                 _smoothMemory = Math.Max(taken, _smoothMemory * Memory);
             }
 
-            var smoothTaken = Math.Clamp((long)_smoothMemory, taken, most);
-            return Make(_smoothLoad, _load, smoothTaken, taken, most - smoothTaken, most - taken, most);
+            var smoothTaken = Math.Clamp((long)_smoothMemory, taken, max);
+            return Make(_smoothLoad, _load, smoothTaken, taken, max - smoothTaken, max - taken, max);
         }
     }
 
     // Orleans' constructor is not public.
     [UnsafeAccessor(UnsafeAccessorKind.Constructor)]
-    private static extern EnvironmentStatistics Make(float load, float rawLoad, long taken, long rawTaken, long available, long rawAvailable, long most);
+    private static extern EnvironmentStatistics Make(float load, float rawLoad, long taken, long rawTaken, long available, long rawAvailable, long max);
 }

@@ -161,8 +161,8 @@ internal interface IMembershipStore
 /// </summary>
 internal sealed class CoarseTimeProvider : TimeProvider
 {
-    private static readonly TimeSpan ShortestPeriod = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan MinPeriod = TimeSpan.FromMilliseconds(500);
 
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>
-        CoalescingTimeProvider.Instance.CreateTimer(callback, state, dueTime, period > TimeSpan.Zero && period < ShortestPeriod ? ShortestPeriod : period);
+        CoalescingTimeProvider.Instance.CreateTimer(callback, state, dueTime, period > TimeSpan.Zero && period < MinPeriod ? MinPeriod : period);
 }

@@ -61,7 +61,7 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
 /// <summary>One connection for calls to a server of another ensemble. It opens with the first call.</summary>
 internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address, ClientTlsOptions? tls) : IAsyncDisposable
 {
-    private const int LargestFrame = 128 * 1024 * 1024;
+    private const int MaxFrameSize = 128 * 1024 * 1024;
     private static readonly TimeSpan ConnectTimeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(10);
 
@@ -130,7 +130,7 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         var prefix = new byte[sizeof(int)];
         await stream.ReadExactlyAsync(prefix, cancellationToken);
         var length = BinaryPrimitives.ReadInt32BigEndian(prefix);
-        if (length is < sizeof(int) or > LargestFrame)
+        if (length is < sizeof(int) or > MaxFrameSize)
         {
             throw new IOException($"the peer sends a frame of {length} bytes: it is not a GrainKeeper server");
         }

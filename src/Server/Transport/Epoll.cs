@@ -93,5 +93,5 @@ internal sealed partial class Epoll
 
     [LibraryImport("libc", EntryPoint = "epoll_wait", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int WaitFor(int epoll, ref byte events, int most, int milliseconds);
+    private static partial int WaitFor(int epoll, ref byte events, int max, int milliseconds);
 }

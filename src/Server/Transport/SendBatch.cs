@@ -15,7 +15,7 @@ internal sealed class SendBatch
     /// <summary>The maximum number of sockets per batch.</summary>
     public const int MaxBatchSize = AioContext.MaxBatchSize;
 
-    private const int LargestPiece = 16 * 1024;
+    private const int MaxSegmentSize = 16 * 1024;
     private const int BufferSize = 128 * 1024;
 
     [ThreadStatic]
@@ -48,7 +48,7 @@ internal sealed class SendBatch
             (_first, _count, _used, _isDone) = ((_first + MaxBatchSize) & int.MaxValue, 0, 0, false);
         }
 
-        if (_count == MaxBatchSize || length > LargestPiece || _used + length > BufferSize)
+        if (_count == MaxBatchSize || length > MaxSegmentSize || _used + length > BufferSize)
         {
             return -1;
         }

@@ -9,7 +9,7 @@ namespace GrainKeeper.Silo.Transport;
 /// <summary>
 /// Reads from a socket into a single buffer. A <see cref="SocketPoller"/>, or the framework, reports when data is available, and only then
 /// it is received. The size of the buffer adapts to the traffic: an idle connection has <see cref="MinBufferSize"/> bytes, and a busy one reads
-/// up to <see cref="LargestRead"/> at a time. A read that has to wait does not allocate. Supports one reader at a time. A read can be
+/// up to <see cref="MaxReadSize"/> at a time. A read that has to wait does not allocate. Supports one reader at a time. A read can be
 /// cancelled from any thread.
 /// </summary>
 /// <remarks>
@@ -20,8 +20,8 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
 {
     private const int MinBufferSize = 128;
     private const int MinPeerBufferSize = 4 * 1024;
-    private const int LargestRead = 64 * 1024;
-    private const int LargestPooled = 256 * 1024;
+    private const int MaxReadSize = 64 * 1024;
+    private const int MaxPooledSize = 256 * 1024;
 
     /// <summary>
     /// The result of a read that <see cref="CancelPendingRead"/> has ended. It is not an exception, because the last read of every client
@@ -157,7 +157,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         AdvanceTo(_returned.End);
 
         // A client that sends a large message often sends another one.
-        _buffer = ArrayPool<byte>.Shared.Rent(LargestRead);
+        _buffer = ArrayPool<byte>.Shared.Rent(MaxReadSize);
         _isOwn = false;
         return message;
     }
@@ -338,13 +338,13 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
     }
 
     /// <summary>Locks the input until <see cref="StoreReceived"/> is called, so that a batch can receive for the waiting read.</summary>
-    /// <param name="most">The maximum buffer size of the batch.</param>
+    /// <param name="max">The maximum buffer size of the batch.</param>
     /// <returns>The socket's descriptor and the number of free bytes. Null, without locking the input, when no read is waiting or the free
     /// part is larger than the batch's buffer.</returns>
-    public (nint Descriptor, int Length)? TryLockForBatch(int most)
+    public (nint Descriptor, int Length)? TryLockForBatch(int max)
     {
         _gate.Enter();
-        if (_isWaiting && _received is null && _buffer.Length - _end is var length && length <= most)
+        if (_isWaiting && _received is null && _buffer.Length - _end is var length && length <= max)
         {
             return (_descriptor, length);
         }
@@ -564,8 +564,8 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
             // If the last read filled the buffer, more data was available.
             _expected = 0;
             var wanted = length < _minBufferSize ? _minBufferSize
-                : length > LargestRead && _poller is not null ? LargestRead
-                : _last == length ? Math.Min(length * 4, Math.Max(length, LargestRead))
+                : length > MaxReadSize && _poller is not null ? MaxReadSize
+                : _last == length ? Math.Min(length * 4, Math.Max(length, MaxReadSize))
                 : _last < length / 8 ? Math.Max(length / 4, _minBufferSize)
                 : length;
             if (wanted != length)
@@ -573,7 +573,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
                 Move(wanted);
             }
         }
-        else if (_expected >= LargestPooled && _expected > length - _start)
+        else if (_expected >= MaxPooledSize && _expected > length - _start)
         {
             // A large message of known size immediately gets an array of exactly this size. A pooled array would be up to twice as large,
             // and the pool would keep it.
@@ -583,11 +583,11 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         {
             return;
         }
-        else if (_end == length && _start > 0 && length < LargestRead)
+        else if (_end == length && _start > 0 && length < MaxReadSize)
         {
             // Several messages have filled the buffer, and more data follows. Without growing it, a batch would continue to be read in
             // pieces of this size as long as each piece ends within a message.
-            Move(Math.Min(length * 4, LargestRead));
+            Move(Math.Min(length * 4, MaxReadSize));
         }
         else if (_start > length / 2)
         {

@@ -14,9 +14,9 @@ namespace GrainKeeper.Silo.Transport;
 /// <param name="sender">Waits until the socket is writable; null to use the framework's asynchronous send.</param>
 internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = null) : PipeWriter, IBatchableOutput
 {
-    private const int SmallestBuffer = 256;
-    private const int LargestBuffer = 256 * 1024;
-    private const int LargestPiece = 64 * 1024;
+    private const int MinBufferSize = 256;
+    private const int MaxBufferSize = 256 * 1024;
+    private const int MaxSegmentSize = 64 * 1024;
 
     private Queue<ArraySegment<byte>>? _full;
 
@@ -28,7 +28,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
 
     // The usual size of a buffer. It adapts to the size of recent flushes: with large buffers, a message to a thousand connections at once
     // would exhaust the pool.
-    private int _usual = SmallestBuffer;
+    private int _usual = MinBufferSize;
     private long _unflushed;
     private long _sent;
     private (SendBatch Batch, int Place)? _gathered;
@@ -50,7 +50,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
         var free = _buffer.Length - _used;
         if (free == 0 || free < sizeHint)
         {
-            var size = Math.Max(sizeHint, Math.Clamp(_buffer.Length * 4, _usual, LargestBuffer));
+            var size = Math.Max(sizeHint, Math.Clamp(_buffer.Length * 4, _usual, MaxBufferSize));
             PutAside();
             _buffer = ArrayPool<byte>.Shared.Rent(size);
         }
@@ -71,7 +71,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
     /// <inheritdoc/>
     public void AddToBatch()
     {
-        if (sender is null || _broken || _unflushed == 0 || SendBatch.ForCurrentThread is not { } batch || batch.TryAdd(socket, _unflushed, out var capacity) is not (var place and >= 0))
+        if (sender is null || _broken || _unflushed == 0 || SendBatch.ForCurrentThread is not { } batch || batch.TryAdd(socket, _unflushed, out var destination) is not (var place and >= 0))
         {
             return;
         }
@@ -81,12 +81,12 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
         {
             foreach (var bytes in _full)
             {
-                bytes.AsSpan().CopyTo(capacity);
-                capacity = capacity[bytes.Count..];
+                bytes.AsSpan().CopyTo(destination);
+                destination = destination[bytes.Count..];
             }
         }
 
-        _buffer.AsSpan(0, _used).CopyTo(capacity);
+        _buffer.AsSpan(0, _used).CopyTo(destination);
     }
 
     public override ValueTask<FlushResult> FlushAsync(CancellationToken cancellationToken = default)
@@ -132,7 +132,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
 
         Interlocked.Add(ref _sent, sent);
         var rest = new ArraySegment<byte>(_buffer, sent, _used - sent);
-        if (rest.Count > LargestPiece)
+        if (rest.Count > MaxSegmentSize)
         {
             _rest = rest;
             return SendAsync(default, cancellationToken);
@@ -308,7 +308,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
     {
         while (bytes.Count > 0)
         {
-            var sent = await Send(bytes[..Math.Min(bytes.Count, LargestPiece)]).ConfigureAwait(false);
+            var sent = await Send(bytes[..Math.Min(bytes.Count, MaxSegmentSize)]).ConfigureAwait(false);
             Interlocked.Add(ref _sent, sent);
             bytes = bytes[sent..];
         }
@@ -368,7 +368,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
 
         if (_unflushed > 0)
         {
-            _usual = (int)BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(_unflushed, Math.Max(_usual / 2, SmallestBuffer), LargestBuffer));
+            _usual = (int)BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(_unflushed, Math.Max(_usual / 2, MinBufferSize), MaxBufferSize));
             _unflushed = 0;
         }
     }

@@ -50,7 +50,7 @@ internal static class CommandLine
 internal static class OptionValueParser
 {
     /// <summary>Parses a whole number within a range.</summary>
-    public static Func<ArgumentResult, int> Number(int least, int most) => result => ParseNumber(result, least, most) ?? default;
+    public static Func<ArgumentResult, int> Number(int min, int max) => result => ParseNumber(result, min, max) ?? default;
 
     /// <summary>Parses the number of a server; null when it is not given.</summary>
     public static int? ServerNumber(ArgumentResult result) => ParseNumber(result, 0, ServerId.Max);
@@ -72,19 +72,19 @@ internal static class OptionValueParser
         return null;
     }
 
-    private static int? ParseNumber(ArgumentResult result, int least, int most)
+    private static int? ParseNumber(ArgumentResult result, int min, int max)
     {
         if (result.Tokens is not [var token])
         {
             return null;
         }
 
-        if (int.TryParse(token.Value, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number >= least && number <= most)
+        if (int.TryParse(token.Value, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number >= min && number <= max)
         {
             return number;
         }
 
-        AddError(result, token.Value, string.Create(CultureInfo.InvariantCulture, $"{least} to {most}"));
+        AddError(result, token.Value, string.Create(CultureInfo.InvariantCulture, $"{min} to {max}"));
         return null;
     }
 

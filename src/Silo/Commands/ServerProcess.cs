@@ -63,7 +63,7 @@ internal static partial class ServerProcess
             LogLevel = level ?? LogLevel.Information,
 
             // The <c>--log-level</c> option overrides the Logging section.
-            ConfigureLogging = level is { } least ? logging => logging.AddFilter(null, least) : null,
+            ConfigureLogging = level is { } minLevel ? logging => logging.AddFilter(null, minLevel) : null,
             ConfigureServices = services =>
             {
                 services.AddSingleton<IHostLifetime>(s => new SignalLifetime(s.GetRequiredService<IHostApplicationLifetime>(), isSupervised: supervised));

@@ -104,7 +104,7 @@ internal sealed class SystemdNotification
     /// <summary>How long systemd waits for the next notification of a server that is starting.</summary>
     private static readonly TimeSpan StartExtension = TimeSpan.FromSeconds(60);
 
-    private static readonly TimeSpan LongestInterval = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan MaxInterval = TimeSpan.FromSeconds(5);
 
     private string? _status;
 
@@ -146,9 +146,9 @@ internal sealed class SystemdNotification
     /// </summary>
     /// <param name="watchdog">The value of WATCHDOG_USEC, in microseconds; null without a watchdog.</param>
     public static TimeSpan IntervalOf(string? watchdog) =>
-        long.TryParse(watchdog, NumberStyles.None, CultureInfo.InvariantCulture, out var limit) && limit > 0 && limit / 3 < LongestInterval.TotalMicroseconds
+        long.TryParse(watchdog, NumberStyles.None, CultureInfo.InvariantCulture, out var limit) && limit > 0 && limit / 3 < MaxInterval.TotalMicroseconds
             ? TimeSpan.FromMicroseconds(Math.Max(limit / 3, 1_000))
-            : LongestInterval;
+            : MaxInterval;
 
     /// <summary>Formats the notification at the start of a stop.</summary>
     /// <param name="limit">The maximum duration of the stop.</param>

@@ -14,7 +14,7 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
     private const int FlushEvery = 1024 * 1024;
 
     /// <summary>In ms. After a portion that took longer, the file would be ready too late.</summary>
-    private const int LongestPause = 20;
+    private const int MaxPause = 20;
 
     /// <summary>A file is preallocated only if the disk has space for this many: the rest of the space is reserved for the log itself.</summary>
     private const int MinFreeSegments = 3;
@@ -148,7 +148,7 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
             if ((offset + zeros.Length) % FlushEvery == 0)
             {
                 writer.FlushData();
-                Thread.Sleep((int)Math.Min(LongestPause, Stopwatch.GetElapsedTime(began).TotalMilliseconds));
+                Thread.Sleep((int)Math.Min(MaxPause, Stopwatch.GetElapsedTime(began).TotalMilliseconds));
                 began = Stopwatch.GetTimestamp();
             }
         }

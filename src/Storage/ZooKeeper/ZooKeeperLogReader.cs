@@ -16,7 +16,7 @@ internal sealed class ZooKeeperLogReader : IDisposable
     private const int RecordHeader = 12;
 
     /// <summary>The length of a transaction's header in bytes: no record is shorter.</summary>
-    private const int ShortestTxn = 32;
+    private const int MinTxnSize = 32;
 
     private const byte EndMark = (byte)'B';
     private const int Chunk = 1024 * 1024;
@@ -105,7 +105,7 @@ internal sealed class ZooKeeperLogReader : IDisposable
         var sum = BinaryPrimitives.ReadInt64BigEndian(header);
         var length = BinaryPrimitives.ReadInt32BigEndian(header[8..]);
         Span<byte> end = stackalloc byte[1];
-        if (length is < ShortestTxn or > ImportLimits.Txn || ReadAt(offset + RecordHeader + length, end) < 1 || end[0] != EndMark)
+        if (length is < MinTxnSize or > ImportLimits.Txn || ReadAt(offset + RecordHeader + length, end) < 1 || end[0] != EndMark)
         {
             return false;
         }
@@ -117,7 +117,7 @@ internal sealed class ZooKeeperLogReader : IDisposable
     private long? FindRecord(long from)
     {
         var chunk = new byte[Chunk];
-        while (from + RecordHeader + ShortestTxn < _length)
+        while (from + RecordHeader + MinTxnSize < _length)
         {
             var read = RandomAccess.Read(_handle, chunk, from);
             var last = read - RecordHeader;
@@ -136,7 +136,7 @@ internal sealed class ZooKeeperLogReader : IDisposable
                 }
 
                 at += Math.Max(0, zeros - 3);
-                if (at <= last && BinaryPrimitives.ReadInt32BigEndian(chunk.AsSpan(at + 8)) is >= ShortestTxn and <= ImportLimits.Txn
+                if (at <= last && BinaryPrimitives.ReadInt32BigEndian(chunk.AsSpan(at + 8)) is >= MinTxnSize and <= ImportLimits.Txn
                     && TryRead(from + at, out _))
                 {
                     return from + at;

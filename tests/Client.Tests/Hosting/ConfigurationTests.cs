@@ -62,14 +62,14 @@ public sealed class ConfigurationTests : IAsyncLifetime
             await writer.CreateAsync($"/many/{i}", "x"u8.ToArray());
         }
 
-        using var provider = Provider("/many", most: 5);
+        using var provider = Provider("/many", max: 5);
         Assert.Contains("more than 5 nodes", Assert.Throws<InvalidOperationException>(provider.Load).Message, StringComparison.Ordinal);
     }
 
-    private GrainKeeperConfigurationProvider Provider(string path, bool optional = false, int most = 100) => new(
+    private GrainKeeperConfigurationProvider Provider(string path, bool optional = false, int max = 100) => new(
         new GrainKeeperConfigurationSource
         {
-            Client = LoopbackReplica.Options(), Path = path, Optional = optional, MaxNodes = most, ReloadDelay = TimeSpan.FromMilliseconds(50),
+            Client = LoopbackReplica.Options(), Path = path, Optional = optional, MaxNodes = max, ReloadDelay = TimeSpan.FromMilliseconds(50),
         },
         options => GrainKeeperClient.Start(options, _replica, new Random(1)));
 }

@@ -54,14 +54,14 @@ public sealed class HostingTests
     [InlineData("", "00:00:10", "GrainKeeper:Servers is empty")]
     [InlineData("a:1/x,b:2/y", "00:00:10", "GrainKeeper:Servers: the servers are followed by '/x' and '/y'")]
     [InlineData("a:1", "00:00:00.5", "GrainKeeper:SessionTimeout is 00:00:00.5000000: choose 1 s to 1 day")]
-    public async Task Host_with_invalid_client_settings_does_not_start_and_names_the_configuration_key(string servers, string timeout, string said)
+    public async Task Host_with_invalid_client_settings_does_not_start_and_names_the_configuration_key(string servers, string timeout, string expectedMessage)
     {
         var builder = Host.CreateApplicationBuilder();
         builder.AddGrainKeeperClient(configure: s => (s.Servers, s.SessionTimeout) = (servers, TimeSpan.Parse(timeout, null)));
         using var host = builder.Build();
         var error = await Assert.ThrowsAsync<OptionsValidationException>(() => host.StartAsync());
         Assert.Contains("GrainKeeper client: ", error.Message, StringComparison.Ordinal);
-        Assert.Contains(said, error.Message, StringComparison.Ordinal);
+        Assert.Contains(expectedMessage, error.Message, StringComparison.Ordinal);
     }
 
     private static async Task MeasureAsync(GrainKeeperClient client)

@@ -10,21 +10,21 @@ public sealed partial class LockTests : RecipeTest
     [Fact]
     public async Task Lock_has_one_holder_at_a_time_and_increasing_fencing_tokens()
     {
-        var (inside, most, tokens) = (0, 0, new List<long>());
+        var (inside, max, tokens) = (0, 0, new List<long>());
         await Task.WhenAll((await ConnectAsync(6)).Select(async client =>
         {
             var mutex = new DistributedLock(client, "/locks/a");
             for (var i = 0; i < 5; i++)
             {
                 await using var held = await SoonAsync(mutex.AcquireAsync());
-                most = Math.Max(most, Interlocked.Increment(ref inside));
+                max = Math.Max(max, Interlocked.Increment(ref inside));
                 tokens.Add(held.FencingToken);
                 await client.SyncAsync();
                 Assert.False(held.Lost.IsCancellationRequested);
                 Interlocked.Decrement(ref inside);
             }
         }));
-        Assert.Equal(1, most);
+        Assert.Equal(1, max);
         Assert.Equal(30, tokens.Count);
         Assert.Equal(tokens.Order(), tokens);
         Assert.Equal(30, tokens.Distinct().Count());

@@ -61,7 +61,7 @@ public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, IT
                 foreach (var (@case, process) in programs.Where(p => p.Case.IsSuspended))
                 {
                     process.Signal(Signals.Continue);
-                    await process.SayAsync("continue");
+                    await process.WriteLineAsync("continue");
                     await process.WaitForExitAsync(TimeSpan.FromSeconds(60));
                     Assert.True(process.Lines.Contains("outcome " + (IsCommitted(@case.Step) ? "Committed" : "Aborted")), $"{@case}: {process.Output}");
                     await AssertAgreementAsync(@case.Way, @case.Step, @case.Order);

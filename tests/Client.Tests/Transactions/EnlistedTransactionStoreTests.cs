@@ -107,11 +107,11 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
         var options = new GrainKeeperClientOptions { Servers = ConnectString.Parse("test:1/shop"), TimeProvider = Replica.Clock };
         var first = await ConnectAsync(options with { Credentials = [ClientCredentials.Parse("digest:alice:a")] });
         var second = await ConnectAsync(options with { Credentials = [ClientCredentials.Parse("digest:bob:b")] });
-        var stranger = new EnlistedTransactionStore(await ConnectAsync(options));
+        var otherStore = new EnlistedTransactionStore(await ConnectAsync(options));
         var id = await new EnlistedTransactionStore(first).CreateAsync(_record);
         await new EnlistedTransactionStore(second).CreateAsync(_record);
         Assert.Equal(EnlistedTransactionState.Aborted, await new EnlistedTransactionStore(second).EndAsync(id, default));
-        await Assert.ThrowsAsync<NoAuthException>(() => stranger.CreateAsync(_record));
+        await Assert.ThrowsAsync<NoAuthException>(() => otherStore.CreateAsync(_record));
     }
 
     [Fact]

@@ -56,8 +56,8 @@ public sealed class TxConsoleTests : IAsyncLifetime
         await using var owner = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
         await owner.AddAuthAsync("digest", "alice:secret"u8.ToArray());
         await owner.CreateAsync("/mine", acl: new AclList([new AclEntry(Permissions.All, "auth", "")]));
-        await using var unknownSender = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
-        var refused = Assert.IsType<TransactionOutcome.Aborted>(await (await unknownSender.Transactions.BeginAsync()).Tree("root", new TreeOperation.SetData("/mine", "x"u8.ToArray())).CommitAsync());
+        await using var anonymous = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
+        var refused = Assert.IsType<TransactionOutcome.Aborted>(await (await anonymous.Transactions.BeginAsync()).Tree("root", new TreeOperation.SetData("/mine", "x"u8.ToArray())).CommitAsync());
         Assert.Contains("NoAuth", refused.Votes[0].Reason, StringComparison.Ordinal);
         Assert.IsType<TransactionOutcome.Committed>(await (await owner.Transactions.BeginAsync()).Tree("root", new TreeOperation.SetData("/mine", "x"u8.ToArray())).CommitAsync());
         await using var wrong = new TransactionClient(_silo.ClientOptions, ("sasl", "x"u8.ToArray()));

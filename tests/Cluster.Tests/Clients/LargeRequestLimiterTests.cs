@@ -12,7 +12,7 @@ public sealed class LargeRequestLimiterTests
     [Fact]
     public void Large_requests_that_delay_each_other_are_admitted_one_or_two_at_once()
     {
-        AnswerCrowd(underWay => 12 * underWay);
+        AnswerManyClients(underWay => 12 * underWay);
         Assert.InRange(LetIn(20), 1, 2);
     }
 
@@ -22,7 +22,7 @@ public sealed class LargeRequestLimiterTests
     public void Large_requests_are_admitted_concurrently_if_that_does_not_slow_them_down(int took)
     {
         AnswerMany(took: 1_000);
-        AnswerCrowd(_ => took);
+        AnswerManyClients(_ => took);
         Assert.Equal(20, LetIn(20));
     }
 
@@ -67,7 +67,7 @@ public sealed class LargeRequestLimiterTests
         _requests.ReleaseStalled();
         Assert.False(next.Admitted.IsCompleted);
 
-        _requests.ReleaseStalled(patience: 0);
+        _requests.ReleaseStalled(timeout: 0);
         Assert.True(next.Admitted.IsCompleted);
         Assert.Equal(Megabyte, _requests.AdmittedBytes);
         _requests.End(stuck, 5_000);
@@ -77,7 +77,7 @@ public sealed class LargeRequestLimiterTests
     [Fact]
     public void Closed_connection_releases_its_admissions_and_gets_no_new_ones()
     {
-        AnswerCrowd(_ => 1);
+        AnswerManyClients(_ => 1);
         var frames = new ReadOnlyMemory<byte>[] { new byte[Megabyte] };
         var turns = new LargeRequestLimiter.Client(_requests);
         Assert.True(turns.TryAdmit(frames, Megabyte));
@@ -108,7 +108,7 @@ public sealed class LargeRequestLimiterTests
     }
 
     /// <summary>Simulates twenty clients, each of which sends a new request as soon as it has received a response.</summary>
-    private void AnswerCrowd(Func<int, long> took)
+    private void AnswerManyClients(Func<int, long> took)
     {
         var turns = Enumerable.Range(0, 20).Select(_ => _requests.RequestAdmission(Megabyte)).ToList();
         for (var i = 0; i < 1_000; i++)

@@ -43,8 +43,8 @@ public sealed class LeaderBalancePolicyTests
             },
             () => string.Join(Environment.NewLine, Trees.Select(t => cluster.Describe(t))),
             Ensemble.TimeoutMilliseconds);
-        var (left, unknownSender) = (leaders[0], await Gk.RunAsync(cluster.Address("--tree", "audit", "move-leader")));
-        Assert.Equal((1, true), (unknownSender.Code, unknownSender.Error.Contains("only the administrator may do this", StringComparison.Ordinal)));
+        var (left, unauthorized) = (leaders[0], await Gk.RunAsync(cluster.Address("--tree", "audit", "move-leader")));
+        Assert.Equal((1, true), (unauthorized.Code, unauthorized.Error.Contains("only the administrator may do this", StringComparison.Ordinal)));
         var moved = await Gk.RunAsync(cluster.Address("--auth", "digest:" + Encoding.ASCII.GetString(Administrator), "move-leader", "--from", $"{left}", "-o", "json"));
         Assert.True(moved.Code == 0, moved.Error);
         using (var moves = JsonDocument.Parse(moved.Output))

@@ -92,8 +92,8 @@ public sealed class TreesTests
     public async Task New_trees_start_only_when_the_server_has_enough_file_descriptors()
     {
         ITreeStatusSource? trees = null;
-        var mostTrees = 2;
-        string? Shortage() => Volatile.Read(ref trees)?.Trees.Count >= Volatile.Read(ref mostTrees) ? "raise the limit of this test" : null;
+        var maxTrees = 2;
+        string? Shortage() => Volatile.Read(ref trees)?.Trees.Count >= Volatile.Read(ref maxTrees) ? "raise the limit of this test" : null;
         await using var cluster = new MiniCluster(1, WithAdministrator, withGrains: true, silo => silo.ConfigureServer(o => o with { Shortage = Shortage }));
         await cluster.StartAsync(1);
         await cluster.WaitForLeaderAsync();
@@ -116,7 +116,7 @@ public sealed class TreesTests
         Assert.Equal(2, trees!.Trees.Count);
         Assert.Contains("is listed but cannot run here: raise the limit of this test", cluster[1].Log.ToString(), StringComparison.Ordinal);
 
-        Volatile.Write(ref mostTrees, int.MaxValue);
+        Volatile.Write(ref maxTrees, int.MaxValue);
         await RunsAsync(cluster, "a");
         await RunsAsync(cluster, "b");
     }

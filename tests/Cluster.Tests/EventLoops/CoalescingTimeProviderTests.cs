@@ -52,12 +52,12 @@ public sealed class CoalescingTimeProviderTests
     public async Task Periodic_timer_fires_with_its_execution_context_until_it_is_disposed()
     {
         var ticks = new SemaphoreSlim(0);
-        var said = new AsyncLocal<string> { Value = "the maker's" };
+        var ambient = new AsyncLocal<string> { Value = "the maker's" };
         var heard = "";
         var timer = CoalescingTimeProvider.Instance.CreateTimer(
             state =>
             {
-                heard = said.Value + (string)state!;
+                heard = ambient.Value + (string)state!;
                 ticks.Release();
             },
             " context",

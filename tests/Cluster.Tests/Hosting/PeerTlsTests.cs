@@ -32,11 +32,11 @@ public sealed class PeerTlsTests
     [Theory]
     [InlineData("a certificate of another authority")]
     [InlineData("no TLS at all")]
-    public async Task Server_without_a_trusted_certificate_cannot_join_and_the_others_serve(string stranger)
+    public async Task Server_without_a_trusted_certificate_cannot_join_and_the_others_serve(string untrusted)
     {
         using var authority = new TestCertificateAuthority();
         using var another = new TestCertificateAuthority();
-        PeerTlsOptions? Choose(int id) => id != 3 ? authority.For(id) : stranger == "no TLS at all" ? null : another.For(id) with { TrustFile = authority.For(id).TrustFile };
+        PeerTlsOptions? Choose(int id) => id != 3 ? authority.For(id) : untrusted == "no TLS at all" ? null : another.For(id) with { TrustFile = authority.For(id).TrustFile };
         await using var cluster = await Ensemble.StartAsync(3, c => c with { PeerTls = Choose(c.Self.Value) });
         await cluster.WaitForLeaderAsync(among: [1, 2]);
         await using var client = await cluster.ConnectAsync([1, 2]);

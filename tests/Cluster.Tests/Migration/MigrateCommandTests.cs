@@ -166,10 +166,10 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         Task<MigrationProgress> ReadAsync() => Task.FromResult(Progress(new MigrationStatus { Server = 1, Votes = true, State = MigrationState.Connecting, LastZxid = ++zxid }));
 
         // On a busy machine the first wait can end before there was a second state.
-        for (var patience = TimeSpan.FromMilliseconds(300); zxid < 2; patience *= 2)
+        for (var timeout = TimeSpan.FromMilliseconds(300); zxid < 2; timeout *= 2)
         {
             zxid = 0;
-            Assert.False((await WaitAsync(ReadAsync, patience, isCopying)).IsReached);
+            Assert.False((await WaitAsync(ReadAsync, timeout, isCopying)).IsReached);
         }
     }
 
@@ -204,8 +204,8 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
 
     private static MigrationProgress Progress(MigrationStatus status) => new([(new ServerDescription(status.Server, false), status, null)]);
 
-    private static Task<(MigrationProgress Progress, bool IsReached)> WaitAsync(Func<Task<MigrationProgress>> read, TimeSpan patience, bool isCopying) => MigrationProgress.WaitAsync(
-        read, new Terminal(() => new MemoryStream(), new MemoryStream(), TextWriter.Null, Interactive: false), p => p.HasReached(MigrationState.Following), patience, default, isCopying: isCopying);
+    private static Task<(MigrationProgress Progress, bool IsReached)> WaitAsync(Func<Task<MigrationProgress>> read, TimeSpan timeout, bool isCopying) => MigrationProgress.WaitAsync(
+        read, new Terminal(() => new MemoryStream(), new MemoryStream(), TextWriter.Null, Interactive: false), p => p.HasReached(MigrationState.Following), timeout, default, isCopying: isCopying);
 
     /// <summary>Opens a session whose client disconnects at once.</summary>
     private async Task DieAsync()

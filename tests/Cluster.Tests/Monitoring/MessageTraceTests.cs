@@ -18,11 +18,11 @@ public sealed class MessageTraceTests
         Assert.False(_trace.IsEnabled);
         var begun = _trace.Read(-1);
         Assert.Equal((0, 0), (begun.Events.Length, begun.Last));
-        Hear(1);
+        Receive(1);
         _time.Now += TimeSpan.FromSeconds(9);
         Assert.Equal(["ACK 0x1"], _trace.Read(begun.Last).Events.Select(e => e.What));
         _time.Now += TimeSpan.FromSeconds(11);
-        Hear(2);
+        Receive(2);
         Assert.False(_trace.IsEnabled);
         Assert.Empty(_trace.Read(1).Events);
     }
@@ -31,10 +31,10 @@ public sealed class MessageTraceTests
     public void Read_returns_only_new_messages_and_all_messages_after_a_server_restart()
     {
         _trace.Read(-1);
-        Hear(1);
-        Hear(2);
+        Receive(1);
+        Receive(2);
         var first = _trace.Read(0);
-        Hear(3);
+        Receive(3);
         Assert.Equal(["ACK 0x1", "ACK 0x2"], first.Events.Select(e => e.What));
         Assert.Equal(["ACK 0x3"], _trace.Read(first.Last).Events.Select(e => e.What));
         Assert.Equal(3, _trace.Read(5_000).Events.Length);
@@ -46,7 +46,7 @@ public sealed class MessageTraceTests
         _trace.Read(-1);
         for (var i = 0; i < 1_000; i++)
         {
-            Hear(i);
+            Receive(i);
             _time.Now += TimeSpan.FromMilliseconds(1);
         }
 
@@ -55,7 +55,7 @@ public sealed class MessageTraceTests
         Assert.Equal(["ACK 0x0", "ACK 0xfa", "ACK 0x1f4", "ACK 0x2ee"], seen.Events.Chunk(16).Select(c => c[0].What));
     }
 
-    private void Hear(long zxid) => _trace.Received("root", new ServerId(1), new ServerId(2), new ZabMessage.Ack(new Zxid(zxid)), isFromLeader: false, isWithObserver: false);
+    private void Receive(long zxid) => _trace.Received("root", new ServerId(1), new ServerId(2), new ZabMessage.Ack(new Zxid(zxid)), isFromLeader: false, isWithObserver: false);
 
     private sealed class ManualTimeProvider : TimeProvider
     {

@@ -17,23 +17,23 @@ public sealed class PeerTransportTests
     {
         await using var rig = new PeerTransportHarness();
         rig.Connect(dialler: 1);
-        var (one, heardByOne) = rig.Open(1, "root");
-        var (two, heardByTwo) = rig.Open(2, "root");
+        var (one, receivedByOne) = rig.Open(1, "root");
+        var (two, receivedByTwo) = rig.Open(2, "root");
         Send(one, 2, 1);
         Send(two, 1, 1);
-        await heardByTwo.ExpectReceivedAsync(1);
-        await heardByOne.ExpectReceivedAsync(1);
+        await receivedByTwo.ExpectReceivedAsync(1);
+        await receivedByOne.ExpectReceivedAsync(1);
 
         rig.Connect(dialler: 2);
         Send(one, 2, 2);
-        await heardByTwo.ExpectReceivedAsync(1, 2);
+        await receivedByTwo.ExpectReceivedAsync(1, 2);
         await rig.BreakAsync();
-        await heardByOne.ExpectReceivedAsync(1, -1);
-        await heardByTwo.ExpectReceivedAsync(1, 2, -1);
+        await receivedByOne.ExpectReceivedAsync(1, -1);
+        await receivedByTwo.ExpectReceivedAsync(1, 2, -1);
         Send(one, 2, 3);
         Send(two, 1, 3);
-        await heardByTwo.ExpectReceivedAsync(1, 2, -1, 3);
-        await heardByOne.ExpectReceivedAsync(1, -1, 3);
+        await receivedByTwo.ExpectReceivedAsync(1, 2, -1, 3);
+        await receivedByOne.ExpectReceivedAsync(1, -1, 3);
     }
 
     [Fact]
@@ -41,31 +41,31 @@ public sealed class PeerTransportTests
     {
         await using var rig = new PeerTransportHarness();
         rig.Connect(dialler: 2);
-        var (one, heardByOne) = rig.Open(1, "root");
-        var (other, heardByOther) = rig.Open(1, "other");
+        var (one, receivedByOne) = rig.Open(1, "root");
+        var (other, receivedByOther) = rig.Open(1, "other");
         var (old, _) = rig.Open(2, "root");
-        var (two, heardByTwo) = rig.Open(2, "other");
+        var (two, receivedByTwo) = rig.Open(2, "other");
         Send(other, 2, 1);
         Send(one, 2, 1);
-        await heardByTwo.ExpectReceivedAsync(1);
+        await receivedByTwo.ExpectReceivedAsync(1);
         await old.DisposeAsync();
-        await heardByOne.ExpectReceivedAsync(-1);
-        var (anew, heardAnew) = rig.Open(2, "root");
+        await receivedByOne.ExpectReceivedAsync(-1);
+        var (reopened, receivedByReopened) = rig.Open(2, "root");
         Send(one, 2, 2);
-        Send(anew, 1, 2);
-        await heardAnew.ExpectReceivedAsync(2);
-        await heardByOne.ExpectReceivedAsync(-1, 2);
+        Send(reopened, 1, 2);
+        await receivedByReopened.ExpectReceivedAsync(2);
+        await receivedByOne.ExpectReceivedAsync(-1, 2);
 
-        heardAnew.HasCapacity = false;
+        receivedByReopened.HasCapacity = false;
         Send(one, 2, 3);
-        await heardAnew.ExpectReceivedAsync(2, -1);
-        await heardByOne.ExpectReceivedAsync(-1, 2, -1);
-        heardAnew.HasCapacity = true;
+        await receivedByReopened.ExpectReceivedAsync(2, -1);
+        await receivedByOne.ExpectReceivedAsync(-1, 2, -1);
+        receivedByReopened.HasCapacity = true;
         Send(one, 2, 4);
-        await heardAnew.ExpectReceivedAsync(2, -1, 4);
+        await receivedByReopened.ExpectReceivedAsync(2, -1, 4);
         Send(two, 1, 2);
-        await heardByOther.ExpectReceivedAsync(2);
-        await heardByTwo.ExpectReceivedAsync(1);
+        await receivedByOther.ExpectReceivedAsync(2);
+        await receivedByTwo.ExpectReceivedAsync(1);
     }
 
     /// <summary>This test runs without a host. A host's pings would also send any messages that were left behind, and so hide the error.</summary>
@@ -170,23 +170,23 @@ public sealed class PeerTransportTests
     public async Task Messages_to_an_absent_peer_are_dropped_after_a_timeout()
     {
         await using var rig = new PeerTransportHarness(new PeerLinkOptions { ConnectTimeout = 100, CallTimeout = 100, BatchTimeout = 100 });
-        var (one, heardByOne) = rig.Open(1, "root");
+        var (one, receivedByOne) = rig.Open(1, "root");
         Send(one, 2, 1);
-        await heardByOne.ExpectReceivedAsync(-1);
+        await receivedByOne.ExpectReceivedAsync(-1);
         rig.Connect(dialler: 1);
         Send(one, 2, 2);
-        await heardByOne.ExpectReceivedAsync(-1, -1);
-        var (_, heardByTwo) = rig.Open(2, "root");
+        await receivedByOne.ExpectReceivedAsync(-1, -1);
+        var (_, receivedByTwo) = rig.Open(2, "root");
 
         // If the process pauses for a moment, this message is lost too, and is sent again.
         await Eventually.Is(
             () =>
             {
                 Send(one, 2, 3);
-                return !heardByTwo.Received.IsEmpty;
+                return !receivedByTwo.Received.IsEmpty;
             },
             "a received message");
-        Assert.All(heardByTwo.Received, heard => Assert.Equal(3, heard));
+        Assert.All(receivedByTwo.Received, heard => Assert.Equal(3, heard));
     }
 
     [Fact]
@@ -205,10 +205,10 @@ public sealed class PeerTransportTests
             goesOn.Wait(TimeSpan.FromSeconds(60));
         };
         var order = new System.Collections.Concurrent.ConcurrentQueue<string>();
-        var (_, heardLarge) = rig.Open(2, "large");
-        var (_, heardSmall) = rig.Open(2, "small");
-        heardLarge.OnReceived = _ => order.Enqueue("large");
-        heardSmall.OnReceived = _ => order.Enqueue("small");
+        var (_, receivedLarge) = rig.Open(2, "large");
+        var (_, receivedSmall) = rig.Open(2, "small");
+        receivedLarge.OnReceived = _ => order.Enqueue("large");
+        receivedSmall.OnReceived = _ => order.Enqueue("small");
 
         // The receiver is blocked until both messages are in transit. Otherwise the large one could arrive before the small one is sent.
         Send(first, 2, 1);
@@ -221,8 +221,8 @@ public sealed class PeerTransportTests
         Assert.Equal(["small", "large"], order);
 
         // The replica was notified of the parts that had arrived.
-        Assert.True(heardLarge.Parts > 0, "no part was reported");
-        Assert.Equal(0, heardSmall.Parts);
+        Assert.True(receivedLarge.Parts > 0, "no part was reported");
+        Assert.Equal(0, receivedSmall.Parts);
     }
 
     private static void Send(ReplicaPeers peers, int to, long sequence)

@@ -20,15 +20,15 @@ public sealed class DataCapacityTests
     public void Capacity_is_limited_by_a_majority_but_not_by_a_single_peer()
     {
         Assert.Null(_capacity.FindShortage(0));
-        Hear(1, 10, 20, 0);
+        Receive(1, 10, 20, 0);
         Assert.Equal((5_900, 6_400), Of(0));
-        Hear(2, 30, 50, 0);
+        Receive(2, 30, 50, 0);
         Assert.Equal((30, 50), Of(0));
 
         // The other servers' trees grow by the same amount.
         _capacity.AddTreeBytes(25 * Megabyte);
         Assert.Equal((5, 25), Of(1_000));
-        Hear(1, 0, 1, 10_000);
+        Receive(1, 0, 1, 10_000);
         Assert.Equal((5, 25), Of(19_999));
         Assert.Equal((5_875, 6_375), Of(20_000));
     }
@@ -37,7 +37,7 @@ public sealed class DataCapacityTests
     public void Witness_does_not_make_up_for_a_server_with_less_capacity()
     {
         var quorum = new QuorumConfiguration(Zxid.Zero, _quorum.Members.Select(m => m.Id.Value == 1 ? m with { Role = MemberRole.Witness } : m));
-        Hear(2, 30, 50, 0);
+        Receive(2, 30, 50, 0);
         Assert.Equal(30 * Megabyte, _capacity.GetAvailable(_self, quorum, 0).PersistentData);
     }
 
@@ -60,7 +60,7 @@ public sealed class DataCapacityTests
         Assert.Equal(5 * Megabyte, _capacity.GetAvailable(_self, _quorum, 0).Log);
     }
 
-    private void Hear(int server, long lasting, long passing, long now) => _capacity.SetPeerCapacity(new ServerId(server), new AvailableCapacity(lasting * Megabyte, passing * Megabyte, long.MaxValue), now);
+    private void Receive(int server, long lasting, long passing, long now) => _capacity.SetPeerCapacity(new ServerId(server), new AvailableCapacity(lasting * Megabyte, passing * Megabyte, long.MaxValue), now);
 
     private (long Lasting, long Passing) Of(long now) => _capacity.GetAvailable(_self, _quorum, now) is var availableCapacity ? (availableCapacity.PersistentData / Megabyte, availableCapacity.EphemeralData / Megabyte) : default;
 }

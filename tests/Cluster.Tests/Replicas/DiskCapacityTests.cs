@@ -21,9 +21,9 @@ public sealed class DiskCapacityTests
     public void Trees_may_use_a_quarter_of_the_disk_space_minus_a_reserve()
     {
         _disk.AddTreeBytes(1_000 * Megabyte);
-        Look(5_256, 0);
+        CheckDisk(5_256, 0);
         Assert.Equal(250 * Megabyte, _disk.Available.PersistentData);
-        Look(1_256, 4_000);
+        CheckDisk(1_256, 4_000);
         Assert.Equal(250 * Megabyte, _disk.Available.PersistentData);
         _disk.AddTreeBytes(251 * Megabyte);
         Assert.Equal(-Megabyte, _disk.Available.PersistentData);
@@ -35,9 +35,9 @@ public sealed class DiskCapacityTests
     [Fact]
     public void Reserve_is_a_quarter_of_a_small_disk()
     {
-        Look(400, 0);
+        CheckDisk(400, 0);
         Assert.Equal(75 * Megabyte, _disk.Available.PersistentData);
-        Look(8, 0);
+        CheckDisk(8, 0);
         Assert.Equal((3 * Megabyte / 2, 7 * Megabyte), (_disk.Available.PersistentData, _disk.Available.Log));
     }
 
@@ -46,12 +46,12 @@ public sealed class DiskCapacityTests
     {
         _disk.AddTreeBytes(100 * Megabyte);
         Assert.Equal(1_780 * Megabyte, _disk.AmpleFreeBytes);
-        Look(1_780, 0);
+        CheckDisk(1_780, 0);
         Assert.False(_disk.IsLow);
-        Look(1_779, 0);
+        CheckDisk(1_779, 0);
         Assert.True(_disk.IsLow);
         Assert.False(_disk.IsShort);
-        Look(700, 1_079);
+        CheckDisk(700, 1_079);
         Assert.True(_disk.IsShort);
     }
 
@@ -59,17 +59,17 @@ public sealed class DiskCapacityTests
     public void Log_capacity_includes_preallocated_space_that_is_not_written_yet()
     {
         _disk.AddLoggedBytes(500 * Megabyte, 60 * Megabyte, 1_000);
-        Look(0, 600);
+        CheckDisk(0, 600);
         Assert.Equal(44 * Megabyte, _disk.Available.Log);
         _disk.AddLoggedBytes(40 * Megabyte, 20 * Megabyte, 2_000);
         Assert.Equal(4 * Megabyte, _disk.Available.Log);
 
         // Another tree has more preallocated space left, but the tree with the least space determines the capacity.
         _disk.AddLoggedBytes(0, 90 * Megabyte, 2_500);
-        Look(100, 600);
+        CheckDisk(100, 600);
         Assert.Equal(104 * Megabyte, _disk.Available.Log);
         _disk.AddLoggedBytes(0, 90 * Megabyte, 5_000);
-        Look(100, 600);
+        CheckDisk(100, 600);
         Assert.Equal(174 * Megabyte, _disk.Available.Log);
         Assert.Equal(540 * Megabyte, _disk.LoggedBytes);
     }
@@ -82,9 +82,9 @@ public sealed class DiskCapacityTests
     [InlineData(1, 25, 400, false)]
     public void Large_log_requests_an_early_snapshot_if_it_fits_on_the_disk(long tree, long log, long free, bool wants)
     {
-        Look(free, 400 - free);
+        CheckDisk(free, 400 - free);
         Assert.Equal(wants, _disk.ShouldSnapshot(tree * Megabyte, log * Megabyte));
     }
 
-    private void Look(long free, long taken) => _disk.Update(new DiskUsage(free * Megabyte, taken * Megabyte));
+    private void CheckDisk(long free, long taken) => _disk.Update(new DiskUsage(free * Megabyte, taken * Megabyte));
 }

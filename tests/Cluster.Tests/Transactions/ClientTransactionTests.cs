@@ -86,9 +86,9 @@ public sealed class ClientTransactionTests : IAsyncLifetime
 
         var (code, output, error) = await GkAsync(["tx", "run", "-", "--output", "json"], """{"participants":[{"grain":"account.alice","data":"-1000"},{"grain":"account.bob","data":"1000"}]}""");
         Assert.True(code == ExitCode.Aborted, error);
-        using var reported = JsonDocument.Parse(output);
-        Assert.Equal(("aborted", "account.alice"), (reported.RootElement.GetProperty("outcome").GetString(), reported.RootElement.GetProperty("votes")[0].GetProperty("participant").GetString()));
-        var ticket = reported.RootElement.GetProperty("ticket").GetString()!;
+        using var json = JsonDocument.Parse(output);
+        Assert.Equal(("aborted", "account.alice"), (json.RootElement.GetProperty("outcome").GetString(), json.RootElement.GetProperty("votes")[0].GetProperty("participant").GetString()));
+        var ticket = json.RootElement.GetProperty("ticket").GetString()!;
         await FlowsAsync(
             async () => (await client.Transactions.ShowAsync(ticket)).Lines,
             "coordinator → account.alice: Prepare",

@@ -23,19 +23,19 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
     /// <param name="protocol">The protocol.</param>
     /// <param name="betweenDatabases">Whether the money is transferred between two databases instead of from a tree to a database.</param>
     /// <param name="refused">Whether the tree votes No, after the database has voted Yes.</param>
-    /// <param name="least">The minimum number of steps.</param>
+    /// <param name="min">The minimum number of steps.</param>
     [Theory]
     [InlineData(CommitProtocol.TwoPhase, false, false, 28)]
     [InlineData(CommitProtocol.TwoPhase, false, true, 20)]
     [InlineData(CommitProtocol.TwoPhase, true, false, 36)]
     [InlineData(CommitProtocol.ThreePhase, false, false, 35)]
     [InlineData(CommitProtocol.PaxosCommit, false, false, 45)]
-    public async Task Transactions_stay_atomic_when_PostgreSQL_crashes_at_any_protocol_step(CommitProtocol protocol, bool betweenDatabases, bool refused, int least)
+    public async Task Transactions_stay_atomic_when_PostgreSQL_crashes_at_any_protocol_step(CommitProtocol protocol, bool betweenDatabases, bool refused, int min)
     {
         int[] changes = betweenDatabases ? BetweenDatabases : FromTill;
         var steps = await StepsAsync(protocol, changes, refused);
         output.WriteLine($"{steps.Count} steps");
-        Assert.True(steps.Count >= least, $"only {steps.Count} steps: the test no longer kills where it should\n{string.Join('\n', steps)}");
+        Assert.True(steps.Count >= min, $"only {steps.Count} steps: the test no longer kills where it should\n{string.Join('\n', steps)}");
         var committed = 0;
         foreach (var step in TestDepth.Of(steps, every: 7))
         {
@@ -175,8 +175,8 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         var settings = new TransactionSettings { Protocol = protocol };
         var transaction = await bank.BeginAsync(settings, changes, refused);
         var watch = Watch(transaction, step, refused);
-        var reported = transaction.CommitAsync();
-        await Task.WhenAny(watch.Dead, CalmAsync(watch, transaction, reported));
+        var pendingOutcome = transaction.CommitAsync();
+        await Task.WhenAny(watch.Dead, CalmAsync(watch, transaction, pendingOutcome));
         var died = watch.End();
         if (died)
         {
@@ -184,7 +184,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
             watch.GoOn();
         }
 
-        var outcome = await reported;
+        var outcome = await pendingOutcome;
         if (outcome is TransactionOutcome.InDoubt)
         {
             outcome = await transaction.CommitAsync();
@@ -204,9 +204,9 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         return (died, outcome);
     }
 
-    private async Task CalmAsync(DatabaseCrashTrigger watch, TransactionBuilder transaction, Task reported)
+    private async Task CalmAsync(DatabaseCrashTrigger watch, TransactionBuilder transaction, Task pendingOutcome)
     {
-        await reported;
+        await pendingOutcome;
         await Eventually.Is(
             async () => watch.Dead.IsCompleted || (await bank.UnfinishedAsync(transaction.Id)).Length == 0, () => $"{transaction.Id} does not end\n{bank.Trees.Cluster.Describe()}", Ensemble.TimeoutMilliseconds);
     }

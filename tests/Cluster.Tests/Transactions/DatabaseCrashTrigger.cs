@@ -48,14 +48,14 @@ internal sealed class DatabaseCrashTrigger(TransactionId id, TransactionStep? fa
         {
             servers.StopsRoleBefore = (machine, effect) =>
             {
-                Look(machine.Id, machine.Self.ToString(), effect.GetType().Name);
+                Observe(machine.Id, machine.Self.ToString(), effect.GetType().Name);
                 return false;
             };
             foreach (var database in databases)
             {
                 ((PostgresParticipant)servers.ParticipantRegistry.Databases.Find(database)!).BeforeStep = async (step, transaction) =>
                 {
-                    if (Look(transaction, $"{database} to its database", step.ToString()))
+                    if (Observe(transaction, $"{database} to its database", step.ToString()))
                     {
                         await _back.Task;
                     }
@@ -79,7 +79,7 @@ internal sealed class DatabaseCrashTrigger(TransactionId id, TransactionStep? fa
     public void GoOn() => _back.TrySetResult();
 
     /// <returns>Whether the databases were killed at this step.</returns>
-    private bool Look(TransactionId transaction, string role, string what)
+    private bool Observe(TransactionId transaction, string role, string what)
     {
         if (transaction != id)
         {

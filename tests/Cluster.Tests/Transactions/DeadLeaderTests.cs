@@ -88,9 +88,9 @@ public sealed class DeadLeaderTests
 
         // Only the number of locks is shown, because node names can be confidential.
         output = await GkSoonAsync(
-            bank, (said, _) => said.Contains(id, StringComparison.Ordinal) && said.Contains("\"lockCount\": 1", StringComparison.Ordinal), ["tx", "list", "--in-doubt", "-o", "json"]);
+            bank, (printed, _) => printed.Contains(id, StringComparison.Ordinal) && printed.Contains("\"lockCount\": 1", StringComparison.Ordinal), ["tx", "list", "--in-doubt", "-o", "json"]);
         Assert.DoesNotContain(account, output, StringComparison.Ordinal);
-        await GkSoonAsync(bank, (said, _) => said.Contains("in this server's log, without a leader: prepared", StringComparison.Ordinal), ["tx", "show", id, "-o", "json"]);
+        await GkSoonAsync(bank, (printed, _) => printed.Contains("in this server's log, without a leader: prepared", StringComparison.Ordinal), ["tx", "show", id, "-o", "json"]);
         output = await GkSoonAsync(
             bank,
             (_, error) => error.Contains("nothing was decided: tree 'left', which stores the log records of tree.left, has no leader", StringComparison.Ordinal),

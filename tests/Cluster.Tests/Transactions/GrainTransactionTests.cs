@@ -83,10 +83,10 @@ public sealed class GrainTransactionTests
             var before = BankCluster.Accounts.ToDictionary(a => a, bankCluster.BalanceOf);
             var vault = await database.VaultAsync();
             var submission = BankCluster.WithVault(BankCluster.Transfer(id, protocol, ("alice", -1), ("bob", -1), ("carol", 1)), 1);
-            var reported = bankCluster.LeadersHost(leader).Submissions.SubmitAsync(own, Request(submission), 10_000);
+            var pendingOutcome = bankCluster.LeadersHost(leader).Submissions.SubmitAsync(own, Request(submission), 10_000);
             var calm = Task.Run(async () =>
             {
-                await reported;
+                await pendingOutcome;
                 await bankCluster.SettleAsync();
             });
             await Task.WhenAny(dead.Task, calm);

@@ -39,11 +39,11 @@ internal sealed class SimulatedRoleCrashes
 
     /// <summary>Waits until all planned parties have stopped, or until at least a given number has stopped and no further one stops for a while.</summary>
     /// <returns>False when fewer parties have stopped.</returns>
-    public async Task<bool> CalmAsync(int least, int calm, int timeout)
+    public async Task<bool> CalmAsync(int min, int calm, int timeout)
     {
         var (seen, since) = (-1, 0L);
         var until = Environment.TickCount64 + timeout;
-        while (seen != _plan.Count && Environment.TickCount64 < until && (seen < least || Environment.TickCount64 - since < calm))
+        while (seen != _plan.Count && Environment.TickCount64 < until && (seen < min || Environment.TickCount64 - since < calm))
         {
             if (_fallen.Count != seen)
             {
@@ -53,7 +53,7 @@ internal sealed class SimulatedRoleCrashes
             await Task.Delay(10);
         }
 
-        return seen >= least;
+        return seen >= min;
     }
 
     /// <summary>Disables further stops.</summary>

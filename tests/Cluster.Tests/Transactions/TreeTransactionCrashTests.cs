@@ -60,7 +60,7 @@ public sealed class TreeTransactionCrashTests
         await Task.WhenAll(transfers.Select(t => bank.GetCoordinator(coordinatorId).SubmitTransaction(t, 0)));
 
         // If both parties of a transfer are to be stopped, one may prevent the other from reaching its step. At least one of them stops in any case.
-        var all = await simulatedRoleCrashes.CalmAsync(least: steps.Length, calm: 1_000, timeout: 30_000);
+        var all = await simulatedRoleCrashes.CalmAsync(min: steps.Length, calm: 1_000, timeout: 30_000);
         simulatedRoleCrashes.End();
         int[] dying = [.. new[] { (coordinatorId, ofCoordinator), (there, ofParticipant) }.Where(d => d.Item2).Select(d => d.Item1)];
         foreach (var server in dying)

@@ -102,7 +102,7 @@ public sealed class TreesAndDatabaseTests : IAsyncLifetime
             () => $"the database does not vote Yes\n{_bank.Cluster.Describe()}",
             Ensemble.TimeoutMilliseconds);
         Assert.Equal(1, await _database.PreparedAsync());
-        Assert.True(await simulatedRoleCrashes.CalmAsync(least: 1, calm: 100, timeout: Ensemble.TimeoutMilliseconds), simulatedRoleCrashes.Describe());
+        Assert.True(await simulatedRoleCrashes.CalmAsync(min: 1, calm: 100, timeout: Ensemble.TimeoutMilliseconds), simulatedRoleCrashes.Describe());
         simulatedRoleCrashes.End();
         _database.Kill();
         await _bank.Cluster.KillAsync(there);
@@ -178,8 +178,8 @@ public sealed class TreesAndDatabaseTests : IAsyncLifetime
 
     private async Task IsInTableAsync(int code, string text)
     {
-        (int Code, string Output, string Error) said = default;
+        (int Code, string Output, string Error) printed = default;
         await Eventually.Is(
-            async () => (said = await Gk.RunAsync(_bank.Cluster.Address("tx", "databases"))).Code == code && said.Output.Contains(text, StringComparison.Ordinal), () => $"{said}", Ensemble.TimeoutMilliseconds);
+            async () => (printed = await Gk.RunAsync(_bank.Cluster.Address("tx", "databases"))).Code == code && printed.Output.Contains(text, StringComparison.Ordinal), () => $"{printed}", Ensemble.TimeoutMilliseconds);
     }
 }

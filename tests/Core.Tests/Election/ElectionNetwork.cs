@@ -19,7 +19,7 @@ internal sealed class ElectionNetwork : VirtualNetwork
     private readonly ElectionOptions _options;
     private readonly Random _random;
     private readonly SortedDictionary<ServerId, ElectionServer> _servers = [];
-    private readonly Dictionary<(ServerId Server, int Life, ServerId Peer), int> _connected = [];
+    private readonly Dictionary<(ServerId Server, int Incarnation, ServerId Peer), int> _connected = [];
 
     internal ElectionNetwork(int algorithm, QuorumConfiguration configuration, int seed, NetworkFaults? faults = null, ElectionOptions? options = null)
         : base(new EventLoop())
@@ -238,12 +238,12 @@ internal sealed class ElectionNetwork : VirtualNetwork
 
     private void Disconnect(ElectionServer server, ElectionServer peer)
     {
-        var (incarnation, peerLife) = (server.Incarnation, peer.Incarnation);
+        var (incarnation, peerIncarnation) = (server.Incarnation, peer.Incarnation);
         Schedule(DetectionDelay, () =>
         {
             if (server.Incarnation == incarnation
-                && (peer.Incarnation != peerLife || !Passes(server, peer))
-                && _connected.TryGetValue((server.Id, incarnation, peer.Id), out var known) && known == peerLife)
+                && (peer.Incarnation != peerIncarnation || !Passes(server, peer))
+                && _connected.TryGetValue((server.Id, incarnation, peer.Id), out var known) && known == peerIncarnation)
             {
                 _connected.Remove((server.Id, incarnation, peer.Id));
                 Step(server, new ElectionInput.PeerLost(peer.Id));

@@ -33,8 +33,8 @@ internal sealed class ElectionProbe
         return this;
     }
 
-    internal ElectionProbe StartLooking(long zxid = 0, int epoch = 0, bool ledInVain = false, bool hasLeftNobody = false) =>
-        Step(new ElectionInput.StartLooking(new Zxid(zxid), new Epoch(epoch), FailedToLead: ledInVain, IsAfterLoad: hasLeftNobody));
+    internal ElectionProbe StartLooking(long zxid = 0, int epoch = 0, bool failedToLead = false, bool isAfterLoad = false) =>
+        Step(new ElectionInput.StartLooking(new Zxid(zxid), new Epoch(epoch), FailedToLead: failedToLead, IsAfterLoad: isAfterLoad));
 
     internal ElectionProbe Receive(int from, ElectionMessage message) => Step(new ElectionInput.MessageReceived(new ServerId(from), message));
 

@@ -16,8 +16,8 @@ public sealed class FastLeaderElectionTests
     {
         var probe = new ElectionProbe(2, ElectionNetwork.Ensemble(3, observers: 1)).StartLooking(zxid: 7, epoch: 1);
 
-        var reported = new VoteNotification(VoteFor(2, 7, 1), 1, ReplicaRole.Looking);
-        Assert.Equal([(1, reported), (3, reported)], probe.Sent);
+        var notification = new VoteNotification(VoteFor(2, 7, 1), 1, ReplicaRole.Looking);
+        Assert.Equal([(1, notification), (3, notification)], probe.Sent);
         Assert.Equal((ReplicaRole.Looking, 1L, VoteFor(2, 7, 1)), (probe.Election.State, probe.Election.Round, probe.Election.CurrentVote));
         Assert.Null(probe.Elected);
     }
@@ -37,14 +37,14 @@ public sealed class FastLeaderElectionTests
         var probe = new ElectionProbe(1, Three);
         Assert.Empty(probe.Receive(2, VoteFor(2, 9, 1), 5).Sent);
 
-        var reported = new VoteNotification(VoteFor(3, 7, 2), 4, ReplicaRole.Following);
-        Assert.Equal([(2, reported)], probe.Step(new ElectionInput.FollowEstablishedLeader(VoteFor(3, 7, 2), 4)).Sent);
+        var notification = new VoteNotification(VoteFor(3, 7, 2), 4, ReplicaRole.Following);
+        Assert.Equal([(2, notification)], probe.Step(new ElectionInput.FollowEstablishedLeader(VoteFor(3, 7, 2), 4)).Sent);
         Assert.Null(probe.Elected);
 
         // With the leader's own notification, the looking server finds a quorum for the leader.
         var looking = new ElectionProbe(2, Three).StartLooking();
         Assert.Null(looking.Receive(3, VoteFor(3, 7, 2), 4, ReplicaRole.Leading).Elected);
-        Assert.Equal((3, 4L), looking.Receive(1, reported).Elected);
+        Assert.Equal((3, 4L), looking.Receive(1, notification).Elected);
     }
 
     [Fact]
@@ -203,13 +203,13 @@ public sealed class FastLeaderElectionTests
     [Fact]
     public void Server_completes_the_quorum_of_a_leader_only_in_its_first_election_after_startup()
     {
-        Assert.Equal((2, 7L), new ElectionProbe(3, Three).StartLooking(zxid: 100, hasLeftNobody: true).Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
-        Assert.Null(new ElectionProbe(3, Three).StartLooking(zxid: 100, hasLeftNobody: true).Receive(2, VoteFor(1, 4, 2), 7, ReplicaRole.Following).Elected);
-        Assert.Null(new ElectionProbe(3, Five).StartLooking(zxid: 100, hasLeftNobody: true).Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
+        Assert.Equal((2, 7L), new ElectionProbe(3, Three).StartLooking(zxid: 100, isAfterLoad: true).Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
+        Assert.Null(new ElectionProbe(3, Three).StartLooking(zxid: 100, isAfterLoad: true).Receive(2, VoteFor(1, 4, 2), 7, ReplicaRole.Following).Elected);
+        Assert.Null(new ElectionProbe(3, Five).StartLooking(zxid: 100, isAfterLoad: true).Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
 
         // The server may have abandoned this very leader, which the others may have lost too.
         Assert.Null(new ElectionProbe(3, Three).StartLooking(zxid: 100).Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
-        Assert.Null(new ElectionProbe(3, Three).StartLooking(hasLeftNobody: true).StartLooking().Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
+        Assert.Null(new ElectionProbe(3, Three).StartLooking(isAfterLoad: true).StartLooking().Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
     }
 
     [Fact]
@@ -241,8 +241,8 @@ public sealed class FastLeaderElectionTests
         probe.Receive(1, VoteFor(3), 1).Receive(2, VoteFor(3), 1);
         probe.Wait(50);
         Assert.Equal((3, 1L), probe.Elected);
-        var reported = new VoteNotification(VoteFor(3), 1, ReplicaRole.Leading);
-        Assert.Equal([(1, reported), (2, reported)], probe.Sent);
+        var notification = new VoteNotification(VoteFor(3), 1, ReplicaRole.Leading);
+        Assert.Equal([(1, notification), (2, notification)], probe.Sent);
     }
 
     [Fact]
@@ -398,7 +398,7 @@ public sealed class FastLeaderElectionTests
     public void Server_after_failed_leadership_only_asks_for_an_existing_leader_for_ten_seconds()
     {
         var asks = new VoteNotification(VoteFor(3), 1, ReplicaRole.Looking);
-        var probe = new ElectionProbe(3, Three).StartLooking(zxid: 9, epoch: 4).StartLooking(zxid: 9, epoch: 4, ledInVain: true);
+        var probe = new ElectionProbe(3, Three).StartLooking(zxid: 9, epoch: 4).StartLooking(zxid: 9, epoch: 4, failedToLead: true);
         Assert.Equal([(1, asks), (2, asks)], probe.Sent);
         Assert.Empty(probe.Receive(2, VoteFor(2, 5, 3), 2).Sent);
         Assert.Empty(probe.Receive(1, VoteFor(2, 5, 3), 2).Sent);
@@ -416,14 +416,14 @@ public sealed class FastLeaderElectionTests
     [Fact]
     public void Server_after_failed_leadership_is_a_candidate_again_after_ten_seconds_or_peer_loss()
     {
-        var probe = new ElectionProbe(3, Three).StartLooking(zxid: 9).StartLooking(zxid: 9, ledInVain: true).Wait(9_999);
+        var probe = new ElectionProbe(3, Three).StartLooking(zxid: 9).StartLooking(zxid: 9, failedToLead: true).Wait(9_999);
         var candidate = new VoteNotification(VoteFor(3, 9), 2, ReplicaRole.Looking);
         Assert.DoesNotContain((1, candidate), probe.Sent);
         Assert.Equal([(1, candidate), (2, candidate)], probe.Wait(1).Sent);
 
-        probe = new ElectionProbe(3, Three).StartLooking(zxid: 9).Step(new ElectionInput.PeerLost(new ServerId(1))).StartLooking(zxid: 9, ledInVain: true);
+        probe = new ElectionProbe(3, Three).StartLooking(zxid: 9).Step(new ElectionInput.PeerLost(new ServerId(1))).StartLooking(zxid: 9, failedToLead: true);
         Assert.Equal([(1, candidate), (2, candidate)], probe.Sent);
-        probe = new ElectionProbe(3, Three).StartLooking(zxid: 9).StartLooking(zxid: 9, ledInVain: true).Step(new ElectionInput.PeerLost(new ServerId(1)));
+        probe = new ElectionProbe(3, Three).StartLooking(zxid: 9).StartLooking(zxid: 9, failedToLead: true).Step(new ElectionInput.PeerLost(new ServerId(1)));
         Assert.Equal([(1, candidate), (2, candidate)], probe.Sent);
     }
 

@@ -7,9 +7,9 @@ namespace GrainKeeper.Core.Tests.Replica;
 /// <summary>Tests the limits on output for clients that request more data than they read.</summary>
 public sealed class ClientOutputLimitTests
 {
-    private const int Most = 1_000;
+    private const int Limit = 1_000;
     private const int Data = 400;
-    private static readonly ReplicaOptions _options = new() { Secret = new byte[16], MaxUntakenBytes = Most };
+    private static readonly ReplicaOptions _options = new() { Secret = new byte[16], MaxUntakenBytes = Limit };
 
     [Fact]
     public void Client_that_stops_reading_gets_replies_up_to_the_limit_and_the_rest_later_in_order()
@@ -24,13 +24,13 @@ public sealed class ClientOutputLimitTests
         client.SendRaw(Frames.Request(2_000, OpCode.SetData, Frames.SetData("/n", "changed")));
         ensemble.Run();
 
-        Assert.InRange(client.Received.Count, 1, (Most / Data) + 1);
+        Assert.InRange(client.Received.Count, 1, (Limit / Data) + 1);
         while (client.Received.Count < 51)
         {
             var before = client.Received.Count;
             client.DrainOutput();
             ensemble.Run();
-            Assert.InRange(client.Received.Count - before, 1, (Most / Data) + 1);
+            Assert.InRange(client.Received.Count - before, 1, (Limit / Data) + 1);
         }
 
         Assert.Equal([.. Enumerable.Range(1_000, 50), 2_000], client.Received.Select(r => r.Xid));
@@ -53,7 +53,7 @@ public sealed class ClientOutputLimitTests
             .. Enumerable.Range(1_001, 20).Select(xid => Frames.Request(xid, OpCode.GetData, Frames.PathWatch("/n", false))),
         ]);
         ensemble.Run();
-        Assert.InRange(client.Received.Count, 1, (Most / Data) + 2);
+        Assert.InRange(client.Received.Count, 1, (Limit / Data) + 2);
 
         client.ReadsOutput = true;
         client.DrainOutput();

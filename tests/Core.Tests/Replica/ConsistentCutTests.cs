@@ -38,7 +38,7 @@ public sealed class ConsistentCutTests
         private readonly List<TestClient> _clients = [];
         private readonly List<int> _reported = [];
         private readonly Zxid[] _moment = new Zxid[2];
-        private int[] _toldBefore = [];
+        private int[] _reportedBefore = [];
         private int _rounds;
 
         public RandomTwoTreeRun(int seed)
@@ -90,7 +90,7 @@ public sealed class ConsistentCutTests
             var states = _trees.Select((t, i) => StateOf(t[1], _moment[i])).ToArray();
             var carriedOut = states.Select(s => Enumerable.Range(1, Transactions).Where(n => s.Tree.TryFind(Encoding.UTF8.GetBytes($"/t{n}"), out _)).ToArray()).ToArray();
             Assert.Equal((_seed, string.Join(',', carriedOut[0])), (_seed, string.Join(',', carriedOut[1])));
-            Assert.Equal((_seed, 0), (_seed, _toldBefore.Except(carriedOut[0]).Count()));
+            Assert.Equal((_seed, 0), (_seed, _reportedBefore.Except(carriedOut[0]).Count()));
             var written = states.Select(s => s.Tree.TryFind("/c"u8, out var node) ? int.Parse(node.Data, CultureInfo.InvariantCulture) : -1).ToArray();
             Assert.True(written[0] - written[1] is 0 or 1, $"seed {_seed}: the client had written {written[0]} and then {written[1]}");
             return _rounds - 1;
@@ -123,7 +123,7 @@ public sealed class ConsistentCutTests
             var asked = new HashSet<TransactionId>();
             while (true)
             {
-                _toldBefore = [.. _reported];
+                _reportedBefore = [.. _reported];
                 var looks = new List<PausedTree>();
                 foreach (var tree in _trees)
                 {

@@ -23,8 +23,8 @@ internal static class Frames
         w.WriteRaw(body);
     });
 
-    public static byte[] History(string path, bool isRecursive = false, long after = 0, long upTo = 0, int most = 100) =>
-        Bytes(w => new HistoryRequest(Encoding.UTF8.GetBytes(path), isRecursive, after, upTo, most).Write(w));
+    public static byte[] History(string path, bool isRecursive = false, long after = 0, long upTo = 0, int max = 100) =>
+        Bytes(w => new HistoryRequest(Encoding.UTF8.GetBytes(path), isRecursive, after, upTo, max).Write(w));
 
     public static byte[] Connect(int timeout = 4_000, long session = 0, byte[]? password = null, long seen = 0, bool? readOnly = false) =>
         Bytes(w => new ConnectRequest(0, seen, timeout, session, password ?? new byte[16], readOnly).Write(w));
@@ -110,11 +110,11 @@ internal static class Frames
         Strings(w, child);
     });
 
-    public static byte[] ResumeWatches(long zxid, int ordinal, int most, string[] persistent, string[] recursive) => Bytes(w =>
+    public static byte[] ResumeWatches(long zxid, int ordinal, int max, string[] persistent, string[] recursive) => Bytes(w =>
     {
         w.WriteLong(zxid);
         w.WriteInt(ordinal);
-        w.WriteInt(most);
+        w.WriteInt(max);
         Strings(w, persistent);
         Strings(w, recursive);
     });

@@ -23,7 +23,7 @@ public sealed class HistoryTests
         var (position, last) = (0L, long.MaxValue);
         while (position < last)
         {
-            var page = Page.Read(client.Ask(OpCode.GetHistory, Frames.History("/a", isRecursive: true, after: position, most: 1)));
+            var page = Page.Read(client.Ask(OpCode.GetHistory, Frames.History("/a", isRecursive: true, after: position, max: 1)));
             Assert.True(page.Position > position);
             Assert.True(page.Changes.Count <= 1);
             (position, last) = (page.Position, page.Last);
@@ -40,9 +40,9 @@ public sealed class HistoryTests
         owner.Ask(OpCode.Auth, Frames.Auth("digest", "bob:secret"));
         Assert.Equal(ErrorCode.Ok, owner.Error(OpCode.Create, Frames.Create("/secret", "value", acl: Frames.Acl(Permissions.All, "auth", ""))));
 
-        var unknownSender = new TestClient(_ensemble[1]).Connect();
-        Assert.Equal(ErrorCode.NoAuth, unknownSender.Error(OpCode.GetHistory, Frames.History("/secret")));
-        Assert.Empty(Page.Read(unknownSender.Ask(OpCode.GetHistory, Frames.History("/", isRecursive: true))).Changes);
+        var anonymous = new TestClient(_ensemble[1]).Connect();
+        Assert.Equal(ErrorCode.NoAuth, anonymous.Error(OpCode.GetHistory, Frames.History("/secret")));
+        Assert.Empty(Page.Read(anonymous.Ask(OpCode.GetHistory, Frames.History("/", isRecursive: true))).Changes);
         Assert.Equal(["Create /secret value"], Page.Read(owner.Ask(OpCode.GetHistory, Frames.History("/secret"))).Changes);
     }
 

@@ -419,7 +419,7 @@ public class KeeperWriteTests
     [InlineData(128, 60_000_000, 80_000_000)]
     [InlineData(16, 15_000_000, 20_000_000)]
     [InlineData(1, 4_000_000, 8_000_000)]
-    public void Many_watchers_of_one_removal_take_limited_memory(int replyMegabytes, long least, long most)
+    public void Many_watchers_of_one_removal_take_limited_memory(int replyMegabytes, long min, long max)
     {
         var ensemble = new TestEnsemble(1);
         ensemble[1].Step(new Core.Replica.ReplicaInput.ReplyMemoryChanged(replyMegabytes << 20));
@@ -435,7 +435,7 @@ public class KeeperWriteTests
         Array.ForEach(watchers, w => w.Received.Clear());
 
         Assert.Equal(ErrorCode.Ok, client.Error(OpCode.RemoveRecursive, Frames.PathLimit("/a", 200)));
-        Assert.InRange(watchers.Sum(w => w.Received.Sum(r => (long)r.Frame.Length)), least, most);
+        Assert.InRange(watchers.Sum(w => w.Received.Sum(r => (long)r.Frame.Length)), min, max);
         Assert.All(watchers, w => Assert.Equal("a transaction has too many watch events", w.CloseReason));
     }
 

@@ -27,8 +27,8 @@ public class LogReplayTests
 
         // The right size is two array entries of four bytes for each node. However wrong the expectation
         // is, at most eight times as much is reserved.
-        var most = factor > 1 ? 64 : 9;
-        Assert.InRange(prepared.Tree.ReservedBytes - plain.Tree.ReservedBytes, 0, (long)most * Nodes);
+        var max = factor > 1 ? 64 : 9;
+        Assert.InRange(prepared.Tree.ReservedBytes - plain.Tree.ReservedBytes, 0, (long)max * Nodes);
     }
 
     [Fact]

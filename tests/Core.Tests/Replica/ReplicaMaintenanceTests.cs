@@ -210,7 +210,7 @@ public class ReplicaMaintenanceTests
     [InlineData(700_000, 300_000, 1_000, 198_000, 398_000)]
     [InlineData(700_000, 600_000, 1_000, 39_500, 80_000)]
     [InlineData(0, 1, 100_000, 660, 1_340, true)]
-    public void Default_interval_between_snapshots_grows_with_the_size_of_the_tree_and_the_load(int nodes, int milliseconds, int bytes, int least, int most, bool isWitness = false)
+    public void Default_interval_between_snapshots_grows_with_the_size_of_the_tree_and_the_load(int nodes, int milliseconds, int bytes, int min, int max, bool isWitness = false)
     {
         var state = new ReplicaState { IsWitness = isWitness };
         var zxid = Zxid.Of(new Epoch(1), 0);
@@ -224,11 +224,11 @@ public class ReplicaMaintenanceTests
         for (var snapshot = 0; snapshot < 3; snapshot++)
         {
             TakeSnapshot();
-            Assert.InRange(SetUntilDue(), least, most);
+            Assert.InRange(SetUntilDue(), min, max);
         }
 
         // The part of the log that was applied at the start counts, too.
-        for (var i = 0; i < most; i++)
+        for (var i = 0; i < max; i++)
         {
             Apply(set);
         }

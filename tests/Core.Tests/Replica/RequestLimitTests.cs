@@ -202,11 +202,11 @@ public class RequestLimitTests
     [Fact]
     public void Closing_a_session_with_many_ephemerals_is_split_into_several_transactions()
     {
-        foreach (var mostOutstanding in new[] { 3, 1_000 })
+        foreach (var maxOutstanding in new[] { 3, 1_000 })
         {
             var ensemble = new TestEnsemble(3, new ReplicaOptions
             {
-                MaxFrame = 10_000, MaxTxnBytes = 80_000, Zab = new ZabOptions { MaxOutstanding = mostOutstanding },
+                MaxFrame = 10_000, MaxTxnBytes = 80_000, Zab = new ZabOptions { MaxOutstanding = maxOutstanding },
             });
             var client = new TestClient(ensemble.Follower).Connect();
             var other = new TestClient(ensemble[1]).Connect();

@@ -316,11 +316,11 @@ public class ServerWatchResumptionTests
 
         public long Began { get; private set; }
 
-        public int Send(long zxid, int ordinal, int most) => Client.Send(OpCode.ResumeWatches, Frames.ResumeWatches(zxid, ordinal, most, Persistent, Recursive));
+        public int Send(long zxid, int ordinal, int max) => Client.Send(OpCode.ResumeWatches, Frames.ResumeWatches(zxid, ordinal, max, Persistent, Recursive));
 
-        public (ResumeWatchesStatus Status, WatchEventPosition Position) Ask(long zxid, int ordinal, int most)
+        public (ResumeWatchesStatus Status, WatchEventPosition Position) Ask(long zxid, int ordinal, int max)
         {
-            var xid = Send(zxid, ordinal, most);
+            var xid = Send(zxid, ordinal, max);
             _server.Ensemble.Run();
             var reply = Assert.Single(Client.Received, r => r.Xid == xid);
             Assert.Equal(ErrorCode.Ok, reply.Error);
@@ -331,12 +331,12 @@ public class ServerWatchResumptionTests
             return (status, position);
         }
 
-        public ResumeWatchesStatus CatchUp(WatchEventPosition from, int most)
+        public ResumeWatchesStatus CatchUp(WatchEventPosition from, int max)
         {
             for (var asked = 0; ; asked++)
             {
                 Assert.True(asked < 1_000, "the replay never ends");
-                var (status, position) = Ask(from.Zxid.Value, from.Ordinal, most);
+                var (status, position) = Ask(from.Zxid.Value, from.Ordinal, max);
                 if (status != ResumeWatchesStatus.More)
                 {
                     return status;

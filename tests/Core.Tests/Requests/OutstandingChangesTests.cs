@@ -229,9 +229,9 @@ public class OutstandingChangesTests
             return Convert.ToHexString(payload.Span);
         }
 
-        public void Apply(int most)
+        public void Apply(int max)
         {
-            while (most-- > 0 && _proposed.TryDequeue(out var next))
+            while (max-- > 0 && _proposed.TryDequeue(out var next))
             {
                 Tree.Apply(next.Zxid, next.Payload.Span);
                 Changes.Applied(next.Zxid);

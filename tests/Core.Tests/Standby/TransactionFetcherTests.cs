@@ -14,11 +14,11 @@ public class TransactionFetcherTests
         var random = new Random(5);
         var fetcher = new TransactionFetcher(rangeBytes: 3_000);
         var (last, asked, now) = (At(0), new List<TransactionFetcher.Range>(), 0L);
-        var (most, committed) = (0, Zxid.Zero);
+        var (max, committed) = (0, Zxid.Zero);
         while (last < At(Committed))
         {
             asked.AddRange(fetcher.Plan(last, committed, now += 10));
-            most = Math.Max(most, asked.Count);
+            max = Math.Max(max, asked.Count);
             if (asked.Count == 0)
             {
                 // The remaining questions were lost, and will be repeated.
@@ -46,7 +46,7 @@ public class TransactionFetcherTests
             }
         }
 
-        Assert.InRange(most, 4, 16);
+        Assert.InRange(max, 4, 16);
     }
 
     private static Zxid At(int counter) => Zxid.Of(new Epoch(3), (uint)counter);

@@ -34,7 +34,7 @@ public sealed class StreamMultiplexerTests
             {
                 case 0:
                     breaks++;
-                    Hear(pair.Break());
+                    Receive(pair.Break());
                     pair.Connect();
                     break;
                 case 1:
@@ -77,7 +77,7 @@ public sealed class StreamMultiplexerTests
             lostUpTo[end, i] = sent[end, i];
         }
 
-        void Hear(List<MessageStream> lost)
+        void Receive(List<MessageStream> lost)
         {
             foreach (var (end, i) in lost.Select(l => ((int, int))l.Owner))
             {

@@ -181,8 +181,8 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
         Assert.Equal(plain.DataBytes, prepared.DataBytes);
 
         // Two entries of four bytes for each node are correct. However wrong the estimate is, there must be at most eight times as many.
-        var most = factor > 1 ? 64 : 9;
-        Assert.InRange(prepared.ReservedBytes - plain.ReservedBytes, 0, (long)most * Nodes);
+        var max = factor > 1 ? 64 : 9;
+        Assert.InRange(prepared.ReservedBytes - plain.ReservedBytes, 0, (long)max * Nodes);
     }
 
     private static List<byte[]> Slices(TreeStateReader reader)

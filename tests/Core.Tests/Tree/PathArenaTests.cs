@@ -27,7 +27,7 @@ public sealed class PathArenaTests
     public void Paths_are_stored_separately_when_the_shared_arrays_are_full(int seed)
     {
         var random = new Random(seed);
-        var arena = new PathArena(mostChunks: 1);
+        var arena = new PathArena(maxChunks: 1);
         var kept = new List<(int Handle, byte[] Path)>();
         for (var step = 0; step < 20_000; step++)
         {

@@ -51,7 +51,7 @@ public class SortedChildrenTests
     public void Cache_holds_large_nodes_up_to_a_total_limit_and_evicts_unused_entries()
     {
         var store = new NodeStore();
-        var orders = new SortedChildrenCache(store, smallest: 100, most: 400);
+        var orders = new SortedChildrenCache(store, smallest: 100, max: 400);
         var nodes = new[] { 50, 150, 150, 150, 500 }.Select((count, i) =>
         {
             var node = Add(store, 0, $"/{i}");

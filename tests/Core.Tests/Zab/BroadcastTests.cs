@@ -222,14 +222,14 @@ public sealed class BroadcastTests
         for (var begun = leader.Time; leader.Time < begun + 60_000;)
         {
             leader.Propose("more").FlushAll().Wait(250);
-            var said = leader.TakeSent();
-            if (said.Contains("1: LEAVING"))
+            var sent = leader.TakeSent();
+            if (sent.Contains("1: LEAVING"))
             {
                 Assert.Equal("Leading/Broadcast", leader.State);
                 return leader.Time - begun;
             }
 
-            foreach (var ping in said.Where(s => s.EndsWith("PING", StringComparison.Ordinal)))
+            foreach (var ping in sent.Where(s => s.EndsWith("PING", StringComparison.Ordinal)))
             {
                 if (ping.StartsWith('2'))
                 {

@@ -67,10 +67,10 @@ public sealed class DeferredReplicationTests
     [InlineData(new[] { 1, 2 }, new[] { 1, 2 })]
     [InlineData(new[] { 2 }, new[] { 2 })]
     [InlineData(new int[0], new[] { 1 })]
-    public void Learners_with_clients_and_a_minimal_quorum_receive_proposals_immediately(int[] clientsAt, int[] told)
+    public void Learners_with_clients_and_a_minimal_quorum_receive_proposals_immediately(int[] clientsAt, int[] recipients)
     {
         var leader = Leading(clientsAt);
-        Assert.Equal(told.Select(t => $"{t}: PROPOSAL 1.1"), leader.Propose("a").TakeSent());
+        Assert.Equal(recipients.Select(t => $"{t}: PROPOSAL 1.1"), leader.Propose("a").TakeSent());
 
         // A client connects to a server that was left out.
         leader.Application.ClientsAt = [1, 2];

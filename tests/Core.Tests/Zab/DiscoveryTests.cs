@@ -80,7 +80,7 @@ public sealed class DiscoveryTests
         leader.TakeSent();
 
         leader.Wait(400);
-        Assert.Equal(("Looking/Election", false), (leader.State, leader.LedInVain));
+        Assert.Equal(("Looking/Election", false), (leader.State, leader.FailedToLead));
         Assert.Equal(["1: LEAVING"], leader.TakeSent());
     }
 
@@ -99,7 +99,7 @@ public sealed class DiscoveryTests
         var leader = new ZabProbe(3, 3).Start().Elect(3).Join(1, accepted: 0).Wait(9_700);
         Assert.Equal("Leading/Discovery", leader.State);
         leader.Wait(600);
-        Assert.Equal(("Looking/Election", true), (leader.State, leader.LedInVain));
+        Assert.Equal(("Looking/Election", true), (leader.State, leader.FailedToLead));
     }
 
     [Fact]
@@ -140,7 +140,7 @@ public sealed class DiscoveryTests
         leader.Receive(2, new ZabMessage.Leaving("it loads from disk again")).Wait(1_900);
         Assert.Equal("Leading/Synchronization", leader.State);
         leader.Wait(400);
-        Assert.Equal(("Looking/Election", false), (leader.State, leader.LedInVain));
+        Assert.Equal(("Looking/Election", false), (leader.State, leader.FailedToLead));
     }
 
     [Fact]

@@ -59,10 +59,10 @@ public sealed class LearnerSynchronizationTests
         var leader = new ZabProbe(3, 3, new ZabOptions { MaxDiffBytes = 300, MaxBatchBytes = 12, SnapshotWindow = 10 }).Seed(3, Log).Start(recent: 1).Elect(3).Join(2, accepted: 3);
         leader.FlushAll().TakeSent();
         leader.Receive(2, new ZabMessage.AckEpoch(Epoch.None, Zxid.Zero, Zxid.Zero, true)).CompleteAllReads();
-        var said = leader.TakeSent();
-        Assert.Contains("2: SNAP at 3.6", said);
-        Assert.Equal("2: NEWLEADER 4 at 3.6", said[^1]);
-        Assert.Equal("2: DIFF to 3.6", said[0]);
+        var sent = leader.TakeSent();
+        Assert.Contains("2: SNAP at 3.6", sent);
+        Assert.Equal("2: NEWLEADER 4 at 3.6", sent[^1]);
+        Assert.Equal("2: DIFF to 3.6", sent[0]);
     }
 
     [Fact]
@@ -105,10 +105,10 @@ public sealed class LearnerSynchronizationTests
     }
 
     /// <summary>The messages to one learner. Consecutive proposals are merged, because their division into messages depends on where they are read from.</summary>
-    private static string Joined(string[] said)
+    private static string Joined(string[] sent)
     {
         var parts = new List<string>();
-        foreach (var message in said.Select(m => m[3..]))
+        foreach (var message in sent.Select(m => m[3..]))
         {
             if (message.StartsWith("PROPOSAL", StringComparison.Ordinal) && parts[^1].StartsWith("PROPOSAL", StringComparison.Ordinal))
             {

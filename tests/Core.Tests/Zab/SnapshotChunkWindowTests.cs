@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.Tests.Zab;
 /// <summary>Tests how much of a snapshot is in transit to a learner at a time, over connections of different speeds.</summary>
 public sealed class SnapshotChunkWindowTests
 {
-    private const int Least = 4;
+    private const int MinWindow = 4;
 
     [Theory]
     [InlineData(30, 2)]
@@ -15,10 +15,10 @@ public sealed class SnapshotChunkWindowTests
     public void Snapshot_transfer_to_a_distant_server_uses_nearly_the_full_bandwidth(int roundTrip, int perChunk)
     {
         const int chunks = 2_000;
-        var (took, most) = Send(chunks, roundTrip, perChunk);
-        var least = roundTrip + ((long)chunks * perChunk);
-        Assert.InRange(took, least, least * 5 / 4);
-        Assert.InRange(most, Least + 1, 64);
+        var (took, max) = Send(chunks, roundTrip, perChunk);
+        var min = roundTrip + ((long)chunks * perChunk);
+        Assert.InRange(took, min, min * 5 / 4);
+        Assert.InRange(max, MinWindow + 1, 64);
     }
 
     [Theory]
@@ -29,18 +29,18 @@ public sealed class SnapshotChunkWindowTests
     public void Window_stays_at_its_minimum_for_near_or_slow_servers(int roundTrip, int perChunk)
     {
         const int chunks = 500;
-        var (took, most) = Send(chunks, roundTrip, perChunk);
+        var (took, max) = Send(chunks, roundTrip, perChunk);
         Assert.InRange(took, (long)chunks * perChunk, roundTrip + ((long)chunks * perChunk));
-        Assert.InRange(most, Least, Least + 1);
+        Assert.InRange(max, MinWindow, MinWindow + 1);
     }
 
     /// <summary>Sends chunks over a connection that transfers one after the other.</summary>
     /// <returns>The time of the last receipt, and the maximum number of chunks in transit.</returns>
-    private static (long Took, int Most) Send(int chunks, int roundTrip, int perChunk)
+    private static (long Took, int MaxWindow) Send(int chunks, int roundTrip, int perChunk)
     {
-        var window = new SnapshotChunkWindow(Least);
+        var window = new SnapshotChunkWindow(MinWindow);
         var receipts = new Queue<long>();
-        var (now, free, most) = (0L, 0L, 0);
+        var (now, free, max) = (0L, 0L, 0);
         while (window.Next < chunks || window.IsAwaited)
         {
             while (window.Next < chunks && window.HasCapacity)
@@ -50,11 +50,11 @@ public sealed class SnapshotChunkWindowTests
                 Assert.Equal(window.Next, window.Send(now));
             }
 
-            most = Math.Max(most, receipts.Count);
+            max = Math.Max(max, receipts.Count);
             now = receipts.Dequeue();
             window.Receive(now);
         }
 
-        return (now, most);
+        return (now, max);
     }
 }

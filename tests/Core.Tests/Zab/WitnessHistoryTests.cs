@@ -66,7 +66,7 @@ public sealed class WitnessHistoryTests
         var leader = Elect(Ts(1, 1, 2)).Receive(Witness, AckEpoch(1, 1, 9)).Receive(Witness, new ZabMessage.HistoryPart(Z(1, 2), []));
         Assert.Equal("Leading/Discovery", leader.State);
         leader.Wait(10_500);
-        Assert.Equal(("Looking/Election", true), (leader.State, leader.LedInVain));
+        Assert.Equal(("Looking/Election", true), (leader.State, leader.FailedToLead));
         Assert.Equal("witness 3 has dropped transactions after 0x100000002, which this server lacks: start a server that has them", leader.LastReason);
 
         leader.Elect(2).Join(Witness, accepted: 2, witness: true).FlushAll().Receive(Witness, AckEpoch(1, 1, 9)).Receive(Witness, new ZabMessage.HistoryPart(Z(1, 2), []));

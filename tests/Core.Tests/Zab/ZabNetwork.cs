@@ -21,12 +21,12 @@ internal sealed class ZabNetwork
     {
     }
 
-    public ZabNetwork(QuorumConfiguration configuration, ZabOptions? options = null, int unknownSenders = 0)
+    public ZabNetwork(QuorumConfiguration configuration, ZabOptions? options = null, int nonMembers = 0)
     {
         Configuration = configuration;
         Options = options ?? new ZabOptions();
         var ids = configuration.Members.Select(m => m.Id).ToList();
-        for (var i = 0; i < unknownSenders; i++)
+        for (var i = 0; i < nonMembers; i++)
         {
             ids.Add(new ServerId(ids.Max(id => id.Value) + 1));
         }

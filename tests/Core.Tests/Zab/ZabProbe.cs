@@ -46,7 +46,7 @@ internal sealed class ZabProbe : ReplicaHarness
 
     public string LastReason { get; private set; } = "";
 
-    public bool LedInVain { get; private set; }
+    public bool FailedToLead { get; private set; }
 
     public int Restarts { get; private set; }
 
@@ -268,7 +268,7 @@ internal sealed class ZabProbe : ReplicaHarness
 
     protected override void ReadLog(ZabEffect.ReadLog read) => Reads.Add(read);
 
-    protected override void OnRoleChanged(ZabEffect.RoleChanged changed) => (LastReason, LedInVain) = (changed.Reason, changed.FailedToLead);
+    protected override void OnRoleChanged(ZabEffect.RoleChanged changed) => (LastReason, FailedToLead) = (changed.Reason, changed.FailedToLead);
 
     protected override void OnPeerAtFault(ServerId peer, string problem) => Faults.Add($"{peer}: {problem}");
 

@@ -108,21 +108,21 @@ internal sealed class Client(ComparedServer comparedServer) : IDisposable
     /// <summary>Reads the answers to requests, and all events before them. Ends early if the server closes the connection.</summary>
     public List<string> ReadAnswers(IReadOnlyList<WireRequest> requests)
     {
-        var said = new List<string>();
+        var observed = new List<string>();
         for (var answered = 0; answered < requests.Count;)
         {
             if (_connection!.Read() is not { } frame)
             {
-                said.Add("closed");
+                observed.Add("closed");
                 break;
             }
 
             var isEvent = BinaryPrimitives.ReadInt32BigEndian(frame) == -1;
-            said.Add(isEvent ? ResponseNormalizer.Event(frame) : ResponseNormalizer.Of(comparedServer, frame, requests[answered]));
+            observed.Add(isEvent ? ResponseNormalizer.Event(frame) : ResponseNormalizer.Of(comparedServer, frame, requests[answered]));
             answered += isEvent ? 0 : 1;
         }
 
-        return said;
+        return observed;
     }
 
     /// <summary>Checks that the server closes the connection without sending another frame.</summary>

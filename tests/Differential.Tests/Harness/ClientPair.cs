@@ -11,7 +11,7 @@ internal sealed class ClientPair(int number, Client reference, Client ours)
     public int Generation { get; set; }
 
     /// <summary>Whether any session has ended since this client last received an answer.</summary>
-    public bool HeardOfAnEnd { get; set; }
+    public bool SawSessionEnd { get; set; }
 
     public string Label => $"client{number}.{Generation}";
 

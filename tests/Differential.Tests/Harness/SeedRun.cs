@@ -171,7 +171,7 @@ internal sealed class SeedRun : IDisposable
         {
             foreach (var other in _seats)
             {
-                other.HeardOfAnEnd = true;
+                other.SawSessionEnd = true;
             }
         }
 
@@ -230,11 +230,11 @@ internal sealed class SeedRun : IDisposable
             throw new DifferenceException($"{what}\n{e.Message}\nbefore that:\n{string.Join('\n', _story)}");
         }
 
-        if (clientPair.HeardOfAnEnd)
+        if (clientPair.SawSessionEnd)
         {
             SortDeletions(expected);
             SortDeletions(actual);
-            clientPair.HeardOfAnEnd = expected.TrueForAll(a => a.StartsWith("EVENT", StringComparison.Ordinal));
+            clientPair.SawSessionEnd = expected.TrueForAll(a => a.StartsWith("EVENT", StringComparison.Ordinal));
         }
 
         Frames += actual.Count;
@@ -256,17 +256,17 @@ internal sealed class SeedRun : IDisposable
     /// <summary>
     /// ZooKeeper deletes the ephemeral nodes of an ended session in the order of a hash set, so the order of these events between two answers is not compared.
     /// </summary>
-    private static void SortDeletions(List<string> said)
+    private static void SortDeletions(List<string> observed)
     {
-        for (var start = 0; start < said.Count; start++)
+        for (var start = 0; start < observed.Count; start++)
         {
             var end = start;
-            while (end < said.Count && said[end].StartsWith("EVENT", StringComparison.Ordinal))
+            while (end < observed.Count && observed[end].StartsWith("EVENT", StringComparison.Ordinal))
             {
                 end++;
             }
 
-            said.Sort(start, end - start, StringComparer.Ordinal);
+            observed.Sort(start, end - start, StringComparer.Ordinal);
             start = end;
         }
     }

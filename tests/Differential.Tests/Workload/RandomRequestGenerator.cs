@@ -218,9 +218,9 @@ internal sealed class RandomRequestGenerator(Random random, Paths paths)
 
         if (random.Next(30) == 0)
         {
-            var unknownSender = random.Next(2) == 0 ? Operation.GetData : random.Next(-3, 30);
-            record.Int(unknownSender).Bool(false).Int(-1).Text(paths.Good()).Bool(false);
-            text.Append($" [stranger {unknownSender}]");
+            var invalidType = random.Next(2) == 0 ? Operation.GetData : random.Next(-3, 30);
+            record.Int(invalidType).Bool(false).Int(-1).Text(paths.Good()).Bool(false);
+            text.Append($" [stranger {invalidType}]");
         }
 
         record.Int(-1).Bool(true).Int(-1);

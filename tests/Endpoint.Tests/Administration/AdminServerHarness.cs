@@ -57,7 +57,7 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
     public OverloadMonitor Load => _services.GetRequiredService<OverloadMonitor>();
 
     /// <summary>Checks the data capacity only when a test requests it.</summary>
-    public CapacityMonitor Room => _services.GetRequiredService<CapacityMonitor>();
+    public CapacityMonitor Capacity => _services.GetRequiredService<CapacityMonitor>();
 
     public HttpClient Client { get; } = new() { Timeout = TimeSpan.FromSeconds(30) };
 

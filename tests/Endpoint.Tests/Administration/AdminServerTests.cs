@@ -60,7 +60,7 @@ public sealed class AdminServerTests
     {
         await using var port = await AdminServerHarness.OpenAsync();
         var calm = FakeServer.StatusOf(ReplicaRole.Leading, ZabPhase.Broadcast, leader: 1);
-        async Task<string> LookAsync(int heldBack)
+        async Task<string> ReadHealthAsync(int heldBack)
         {
             port.Server.Latest = new TreeSample(calm with { PausedConnections = heldBack, Outstanding = heldBack * 500 }, new ReplicaReport(), default, null);
             port.Load.Check(0);
@@ -69,15 +69,15 @@ public sealed class AdminServerTests
 
         const string Ready = "ready: leads tree root\n";
         const string Busy = "clients send more requests than the server can process: 10000 requests are waiting, and the server reads nothing more from 20 clients until these are answered. Reduce the load of the clients, or find out why the servers are slow (docs/use/overload.md)";
-        Assert.Equal(Ready, await LookAsync(20));
-        Assert.Equal(Ready, await LookAsync(0));
-        Assert.Equal(Ready, await LookAsync(20));
-        Assert.Equal($"{Ready}warning: {Busy}\n", await LookAsync(20));
-        Assert.StartsWith($"{Ready}warning: ", await LookAsync(0), StringComparison.Ordinal);
-        Assert.StartsWith($"{Ready}warning: ", await LookAsync(10), StringComparison.Ordinal);
-        Assert.StartsWith($"{Ready}warning: ", await LookAsync(0), StringComparison.Ordinal);
-        Assert.StartsWith($"{Ready}warning: ", await LookAsync(0), StringComparison.Ordinal);
-        Assert.Equal(Ready, await LookAsync(0));
+        Assert.Equal(Ready, await ReadHealthAsync(20));
+        Assert.Equal(Ready, await ReadHealthAsync(0));
+        Assert.Equal(Ready, await ReadHealthAsync(20));
+        Assert.Equal($"{Ready}warning: {Busy}\n", await ReadHealthAsync(20));
+        Assert.StartsWith($"{Ready}warning: ", await ReadHealthAsync(0), StringComparison.Ordinal);
+        Assert.StartsWith($"{Ready}warning: ", await ReadHealthAsync(10), StringComparison.Ordinal);
+        Assert.StartsWith($"{Ready}warning: ", await ReadHealthAsync(0), StringComparison.Ordinal);
+        Assert.StartsWith($"{Ready}warning: ", await ReadHealthAsync(0), StringComparison.Ordinal);
+        Assert.Equal(Ready, await ReadHealthAsync(0));
         Assert.Equal($"Overload: {Busy}.", Assert.Single(port.Lines));
     }
 
@@ -86,20 +86,20 @@ public sealed class AdminServerTests
     {
         await using var port = await AdminServerHarness.OpenAsync();
         var status = FakeServer.StatusOf(ReplicaRole.Leading, ZabPhase.Broadcast, leader: 1);
-        async Task<string> LookAsync(long capacity, long data = 1L << 30)
+        async Task<string> ReadHealthAsync(long capacity, long data = 1L << 30)
         {
             port.Server.Latest = new TreeSample(status with { DataBytes = data }, new ReplicaReport(), default, null) { DataCapacity = capacity };
-            port.Room.Check(0, 3_200L << 20);
+            port.Capacity.Check(0, 3_200L << 20);
             return (await port.GetAsync("readyz")).Text;
         }
 
         const string Ready = "ready: leads tree root\n";
         const string Rest = "MB more data in memory and on disk, and refuse requests that need more (SystemError). Delete unused nodes, free disk space, or enlarge the disks or the memory (docs/use/overload.md)";
-        Assert.Equal(Ready, await LookAsync(100 << 20));
-        Assert.Equal($"{Ready}warning: the servers have capacity for 99 {Rest}\n", await LookAsync((100 << 20) - 1));
-        Assert.Equal($"{Ready}warning: the servers have capacity for 0 {Rest}\n", await LookAsync(-5 << 20));
-        Assert.Equal(Ready, await LookAsync(100 << 20));
-        Assert.Equal(Ready, await LookAsync(64 << 20, data: 0));
+        Assert.Equal(Ready, await ReadHealthAsync(100 << 20));
+        Assert.Equal($"{Ready}warning: the servers have capacity for 99 {Rest}\n", await ReadHealthAsync((100 << 20) - 1));
+        Assert.Equal($"{Ready}warning: the servers have capacity for 0 {Rest}\n", await ReadHealthAsync(-5 << 20));
+        Assert.Equal(Ready, await ReadHealthAsync(100 << 20));
+        Assert.Equal(Ready, await ReadHealthAsync(64 << 20, data: 0));
         Assert.Equal($"Capacity: the servers have capacity for 99 {Rest}.", Assert.Single(port.Lines));
     }
 

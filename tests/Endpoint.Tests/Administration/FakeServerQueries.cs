@@ -42,8 +42,8 @@ internal sealed class FakeServerQueries : IServerQueries
     /// <summary>
     /// Server 2 is the leader, and answers ten reads and two updates in each of two steps. The other servers have just started.
     /// </summary>
-    public Task<ServerLoad?> LoadAsync(ServerId server, Credentials caller, int most) => Task.FromResult<ServerLoad?>(new ServerLoad(
-        server.Value == 2 ? 100_000 : 100_900, [.. Enumerable.Repeat(new LoadSample([0, 10], [0, 0, 0, 2], [], 2), server.Value == 2 ? Math.Min(most, 2) : 0)]));
+    public Task<ServerLoad?> LoadAsync(ServerId server, Credentials caller, int max) => Task.FromResult<ServerLoad?>(new ServerLoad(
+        server.Value == 2 ? 100_000 : 100_900, [.. Enumerable.Repeat(new LoadSample([0, 10], [0, 0, 0, 2], [], 2), server.Value == 2 ? Math.Min(max, 2) : 0)]));
 
     /// <summary>There are two trees, and the second one has no leader. The disk of server 3 is nearly full.</summary>
     public Task<ServerTrees?> TreesAsync(ServerId server, Credentials caller) => Task.FromResult<ServerTrees?>(new ServerTrees(

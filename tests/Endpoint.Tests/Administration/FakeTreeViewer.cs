@@ -37,9 +37,9 @@ internal sealed class FakeTreeViewer : ITreeViewer
     }
 
     /// <summary>Sessions 1 to 150.</summary>
-    public Task<SessionPage?> ListSessionsAsync(string tree, Credentials caller, long from, int most, CancellationToken cancellationToken)
+    public Task<SessionPage?> ListSessionsAsync(string tree, Credentials caller, long from, int max, CancellationToken cancellationToken)
     {
         var first = (int)Math.Clamp(from, 1, 151);
-        return Task.FromResult<SessionPage?>(new SessionPage(150, [.. Enumerable.Range(first, Math.Min(most, 151 - first)).Select(n => new SessionReport(n, 4_000, 0, []))], first + most <= 150));
+        return Task.FromResult<SessionPage?>(new SessionPage(150, [.. Enumerable.Range(first, Math.Min(max, 151 - first)).Select(n => new SessionReport(n, 4_000, 0, []))], first + max <= 150));
     }
 }

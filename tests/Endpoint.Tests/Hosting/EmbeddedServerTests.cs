@@ -27,7 +27,7 @@ public sealed class EmbeddedServerTests
 
 
         // A health probe waits for less than a second, and a busy machine may need longer.
-        async Task SaysAsync(string path, string text)
+        async Task ExpectResponseAsync(string path, string text)
         {
             var answer = (Status: default(HttpStatusCode), Text: string.Empty);
             await Eventually.Is(async () => (answer = await AskAsync(path)).Status != HttpStatusCode.ServiceUnavailable, () => answer.Text);
@@ -41,9 +41,9 @@ public sealed class EmbeddedServerTests
         }
 
         Assert.Equal("good morning, visitor 2\n", await http.GetStringAsync("/"));
-        await SaysAsync("/health", "Healthy");
+        await ExpectResponseAsync("/health", "Healthy");
 
-        await SaysAsync("/keeper/readyz", "ready: leads tree root\n");
+        await ExpectResponseAsync("/keeper/readyz", "ready: leads tree root\n");
         Assert.Contains("src=\"script/main.js\"", (await AskAsync("/keeper/")).Text, StringComparison.Ordinal);
         Assert.Equal(HttpStatusCode.OK, (await AskAsync("/keeper/script/main.js")).Status);
         Assert.Equal(HttpStatusCode.OK, (await AskAsync("/keeper/api/ensemble")).Status);

@@ -34,13 +34,13 @@ internal sealed class WireClient : IAsyncDisposable
     public int Timeout { get; private set; }
 
     /// <param name="port">The server's port.</param>
-    /// <param name="capacity">The size of the receive buffer in bytes; 0 for the system's default.</param>
-    public static async Task<WireClient> DialAsync(int port, int capacity = 0)
+    /// <param name="receiveBufferSize">The size of the receive buffer in bytes; 0 for the system's default.</param>
+    public static async Task<WireClient> DialAsync(int port, int receiveBufferSize = 0)
     {
         var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-        if (capacity > 0)
+        if (receiveBufferSize > 0)
         {
-            socket.ReceiveBufferSize = capacity;
+            socket.ReceiveBufferSize = receiveBufferSize;
         }
 
         await socket.ConnectAsync(IPAddress.Loopback, port);
@@ -69,9 +69,9 @@ internal sealed class WireClient : IAsyncDisposable
         return new WireClient(plain._socket, stream);
     }
 
-    public static async Task<WireClient> ConnectAsync(int port, int timeout = 20_000, int capacity = 0)
+    public static async Task<WireClient> ConnectAsync(int port, int timeout = 20_000, int receiveBufferSize = 0)
     {
-        var client = await DialAsync(port, capacity);
+        var client = await DialAsync(port, receiveBufferSize);
         Assert.True(await client.TryConnectAsync(timeout), "the server closed the connection instead of giving a session");
         return client;
     }

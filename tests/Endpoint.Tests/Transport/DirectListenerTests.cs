@@ -44,9 +44,9 @@ public sealed class DirectListenerTests : IDisposable
         Assert.True(accepted.NoDelay);
         Assert.Equal(1, accepted.GetSocketOption(SocketOptionLevel.Socket, SocketOptionName.KeepAlive));
         Assert.Equal(DirectListenerFactory.KeepAliveTime, accepted.GetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveTime));
-        var mostUnsent = new byte[sizeof(int)];
-        accepted.GetRawSocketOption(DirectListenerFactory.Tcp, DirectListenerFactory.NotSentLowWater, mostUnsent);
-        Assert.Equal(DirectListenerFactory.MaxUnsentBytes, BitConverter.ToInt32(mostUnsent));
+        var maxUnsent = new byte[sizeof(int)];
+        accepted.GetRawSocketOption(DirectListenerFactory.Tcp, DirectListenerFactory.NotSentLowWater, maxUnsent);
+        Assert.Equal(DirectListenerFactory.MaxUnsentBytes, BitConverter.ToInt32(maxUnsent));
     }
 
     [Theory]

@@ -11,9 +11,9 @@ namespace GrainKeeper.Process.Tests.Harness;
 /// <param name="running">Returns the running servers and their processes.</param>
 internal sealed class ConnectionOwners(Func<IEnumerable<(int Server, int Process)>> running)
 {
-    private const int MostLooks = 50;
+    private const int MaxScans = 50;
     private readonly Lock _lock = new();
-    private Task<Dictionary<(int Near, int Far), int>> _look = Task.FromResult(new Dictionary<(int, int), int>());
+    private Task<Dictionary<(int Near, int Far), int>> _scan = Task.FromResult(new Dictionary<(int, int), int>());
 
     /// <summary>Finds the server at the other end of a connection; null when its process has died or closed the connection.</summary>
     /// <param name="accepted">The accepted end of the connection.</param>
@@ -23,9 +23,9 @@ internal sealed class ConnectionOwners(Func<IEnumerable<(int Server, int Process
         var ends = (((IPEndPoint)accepted.RemoteEndPoint!).Port, ((IPEndPoint)accepted.LocalEndPoint!).Port);
 
         // The tables may miss an entry while they change, so they are read several times.
-        for (var looks = 0; looks < MostLooks && !HasEnded(accepted); looks++)
+        for (var scans = 0; scans < MaxScans && !HasEnded(accepted); scans++)
         {
-            if ((await LookAsync()).TryGetValue(ends, out var server))
+            if ((await ScanAsync()).TryGetValue(ends, out var server))
             {
                 return server;
             }
@@ -38,15 +38,15 @@ internal sealed class ConnectionOwners(Func<IEnumerable<(int Server, int Process
 
     private static bool HasEnded(Socket socket) => socket.Poll(0, SelectMode.SelectRead) && socket.Available == 0;
 
-    private Task<Dictionary<(int Near, int Far), int>> LookAsync()
+    private Task<Dictionary<(int Near, int Far), int>> ScanAsync()
     {
         lock (_lock)
         {
-            return _look = _look.IsCompleted ? Task.Run(Look) : _look;
+            return _scan = _scan.IsCompleted ? Task.Run(Scan) : _scan;
         }
     }
 
-    private Dictionary<(int Near, int Far), int> Look()
+    private Dictionary<(int Near, int Far), int> Scan()
     {
         var owners = new Dictionary<string, int>();
         foreach (var (server, process) in running())

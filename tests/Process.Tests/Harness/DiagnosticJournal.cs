@@ -7,13 +7,13 @@ namespace GrainKeeper.Process.Tests.Harness;
 /// <summary>Records the last log lines of the servers, the clients and the test with their times, to diagnose unexpected results.</summary>
 internal sealed class DiagnosticJournal
 {
-    private const int MostLines = 50_000;
+    private const int MaxLines = 50_000;
     private readonly ConcurrentQueue<(DateTime At, string Source, string Line)> _lines = new();
 
     public void Add(string source, string line)
     {
         _lines.Enqueue((DateTime.UtcNow, source, line));
-        if (_lines.Count > MostLines)
+        if (_lines.Count > MaxLines)
         {
             _lines.TryDequeue(out _);
         }

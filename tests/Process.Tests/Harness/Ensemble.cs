@@ -101,7 +101,7 @@ internal sealed class Ensemble : IAsyncDisposable
         }
 
         Volatile.Write(ref _states[server], ServerState.Unknown);
-        void Hear(string line)
+        void OnOutput(string line)
         {
             LineReceived(server, line);
             if (ServerState.Parse(line) is { } state)
@@ -116,7 +116,7 @@ internal sealed class Ensemble : IAsyncDisposable
             "serve", "--supervised", "--id", server.ToString(CultureInfo.InvariantCulture), "--config", ConfigurationFile, "--set", "dataDir=" + DataOf(server),
             .. _settings.Concat(_networked ? [$"listen.siloPort={SiloPort(server)}"] : []).Concat(SettingsOf(server)).SelectMany(s => new[] { "--set", s }),
         ];
-        return _servers[server] = ServerProgram.Start(ProgramOf(server), arguments, Hear, Variables);
+        return _servers[server] = ServerProgram.Start(ProgramOf(server), arguments, OnOutput, Variables);
     }
 
     /// <summary>Starts all servers that are not running.</summary>

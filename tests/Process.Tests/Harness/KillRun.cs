@@ -14,7 +14,7 @@ namespace GrainKeeper.Process.Tests.Harness;
 internal sealed class KillRun(int seed, int pause, ITestOutputHelper output)
 {
     /// <summary>The maximum number of planned kills per ensemble, so that its nodes can still be compared at the end.</summary>
-    public const int MostKills = 40;
+    public const int MaxKills = 40;
 
     /// <summary>The maximum number of additional kills if too few calls were in flight. This happens in a series, because the clients pause between their writes.</summary>
     private const int More = 40;
@@ -66,7 +66,7 @@ internal sealed class KillRun(int seed, int pause, ITestOutputHelper output)
                 await _writers[n].StartAsync();
             }
 
-            for (var round = 1; Kills < Math.Min(kills, MostKills) || (CallsHit < calls && Kills < MostKills + More); round++)
+            for (var round = 1; Kills < Math.Min(kills, MaxKills) || (CallsHit < calls && Kills < MaxKills + More); round++)
             {
                 await KillAsync(ensemble, round);
             }

@@ -16,7 +16,7 @@ internal sealed class JepsenRun(int seed, ReadKind reads, ITestOutputHelper outp
     private const int RegisterClients = 8;
     private const int Locks = 2;
     private const int LockClients = 4;
-    private const int LeastProgress = 20;
+    private const int MinProgress = 20;
     private static readonly TimeSpan SessionTimeout = TimeSpan.FromSeconds(4);
     private const int Faults = 4;
     private readonly History _history = new();
@@ -123,7 +123,7 @@ internal sealed class JepsenRun(int seed, ReadKind reads, ITestOutputHelper outp
     /// <summary>Waits until all clients make progress again.</summary>
     private async Task ProgressAsync(Ensemble ensemble, LockMonitor[] books, List<IAsyncDisposable> clients, List<Task> running)
     {
-        var succeeded = _history.Count(Outcome.Succeeded) + LeastProgress;
+        var succeeded = _history.Count(Outcome.Succeeded) + MinProgress;
         var acquired = Array.ConvertAll(books, b => b.Acquired);
         await Eventually.Is(
             () => running.Exists(r => r.IsFaulted) || (_history.Count(Outcome.Succeeded) >= succeeded && books.Zip(acquired).All(b => b.First.Acquired > b.Second)), "operations succeed and the locks are taken", 120_000, Explain);

@@ -9,7 +9,7 @@ internal sealed class Move : IAsyncDisposable
     private const string SuperDigest = "DigestAuthenticationProvider.superDigest=" + ZooKeeperEnsemble.SuperDigest;
 
     /// <summary>The time in ms for a command and its repetitions while servers are killed, or have just been.</summary>
-    private const int Patience = 180_000;
+    private const int StepTimeout = 180_000;
 
     private readonly TemporaryDirectory _directory;
     private readonly PortForward[] _firewall;
@@ -64,14 +64,14 @@ internal sealed class Move : IAsyncDisposable
             await RunAsync(args, interruption.Token);
         }
 
-        return await GkAsync(IsDisturbed ? Patience : 0, args);
+        return await GkAsync(IsDisturbed ? StepTimeout : 0, args);
     }
 
-    private async Task<string> GkAsync(int patience, string[] args)
+    private async Task<string> GkAsync(int timeout, string[] args)
     {
         var (code, output, error) = (0, string.Empty, string.Empty);
         await Eventually.Is(
-            async () => ((code, output, error) = await RunAsync(args)).Item1 == 0, () => $"gk {string.Join(' ', args)}: {code}\n{output}\n{error}\n{Ours.Output}\n{ZooKeeper.Log}", patience);
+            async () => ((code, output, error) = await RunAsync(args)).Item1 == 0, () => $"gk {string.Join(' ', args)}: {code}\n{output}\n{error}\n{Ours.Output}\n{ZooKeeper.Log}", timeout);
         return output;
     }
 
@@ -126,7 +126,7 @@ internal sealed class Move : IAsyncDisposable
             var data = Path.Combine(Ours.Directory, server.ToString(CultureInfo.InvariantCulture));
 
             // The killed server may still have the directory for a moment.
-            var report = JsonDocument.Parse(await GkAsync(Patience, ["migrate", "back", "--from", data, "--to", target, "-o", "json"])).RootElement;
+            var report = JsonDocument.Parse(await GkAsync(StepTimeout, ["migrate", "back", "--from", data, "--to", target, "-o", "json"])).RootElement;
             Assert.Empty(report.GetProperty("warnings").EnumerateArray());
             exports.Add((Convert.ToInt64(report.GetProperty("zxid").GetString(), 16), target));
         }

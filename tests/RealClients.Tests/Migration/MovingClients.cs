@@ -5,7 +5,7 @@ namespace GrainKeeper.RealClients.Tests.Migration;
 /// <summary>Clients of kazoo (kazoo/moving.py) that hold a lock, wait for it, and count writes while their ensemble is replaced.</summary>
 internal sealed class MovingClients : IDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(120);
+    private static readonly TimeSpan StepTimeout = TimeSpan.FromSeconds(120);
     private readonly ChildProcess _process;
     private int _next;
 
@@ -15,7 +15,7 @@ internal sealed class MovingClients : IDisposable
     public static async Task<MovingClients> StartAsync(string hosts)
     {
         var clients = new MovingClients(ChildProcess.Start("/usr/bin/python3", [Ensemble.FileOf("kazoo", "moving.py"), hosts]));
-        await clients._process.WaitForLineAsync(l => l == "ready", Patience);
+        await clients._process.WaitForLineAsync(l => l == "ready", StepTimeout);
         return clients;
     }
 
@@ -31,15 +31,15 @@ internal sealed class MovingClients : IDisposable
                 longest = Math.Max(longest, pause);
                 return written > first + 1;
             },
-            "further writes", (int)Patience.TotalMilliseconds, () => _process.Tail);
+            "further writes", (int)StepTimeout.TotalMilliseconds, () => _process.Tail);
         return longest;
     }
 
     /// <summary>Ends the writes, and checks that the clients have noticed nothing but a pause.</summary>
     public async Task CheckAsync()
     {
-        await _process.SayAsync("stop");
-        Assert.True(await _process.WaitForExitAsync(Patience) == 0, _process.Output);
+        await _process.WriteLineAsync("stop");
+        Assert.True(await _process.WaitForExitAsync(StepTimeout) == 0, _process.Output);
     }
 
     public void Dispose() => _process.Dispose();
@@ -47,8 +47,8 @@ internal sealed class MovingClients : IDisposable
     /// <summary>Asks for the number of writes, and the longest pause since the last question.</summary>
     private async Task<(int Written, int Pause)> AskAsync()
     {
-        await _process.SayAsync("report");
-        (var line, _next) = await _process.WaitForLineAsync(l => l.StartsWith("written ", StringComparison.Ordinal), Patience, _next);
+        await _process.WriteLineAsync("report");
+        (var line, _next) = await _process.WaitForLineAsync(l => l.StartsWith("written ", StringComparison.Ordinal), StepTimeout, _next);
         Assert.False(line.Contains("FAILED", StringComparison.Ordinal), line);
         var words = line.Split(' ');
         return (int.Parse(words[1], CultureInfo.InvariantCulture), int.Parse(words[4], CultureInfo.InvariantCulture));

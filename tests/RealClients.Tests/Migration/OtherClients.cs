@@ -3,7 +3,7 @@ namespace GrainKeeper.RealClients.Tests.Migration;
 /// <summary>Clients of Curator and Patroni that hold locks while their ensemble is replaced, and one that writes as fast as requested.</summary>
 internal sealed class OtherClients : IDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(120);
+    private static readonly TimeSpan StepTimeout = TimeSpan.FromSeconds(120);
     private readonly CuratorPrograms _programs = new();
     private ChildProcess? _curator;
     private ChildProcess? _load;
@@ -22,7 +22,7 @@ internal sealed class OtherClients : IDisposable
         {
             await clients._programs.InitializeAsync();
             clients._curator = clients._programs.Start("Moving", hosts);
-            await clients._curator.WaitForLineAsync(l => l == "ready", Patience);
+            await clients._curator.WaitForLineAsync(l => l == "ready", StepTimeout);
             clients._patroni = await PatroniCluster.StartAsync(hosts, retryTimeout);
             clients._load = nodes > 0 ? clients._programs.Start("Load", hosts, $"{nodes}", $"{writes}") : null;
             clients._before = await clients._patroni.ReadAsync();
@@ -38,8 +38,8 @@ internal sealed class OtherClients : IDisposable
     /// <summary>Checks that Curator has never lost its lock, and that Patroni has the same primary without a failover.</summary>
     public async Task CheckAsync()
     {
-        await _curator!.SayAsync("stop");
-        Assert.True(await _curator.WaitForExitAsync(Patience) == 0, _curator.Output);
+        await _curator!.WriteLineAsync("stop");
+        Assert.True(await _curator.WaitForExitAsync(StepTimeout) == 0, _curator.Output);
         var after = default((string? Primary, int, int));
         await Eventually.Is(async () => (after = await _patroni!.ReadAsync()).Primary is not null, "Patroni to answer");
         Assert.Equal(_before, after);

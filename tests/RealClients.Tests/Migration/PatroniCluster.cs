@@ -6,7 +6,7 @@ namespace GrainKeeper.RealClients.Tests.Migration;
 /// <summary>Two PostgreSQL servers with Debian's Patroni, whose primary holds a lock in the ensemble.</summary>
 internal sealed class PatroniCluster : IDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2);
+    private static readonly TimeSpan StepTimeout = TimeSpan.FromMinutes(2);
     private readonly HttpClient _http = new();
     private readonly int[] _restPorts = LoopbackPorts.Take(2);
     private readonly int[] _sqlPorts = LoopbackPorts.Take(2);
@@ -38,7 +38,7 @@ internal sealed class PatroniCluster : IDisposable
 
                 string[] command = [.. user, "patroni", file];
                 cluster._members.Add(ChildProcess.Start(command[0], command[1..]));
-                await Eventually.Is(async () => (await cluster.ReadAsync()).Running > member, () => cluster._members[^1].Tail, (int)Patience.TotalMilliseconds);
+                await Eventually.Is(async () => (await cluster.ReadAsync()).Running > member, () => cluster._members[^1].Tail, (int)StepTimeout.TotalMilliseconds);
             }
 
             return cluster;

@@ -10,7 +10,7 @@ namespace GrainKeeper.Simulation.Channels;
 public sealed class ChannelNetwork(World world, SimRandom random)
 {
     private const long interval = 100 * EventLoop.Millisecond;
-    private const long mostLate = 2 * EventLoop.Second;
+    private const long maxDelay = 2 * EventLoop.Second;
 
     private readonly Wire?[,] _wires = new Wire?[world.Profile.Servers, world.Profile.Servers];
 
@@ -80,7 +80,7 @@ public sealed class ChannelNetwork(World world, SimRandom random)
         if (world.Network.HasMessageFaults && random.Chance(world.Profile.Chaos))
         {
             // The first bytes are delayed.
-            wire.Stall(random.Below(2), random.Between(0, mostLate));
+            wire.Stall(random.Below(2), random.Between(0, maxDelay));
         }
 
         from.Deliver(wire.Ends[0].Start);
@@ -105,11 +105,11 @@ public sealed class ChannelNetwork(World world, SimRandom random)
             case 2 or 3:
                 // One end closes and replaces the connection, while the other still has to read bytes that were sent before.
                 var side = random.Below(2);
-                wire.Stall(1 - side, random.Between(0, mostLate));
+                wire.Stall(1 - side, random.Between(0, maxDelay));
                 world.Servers[side == 0 ? dialler : called].Deliver(() => wire.Ends[side].End(silently: false));
                 break;
             default:
-                wire.Stall(random.Below(2), random.Between(0, mostLate));
+                wire.Stall(random.Below(2), random.Between(0, maxDelay));
                 break;
         }
     }

@@ -10,7 +10,7 @@ public sealed class ServerChannels
 {
     private const string otherTree = "other";
     private const int largest = 40_000;
-    private const long mostPause = 600 * EventLoop.Millisecond;
+    private const long maxPause = 600 * EventLoop.Millisecond;
 
     private readonly SortedDictionary<ServerId, PeerChannel> _peers = [];
     private readonly List<WireEnd> _ends = [];
@@ -31,7 +31,7 @@ public sealed class ServerChannels
         }
 
         Open(new ChannelUser(otherTree, (_, _) => { }, _ => { }));
-        _loop.After(mostPause, () => server.Deliver(SendOther));
+        _loop.After(maxPause, () => server.Deliver(SendOther));
     }
 
     /// <summary>Opens streams to all peers.</summary>
@@ -97,6 +97,6 @@ public sealed class ServerChannels
             peer.Flush();
         }
 
-        _loop.After(_random.Between(0, mostPause), () => _server.Deliver(SendOther));
+        _loop.After(_random.Between(0, maxPause), () => _server.Deliver(SendOther));
     }
 }

@@ -108,7 +108,7 @@ public sealed class Wire
             direction.Bytes -= next.Bytes?.Length ?? 0;
             if (next.Bytes is null)
             {
-                Ends[end].HearEnd();
+                Ends[end].ReceiveEnd();
                 return;
             }
 

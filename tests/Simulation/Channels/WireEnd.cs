@@ -14,16 +14,16 @@ public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel p
     private const byte active = 1;
     private const byte ping = 2;
     private const int lengthBytes = 2;
-    private const int mostAtOnce = 4_096;
+    private const int maxBatch = 4_096;
     private const long pingInterval = EventLoop.Second;
     private const long silenceLimit = 3 * EventLoop.Second;
 
-    private readonly ArrayBufferWriter<byte> _output = new(mostAtOnce);
+    private readonly ArrayBufferWriter<byte> _output = new(maxBatch);
     private readonly List<StreamEvent> _arrived = [];
-    private long _heardAt = loop.Now;
+    private long _receivedAt = loop.Now;
     private byte[] _unread = [];
-    private bool _hasSaid;
-    private bool _hasHeard;
+    private bool _hasSent;
+    private bool _hasReceived;
 
     /// <summary>The incarnation of the peer's process.</summary>
     public int Generation => generation;
@@ -34,8 +34,8 @@ public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel p
     /// <summary>Sends the greeting.</summary>
     public void Start()
     {
-        Say(active);
-        _hasSaid = true;
+        SendControl(active);
+        _hasSent = true;
         Agree();
         Ping();
     }
@@ -43,7 +43,7 @@ public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel p
     /// <summary>Sends queued data, as far as the network accepts it.</summary>
     public void Flush()
     {
-        while (!HasEnded && wire.HasRoom(side) && peer.Write(this, _output, mostAtOnce) > 0)
+        while (!HasEnded && wire.HasRoom(side) && peer.Write(this, _output, maxBatch) > 0)
         {
             wire.Write(side, _output.WrittenSpan);
             _output.ResetWrittenCount();
@@ -64,13 +64,13 @@ public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel p
     {
         if (!HasEnded)
         {
-            _heardAt = loop.Now;
+            _receivedAt = loop.Now;
             Read(_unread.Length == 0 ? bytes : [.. _unread, .. bytes]);
         }
     });
 
     /// <summary>Called when the connection has ended.</summary>
-    public void HearEnd() => server.Deliver(() => End(silently: true));
+    public void ReceiveEnd() => server.Deliver(() => End(silently: true));
 
     /// <summary>Closes this end.</summary>
     public void End(bool silently)
@@ -108,7 +108,7 @@ public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel p
         switch (type)
         {
             case active:
-                _hasHeard = true;
+                _hasReceived = true;
                 Agree();
                 break;
             case ping:
@@ -121,7 +121,7 @@ public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel p
 
     private void Agree()
     {
-        if (_hasSaid && _hasHeard)
+        if (_hasSent && _hasReceived)
         {
             peer.Ready(this);
         }
@@ -134,15 +134,15 @@ public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel p
             return;
         }
 
-        if (loop.Now - _heardAt > silenceLimit)
+        if (loop.Now - _receivedAt > silenceLimit)
         {
             End(silently: false);
             return;
         }
 
-        Say(ping);
+        SendControl(ping);
         loop.After(pingInterval, () => server.Deliver(Ping));
     }
 
-    private void Say(byte type) => wire.Write(side, [0, 1, type]);
+    private void SendControl(byte type) => wire.Write(side, [0, 1, type]);
 }

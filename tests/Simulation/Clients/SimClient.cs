@@ -29,7 +29,7 @@ public sealed partial class SimClient
     private int _nextServer;
     private int _xid;
     private int _write;
-    private long _lastHeard;
+    private long _lastReceived;
     private long _lastFrame;
     private long _lastSent;
 
@@ -191,7 +191,7 @@ public sealed partial class SimClient
             return;
         }
 
-        _lastHeard = Loop.Now;
+        _lastReceived = Loop.Now;
         var rest = bytes.Span;
         while (rest.Length > 0 && connection == _connection)
         {
@@ -245,7 +245,7 @@ public sealed partial class SimClient
 
         var connection = new ClientConnection(_world.NextConnection(), this, server, Loop, _random);
         _connection = connection;
-        _lastHeard = _lastSent = Loop.Now;
+        _lastReceived = _lastSent = Loop.Now;
         _world.Trace.Write(Name, $"connects to {server.Id} as connection {connection.Id}, session {Session:x}, seen {LastSeen}");
         connection.Open();
         connection.Send([Frames.Connect(LastSeen, _askedTimeout, Session, _password)]);
@@ -324,7 +324,7 @@ public sealed partial class SimClient
         }
 
         var timeout = (Timeout > 0 ? Timeout : _askedTimeout) * EventLoop.Millisecond;
-        if (Loop.Now - _lastHeard > timeout * 2 / 3)
+        if (Loop.Now - _lastReceived > timeout * 2 / 3)
         {
             Drop("silent for too long", close: true);
             Reconnect();

@@ -22,7 +22,7 @@ public sealed class CommitOrderChecker(
     private readonly Dictionary<(long Session, int Xid), ModelResult> _results = [];
     private readonly Dictionary<Epoch, long> _established = [];
     private readonly Dictionary<(Epoch Epoch, long Session), long> _lastSign = [];
-    private readonly Dictionary<long, int> _leastTimeout = [];
+    private readonly Dictionary<long, int> _minTimeout = [];
     private readonly HashSet<long> _closing = [];
     private readonly Dictionary<long, int> _lastXid = [];
     private readonly Dictionary<long, int> _lastNumbered = [];
@@ -47,7 +47,7 @@ public sealed class CommitOrderChecker(
         if (header.Type == OpCode.CreateSession && reader.MoveNext(out var operation))
         {
             // If the session has had several timeouts, a replaced leader may only know an earlier one, or one that was never committed.
-            _leastTimeout[header.SessionId] = Math.Min(operation.Timeout, _leastTimeout.GetValueOrDefault(header.SessionId, int.MaxValue));
+            _minTimeout[header.SessionId] = Math.Min(operation.Timeout, _minTimeout.GetValueOrDefault(header.SessionId, int.MaxValue));
         }
 
         if (header.Type == OpCode.CloseSession && registry.Find(header.SessionId, header.Cxid) is null
@@ -55,7 +55,7 @@ public sealed class CommitOrderChecker(
         {
             var sign = _lastSign.GetValueOrDefault((txn.Zxid.Epoch, header.SessionId), _established[txn.Zxid.Epoch]);
             var silence = (loop.Now - sign) / 1000;
-            var timeout = Math.Min(_leastTimeout.GetValueOrDefault(header.SessionId, session.Timeout), session.Timeout);
+            var timeout = Math.Min(_minTimeout.GetValueOrDefault(header.SessionId, session.Timeout), session.Timeout);
             if (silence < timeout * 99L / 100 - 20)
             {
                 throw new PropertyViolatedException(

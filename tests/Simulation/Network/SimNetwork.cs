@@ -122,13 +122,13 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
         }
 
         networkLink.IsLossReported = true;
-        var tellReceiver = random.Chance(0.5);
+        var notifyReceiver = random.Chance(0.5);
         Loop.After(delay, () =>
         {
             networkLink.IsLossReported = false;
-            trace.Write("net", $"link {from.Id} → {to.Id} lost messages: notified {(tellReceiver ? "both" : "the sender")}");
+            trace.Write("net", $"link {from.Id} → {to.Id} lost messages: notified {(notifyReceiver ? "both" : "the sender")}");
             from.PeerLost(to.Id);
-            if (tellReceiver)
+            if (notifyReceiver)
             {
                 to.PeerLost(from.Id);
             }

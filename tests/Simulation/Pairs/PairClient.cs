@@ -171,7 +171,7 @@ public sealed class PairLocker(int number, int tree, PairSimulation world, SimRa
     public int Acquired { get; private set; }
 
     /// <summary>Whether it believes to hold the lock. A client no longer does when it has heard nothing for two thirds of its session's timeout.</summary>
-    public bool BelievesToHold => _isHeld && World.Loop.Now - HeardAt < Timeout * 2 / 3 * EventLoop.Millisecond;
+    public bool BelievesToHold => _isHeld && World.Loop.Now - LastReceivedAt < Timeout * 2 / 3 * EventLoop.Millisecond;
 
     /// <inheritdoc/>
     protected override ClientRequest? Next()

@@ -324,7 +324,7 @@ public sealed class PairServer : VirtualServer
     }
 
     /// <inheritdoc/>
-    protected override void HandleTransactionLogEvent(TransactionLogEvent transactionLogEvent) => _world.Transfers.Hear(this, transactionLogEvent);
+    protected override void HandleTransactionLogEvent(TransactionLogEvent transactionLogEvent) => _world.Transfers.OnLogEvent(this, transactionLogEvent);
 
     /// <inheritdoc/>
     protected override void WriteSnapshot(ReplicaEffect.SnapshotChunk chunk)

@@ -15,7 +15,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     /// <summary>The session's timeout in ms.</summary>
     protected const int Timeout = 15_000;
 
-    private const long Patience = 5 * EventLoop.Second;
+    private const long RequestTimeout = 5 * EventLoop.Second;
 
     /// <summary>A session that was heard so recently cannot have expired, whatever failed.</summary>
     private const long SafeTime = 7 * EventLoop.Second;
@@ -34,7 +34,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     public bool IsWorking { get; set; } = true;
 
     /// <summary>Virtual time of the last message in an open session.</summary>
-    public long HeardAt { get; private set; }
+    public long LastReceivedAt { get; private set; }
 
     /// <summary>The simulation.</summary>
     protected PairSimulation World => world;
@@ -49,7 +49,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     protected PairServer? ConnectedTo => _connection?.Server;
 
     /// <summary>Describes its state, for a failure.</summary>
-    public string Describe() => $"session 0x{_session:x}, {(_connection is null ? "not connected" : $"{(_connection.IsOpen ? "connected" : "connecting")} to {_connection.Server.Name}")}, has seen {LastSeen}, awaits {(_pending is null ? "nothing" : _pending.Type)}, heard {(world.Loop.Now - HeardAt) / EventLoop.Millisecond} ms ago";
+    public string Describe() => $"session 0x{_session:x}, {(_connection is null ? "not connected" : $"{(_connection.IsOpen ? "connected" : "connecting")} to {_connection.Server.Name}")}, has seen {LastSeen}, awaits {(_pending is null ? "nothing" : _pending.Type)}, heard {(world.Loop.Now - LastReceivedAt) / EventLoop.Millisecond} ms ago";
 
     /// <summary>Starts to connect, and continues to do so.</summary>
     public void Start()
@@ -65,10 +65,10 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
                 server.Take(connection.Id, [Frames.Connect(LastSeen, Timeout, _session, _password)]);
             });
         }
-        else if (world.Loop.Now - Math.Max(_triedAt, HeardAt) > Patience)
+        else if (world.Loop.Now - Math.Max(_triedAt, LastReceivedAt) > RequestTimeout)
         {
             var closing = _connection;
-            Tell("gives up");
+            Trace("gives up");
             Lose();
             closing.Server.Deliver(() => closing.Server.Close(closing.Id));
         }
@@ -159,7 +159,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
             return;
         }
 
-        HeardAt = world.Loop.Now;
+        LastReceivedAt = world.Loop.Now;
         var header = ReplyHeader.Read(ref reader);
         LastSeen = header.Zxid > LastSeen.Value ? new Zxid(header.Zxid) : LastSeen;
         if (header.Xid == Frames.NotificationXid)
@@ -171,7 +171,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
             _pending = null;
             if (header.Error != ErrorCode.Ok)
             {
-                Tell($"gets {header.Error} for {request.Type} {request.Path}");
+                Trace($"gets {header.Error} for {request.Type} {request.Path}");
             }
 
             Answered(request, header, ref reader);
@@ -192,9 +192,9 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
         if (_session == 0)
         {
             world.Trace.Write("client", $"session 0x{before:x} has expired at {connection.Server.Name}");
-            if (world.Loop.Now - HeardAt < SafeTime && world.PromotedAt < HeardAt && world.Loop.Now > world.SplitUntil)
+            if (world.Loop.Now - LastReceivedAt < SafeTime && world.PromotedAt < LastReceivedAt && world.Loop.Now > world.SplitUntil)
             {
-                throw new PropertyViolatedException("sessions survive", $"session 0x{before:x} has expired at {connection.Server.Name} {(world.Loop.Now - HeardAt) / EventLoop.Millisecond} ms after its client's last contact");
+                throw new PropertyViolatedException("sessions survive", $"session 0x{before:x} has expired at {connection.Server.Name} {(world.Loop.Now - LastReceivedAt) / EventLoop.Millisecond} ms after its client's last contact");
             }
 
             // Another session begins without a history, as in ZooKeeper's clients.
@@ -203,14 +203,14 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
             return;
         }
 
-        HeardAt = world.Loop.Now;
+        LastReceivedAt = world.Loop.Now;
         _xid = 0;
-        Tell("has connected");
+        Trace("has connected");
         Opened(isNew: _session != before);
         Continue(0);
     }
 
-    private void Tell(string what)
+    private void Trace(string what)
     {
         if (world.Trace.On)
         {
@@ -236,7 +236,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
         {
             if (client._connection == this)
             {
-                client.Tell($"is closed by {server.Name}: {reason}");
+                client.Trace($"is closed by {server.Name}: {reason}");
                 client.Lose();
             }
         });

@@ -202,9 +202,9 @@ public sealed class PairSimulation
     {
         foreach (var other in _lockers.Where(l => l != holder && l.Tree == holder.Tree && l.BelievesToHold))
         {
-            if (Loop.Now > SplitUntil && PromotedAt < other.HeardAt && PromotedAt < holder.HeardAt)
+            if (Loop.Now > SplitUntil && PromotedAt < other.LastReceivedAt && PromotedAt < holder.LastReceivedAt)
             {
-                throw new PropertyViolatedException("one client holds a lock", $"two clients believe to hold that of tree {holder.Tree}; one was heard {(Loop.Now - other.HeardAt) / EventLoop.Millisecond} ms ago");
+                throw new PropertyViolatedException("one client holds a lock", $"two clients believe to hold that of tree {holder.Tree}; one was heard {(Loop.Now - other.LastReceivedAt) / EventLoop.Millisecond} ms ago");
             }
         }
     }
@@ -296,7 +296,7 @@ public sealed class PairSimulation
         var (active, standby) = (LeaderOf(Ensembles[0]), LeaderOf(Ensembles[1]));
         standby.Command(new StandbyCommand.SetRecord(record with { NeedsCopy = true }), problem => Expect(problem, "the standby follows"));
         active.Command(new StandbyCommand.SetRecord(record with { IsSecond = false }), problem => Expect(problem, "the pair begins"));
-        TellTrees();
+        UpdateRootTrees();
 
         static PairServer LeaderOf(PairEnsemble ensemble) => ensemble.Leader ?? throw new PropertyViolatedException("progress", $"{ensemble.Name} has no leader");
 
@@ -310,7 +310,7 @@ public sealed class PairSimulation
     }
 
     /// <summary>Informs the leaders of the root tree about the other one, as the servers do.</summary>
-    private void TellTrees()
+    private void UpdateRootTrees()
     {
         for (var i = 0; i < Ensembles.Count; i++)
         {
@@ -322,7 +322,7 @@ public sealed class PairSimulation
             }
         }
 
-        Loop.After(200 * EventLoop.Millisecond, TellTrees);
+        Loop.After(200 * EventLoop.Millisecond, UpdateRootTrees);
     }
 
     private static void Reopen(PairServer? root, PairServer leader, long number) => root?.Command(new StandbyCommand.ConfirmFailed(number), problem =>

@@ -44,9 +44,9 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     public int Committed { get; private set; }
 
     /// <summary>Handles an event of a replica.</summary>
-    public void Hear(PairServer server, TransactionLogEvent news)
+    public void OnLogEvent(PairServer server, TransactionLogEvent logEvent)
     {
-        switch (news)
+        switch (logEvent)
         {
             case TransactionLogEvent.LeadershipStarted started:
                 _leading[server] = started.Epoch;
@@ -55,10 +55,10 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
                 _leading.Remove(server);
                 break;
             case TransactionLogEvent.RequestCompleted completed:
-                Answered(completed.Ticket, news);
+                Answered(completed.Ticket, logEvent);
                 break;
             case TransactionLogEvent.Prepared prepared:
-                Answered(prepared.Ticket, news);
+                Answered(prepared.Ticket, logEvent);
                 break;
             default:
                 break;
@@ -221,11 +221,11 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         }
     }
 
-    private void Answered(long ticket, TransactionLogEvent news)
+    private void Answered(long ticket, TransactionLogEvent logEvent)
     {
         if (_asked.Remove(ticket, out var answered))
         {
-            answered(news);
+            answered(logEvent);
         }
     }
 }

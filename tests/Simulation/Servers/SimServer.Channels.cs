@@ -38,9 +38,9 @@ public sealed partial class SimServer
 
     private void OpenStreams()
     {
-        var tell = ForThisCore();
+        var report = ForThisCore();
         Channels?.Open(new ChannelUser(
-            tree, (from, message) => tell(new ZabInput.MessageReceived(from, ZabEnvelopeCodec.Decode(message))), peer => tell(new ZabInput.PeerLost(peer))));
+            tree, (from, message) => report(new ZabInput.MessageReceived(from, ZabEnvelopeCodec.Decode(message))), peer => report(new ZabInput.PeerLost(peer))));
     }
 
     private void CloseStreams()

@@ -106,10 +106,10 @@ public sealed partial class SimTransactionHost
         }
     }
 
-    private void Later(int most, Action<Epoch> then)
+    private void Later(int max, Action<Epoch> then)
     {
         var incarnation = _incarnation;
-        world.Loop.After(random.Between(0, most) * EventLoop.Millisecond, () =>
+        world.Loop.After(random.Between(0, max) * EventLoop.Millisecond, () =>
         {
             if (incarnation == _incarnation && _leading is { } epoch)
             {

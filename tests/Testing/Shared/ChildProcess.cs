@@ -5,7 +5,7 @@ namespace GrainKeeper.Testing.Shared;
 /// <summary>A process that a test starts, with all of its output. It ends with the test.</summary>
 public sealed class ChildProcess : IDisposable
 {
-    private const int MostLines = 20_000;
+    private const int MaxLines = 20_000;
     private const int TailLines = 25;
     private static readonly TimeSpan RunTimeout = TimeSpan.FromMinutes(3);
     private static readonly TimeSpan KillTimeout = TimeSpan.FromSeconds(60);
@@ -96,7 +96,7 @@ public sealed class ChildProcess : IDisposable
     }
 
     /// <summary>Writes a line to its standard input.</summary>
-    public async Task SayAsync(string line)
+    public async Task WriteLineAsync(string line)
     {
         await _process.StandardInput.WriteLineAsync(line);
         await _process.StandardInput.FlushAsync();
@@ -202,13 +202,13 @@ public sealed class ChildProcess : IDisposable
 
     private void Listen()
     {
-        _process.OutputDataReceived += (_, line) => Hear(line.Data);
-        _process.ErrorDataReceived += (_, line) => Hear(line.Data);
+        _process.OutputDataReceived += (_, line) => OnOutput(line.Data);
+        _process.ErrorDataReceived += (_, line) => OnOutput(line.Data);
         _process.BeginOutputReadLine();
         _process.BeginErrorReadLine();
     }
 
-    private void Hear(string? line)
+    private void OnOutput(string? line)
     {
         if (line is null)
         {
@@ -233,10 +233,10 @@ public sealed class ChildProcess : IDisposable
     {
         lock (_lines)
         {
-            if (_lines.Count == 2 * MostLines)
+            if (_lines.Count == 2 * MaxLines)
             {
-                _lines.RemoveRange(0, MostLines);
-                _dropped += MostLines;
+                _lines.RemoveRange(0, MaxLines);
+                _dropped += MaxLines;
             }
 
             _lines.Add(line);

@@ -116,7 +116,7 @@ public sealed class SubmissionValidatorTests
     [InlineData("ignored as Aborted: Vote No (x)", "ignored as Aborted: Vote No")]
     [InlineData("forces abort (by hand)", "forces abort (by hand)")]
     [InlineData("forces prepared (redo 1 bytes, undo 1 bytes)", "forces prepared (redo 1 bytes, undo 1 bytes)")]
-    public void Timeline_for_other_users_omits_reasons_of_No_votes_and_aborts(string line, string told) => Assert.Equal(told, TransactionTimelineStore.WithoutReasons(line));
+    public void Timeline_for_other_users_omits_reasons_of_No_votes_and_aborts(string line, string expected) => Assert.Equal(expected, TransactionTimelineStore.WithoutReasons(line));
 
     private static SubmissionValidator Reader()
     {

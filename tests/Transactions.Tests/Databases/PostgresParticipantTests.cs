@@ -164,8 +164,8 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         await rig.WaitUntilClaimedAsync();
         var epoch = rig.Database.Leadership!.Epoch;
         Assert.True(epoch > 1);
-        var (orphan, own, unknownSender, other) = ($"{rig.Database.Prefix}{epoch - 1}:home:1:7", $"{rig.Database.Prefix}{epoch}:home:1:8", $"gk:other{rig.Identity}:1:home:1:7", $"theirs {rig.Identity}");
-        foreach (var gid in new[] { orphan, own, unknownSender, other })
+        var (orphan, own, ofOtherEnsemble, other) = ($"{rig.Database.Prefix}{epoch - 1}:home:1:7", $"{rig.Database.Prefix}{epoch}:home:1:8", $"gk:other{rig.Identity}:1:home:1:7", $"theirs {rig.Identity}");
+        foreach (var gid in new[] { orphan, own, ofOtherEnsemble, other })
         {
             await PrepareByHandAsync(gid);
         }
@@ -174,7 +174,7 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         await Eventually.Is(() => rig.Database.Leadership!.Prepared.Count > 0, () => "nothing is reported");
         var listed = Assert.Single(rig.Database.Leadership!.Prepared);
         Assert.Equal((own, "home:1:8", "not in the log"), (listed.Mark.Gid, listed.Mark.Id.ToString(), listed.State));
-        foreach (var gid in new[] { own, unknownSender, other })
+        foreach (var gid in new[] { own, ofOtherEnsemble, other })
         {
             Assert.True(await IsPreparedAsync(gid), gid);
             await server.RunAsync($"ROLLBACK PREPARED '{gid}'");

@@ -65,8 +65,8 @@ public sealed class PostgresStepTests(PostgresServer server, ITestOutputHelper o
                 }
             };
             var id = await rig.Rig.AllotAsync();
-            var reported = rig.Rig.Home.Submissions.SubmitAsync(id, rig.Transfer(protocol, amount), 20_000);
-            var calm = CalmAsync(rig, reported);
+            var pendingOutcome = rig.Rig.Home.Submissions.SubmitAsync(id, rig.Transfer(protocol, amount), 20_000);
+            var calm = CalmAsync(rig, pendingOutcome);
             var isReached = await Task.WhenAny(reached.Task, calm) == reached.Task;
             if (isReached)
             {
@@ -129,8 +129,8 @@ public sealed class PostgresStepTests(PostgresServer server, ITestOutputHelper o
             }
         };
         var id = await rig.Rig.AllotAsync();
-        var reported = rig.Rig.Home.Submissions.SubmitAsync(id, rig.Transfer(protocol, 70), 20_000);
-        await Task.WhenAny(dead.Task, CalmAsync(rig, reported));
+        var pendingOutcome = rig.Rig.Home.Submissions.SubmitAsync(id, rig.Transfer(protocol, 70), 20_000);
+        await Task.WhenAny(dead.Task, CalmAsync(rig, pendingOutcome));
         lock (gate)
         {
             // No further crashes from here on.
@@ -152,9 +152,9 @@ public sealed class PostgresStepTests(PostgresServer server, ITestOutputHelper o
         return dead.Task.IsCompleted;
     }
 
-    private static async Task CalmAsync(PostgresTransactionHarness rig, Task reported)
+    private static async Task CalmAsync(PostgresTransactionHarness rig, Task pendingOutcome)
     {
-        await reported;
+        await pendingOutcome;
         await rig.Rig.WaitUntilIdleAsync();
     }
 }

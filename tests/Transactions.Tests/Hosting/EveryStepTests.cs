@@ -70,8 +70,8 @@ public sealed class EveryStepTests(ITestOutputHelper output)
         };
         var id = await rig.AllotAsync();
         var request = TransactionHostHarness.Request(protocol, ("a", -30), ("b", 10), ("c", 20));
-        var reported = rig.Home.Submissions.SubmitAsync(id, request, 20_000);
-        await await Task.WhenAny(dead.Task, WaitForLastStepAsync(rig, protocol, reported, dead.Task));
+        var pendingOutcome = rig.Home.Submissions.SubmitAsync(id, request, 20_000);
+        await await Task.WhenAny(dead.Task, WaitForLastStepAsync(rig, protocol, pendingOutcome, dead.Task));
         lock (gate)
         {
             // No further crashes from here on.
@@ -92,17 +92,17 @@ public sealed class EveryStepTests(ITestOutputHelper output)
         var expected = answer.Status == TransactionStatus.Committed ? new[] { 70, 110, 120 } : [100, 100, 100];
         var balances = TransactionHostHarness.Accounts.Select(a => rig.Account(a).Balance).ToArray();
         Assert.True(expected.SequenceEqual(balances), $"step {step}, {answer.Status}: {string.Join(',', balances)}\n{await rig.DescribeAsync()}");
-        if (reported.IsCompletedSuccessfully && reported.Result.Status is TransactionStatus.Committed or TransactionStatus.Aborted)
+        if (pendingOutcome.IsCompletedSuccessfully && pendingOutcome.Result.Status is TransactionStatus.Committed or TransactionStatus.Aborted)
         {
-            Assert.Equal(answer.Status, (await reported).Status);
+            Assert.Equal(answer.Status, (await pendingOutcome).Status);
         }
 
         return dead.Task.IsCompleted;
     }
 
-    private static async Task WaitForLastStepAsync(TransactionHostHarness rig, CommitProtocol protocol, Task reported, Task crashed)
+    private static async Task WaitForLastStepAsync(TransactionHostHarness rig, CommitProtocol protocol, Task pendingOutcome, Task crashed)
     {
-        await reported;
+        await pendingOutcome;
         await rig.WaitUntilIdleAsync();
         if (protocol == CommitProtocol.PaxosCommit)
         {

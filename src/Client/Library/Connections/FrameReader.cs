@@ -7,13 +7,13 @@ namespace GrainKeeper.Client.Connections;
 /// <summary>Splits the bytes of a stream into frames, and returns all complete frames at once. Supports one reader at a time.</summary>
 internal sealed class FrameReader(Stream stream)
 {
-    private const int SmallestBuffer = 4 * 1024;
-    private const int LargestRead = 64 * 1024;
+    private const int MinBufferSize = 4 * 1024;
+    private const int MaxReadSize = 64 * 1024;
 
     /// <summary>The largest valid frame length. No server sends more in one frame, so a larger length means that the peer does not send frames.</summary>
-    private const int LargestFrame = 1 << 30;
+    private const int MaxFrameSize = 1 << 30;
 
-    private byte[] _buffer = new byte[SmallestBuffer];
+    private byte[] _buffer = new byte[MinBufferSize];
     private int _start;
     private int _end;
     private string? _closing;
@@ -81,7 +81,7 @@ internal sealed class FrameReader(Stream stream)
         }
 
         var length = BinaryPrimitives.ReadInt32BigEndian(bytes);
-        return length is >= 0 and <= LargestFrame ? length : throw new ServerConnectionException($"the peer sent a frame of {length} bytes: it is not a GrainKeeper server");
+        return length is >= 0 and <= MaxFrameSize ? length : throw new ServerConnectionException($"the peer sent a frame of {length} bytes: it is not a GrainKeeper server");
     }
 
     /// <summary>Ensures space behind the buffered bytes for the rest of a partial frame, but never much more than has already been received.</summary>
@@ -92,7 +92,7 @@ internal sealed class FrameReader(Stream stream)
         if (left == 0)
         {
             // Releases the memory that a large answer needed. If a read filled the buffer, more data was waiting, so the buffer grows.
-            size = size > LargestRead ? LargestRead : _end == size ? Math.Min(4 * size, LargestRead) : size;
+            size = size > MaxReadSize ? MaxReadSize : _end == size ? Math.Min(4 * size, MaxReadSize) : size;
         }
         else if (left > size / 2)
         {

@@ -10,8 +10,8 @@ namespace GrainKeeper.Client.Recipes;
 /// </summary>
 internal sealed class Contender
 {
-    private static readonly TimeSpan ShortestPause = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(2);
     private readonly GrainKeeperClient _client;
     private readonly string _parent;
     private int _left;
@@ -237,7 +237,7 @@ internal sealed class Contender
 
     private static async Task LeaveWhenFoundAsync(GrainKeeperClient client, string parent, string id)
     {
-        for (var pause = ShortestPause; !client.IsSessionEnded; pause = Longer(pause))
+        for (var pause = MinRetryDelay; !client.IsSessionEnded; pause = Longer(pause))
         {
             await Task.Delay(pause, client.Time).ConfigureAwait(false);
             try
@@ -257,7 +257,7 @@ internal sealed class Contender
         }
     }
 
-    private static TimeSpan Longer(TimeSpan pause) => pause * 2 < LongestPause ? pause * 2 : LongestPause;
+    private static TimeSpan Longer(TimeSpan pause) => pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay;
 
     private static async Task LeaveWhenEnteredAsync(Task<Contender> entering)
     {
@@ -304,7 +304,7 @@ internal sealed class Contender
 
     private async Task DeleteInBackgroundAsync()
     {
-        var pause = ShortestPause;
+        var pause = MinRetryDelay;
         do
         {
             await Task.Delay(pause, _client.Time).ConfigureAwait(false);

@@ -38,8 +38,8 @@ public sealed class DistributedLock(GrainKeeperClient client, string path)
     /// <returns>Null if the lock was not acquired in time.</returns>
     public async Task<Holding?> TryAcquireAsync(TimeSpan timeout, ReadOnlyMemory<byte> data = default, CancellationToken cancellationToken = default)
     {
-        var least = TimeSpan.FromMilliseconds(200);
-        using var limit = new CancellationTokenSource(timeout > least ? timeout : least, client.Time);
+        var min = TimeSpan.FromMilliseconds(200);
+        using var limit = new CancellationTokenSource(timeout > min ? timeout : min, client.Time);
         using var either = CancellationTokenSource.CreateLinkedTokenSource(limit.Token, cancellationToken);
         try
         {

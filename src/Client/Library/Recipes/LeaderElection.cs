@@ -63,7 +63,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     /// <summary>Returns the name of the current leader.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <returns>Null while no candidate exists.</returns>
-    public async Task<ReadOnlyMemory<byte>?> GetLeaderAsync(CancellationToken cancellationToken = default) => (await LookAsync(null, cancellationToken).ConfigureAwait(false))?.Data;
+    public async Task<ReadOnlyMemory<byte>?> GetLeaderAsync(CancellationToken cancellationToken = default) => (await ReadLeaderAsync(null, cancellationToken).ConfigureAwait(false))?.Data;
 
     /// <summary>Returns the leader's name now and after each change; null while no candidate exists. Changes in quick succession may be reported as one.</summary>
     /// <param name="cancellationToken">Ends the stream.</param>
@@ -74,7 +74,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
         var reported = long.MinValue;
         while (true)
         {
-            var leader = await LookAsync(() => changes.Writer.TryWrite(true), cancellationToken).ConfigureAwait(false);
+            var leader = await ReadLeaderAsync(() => changes.Writer.TryWrite(true), cancellationToken).ConfigureAwait(false);
             var token = leader?.Stat.Czxid ?? 0;
             if (token != reported)
             {
@@ -86,7 +86,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
         }
     }
 
-    private async Task<NodeData?> LookAsync(Action? changed, CancellationToken cancellationToken)
+    private async Task<NodeData?> ReadLeaderAsync(Action? changed, CancellationToken cancellationToken)
     {
         Action<WatchEvent>? watch = changed is null ? null : _ => changed();
         while (true)

@@ -88,10 +88,10 @@ internal static class RequestBodies
         return body.WrittenMemory;
     }
 
-    internal static ReadOnlyMemory<byte> History(byte[] path, bool recursive, long after, long upTo, int most)
+    internal static ReadOnlyMemory<byte> History(byte[] path, bool recursive, long after, long upTo, int max)
     {
         var body = new ArrayBufferWriter<byte>(32 + path.Length);
-        new HistoryRequest(path, recursive, after, upTo, most).Write(new JuteWriter(body));
+        new HistoryRequest(path, recursive, after, upTo, max).Write(new JuteWriter(body));
         return body.WrittenMemory;
     }
 

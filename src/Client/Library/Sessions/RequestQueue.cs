@@ -9,7 +9,7 @@ namespace GrainKeeper.Client.Sessions;
 /// The queue of waiting requests and of requests in flight, which the server answers in the order in which they were sent. If the servers store the session's answers, the client resends all requests
 /// in flight after a lost connection, in the same order, writes under the same numbers. Safe for any thread.
 /// </summary>
-internal sealed class RequestQueue(int capacity, TimeSpan longestDelay, TimeProvider time)
+internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider time)
 {
     /// <summary>The size in bytes at which a batch is complete. Later requests go into the next one.</summary>
     private const int BatchBytes = 1024 * 1024;
@@ -337,7 +337,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan longestDelay, TimeProv
                 ErrorCode.Throttled, $"{capacity} requests of this client are waiting: await some of them, or raise MaxOutstanding", request.Path);
         }
 
-        if (_servedSince is { } since && _waiting.First is { Value: { IsCompleted: false } oldest } && time.GetElapsedTime(Math.Max(since, oldest.QueuedAt), request.QueuedAt) is var delay && delay >= longestDelay)
+        if (_servedSince is { } since && _waiting.First is { Value: { IsCompleted: false } oldest } && time.GetElapsedTime(Math.Max(since, oldest.QueuedAt), request.QueuedAt) is var delay && delay >= maxDelay)
         {
             throw GrainKeeperException.WithMessage(
                 ErrorCode.Throttled,

@@ -8,16 +8,16 @@ namespace GrainKeeper.Client.Sessions;
 /// <summary>Attaches a session to one server after another until one accepts it.</summary>
 internal sealed class SessionConnector(GrainKeeperClientOptions options, IServerDialer dialer, Random random)
 {
-    private static readonly TimeSpan ShortestPause = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>The time within which a refused connection fails. An overloaded server lets its clients wait longer.</summary>
-    private static readonly TimeSpan Refusal = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan RefusalThreshold = TimeSpan.FromMilliseconds(500);
 
     private readonly EndpointRotation _rotation = new(options.Servers.Servers, random);
     private readonly Dictionary<ServerEndpoint, string> _failures = [];
     private readonly HashSet<ServerEndpoint> _refusals = [];
-    private readonly HashSet<ServerEndpoint> _unknownSenders = [];
+    private readonly HashSet<ServerEndpoint> _foreignEndpoints = [];
     private readonly Lock _lock = new();
 
     /// <summary>Why the servers did not accept the session: for each server the result of its last attempt.</summary>
@@ -63,7 +63,7 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
         {
             lock (_lock)
             {
-                return _unknownSenders.Count == _rotation.Count;
+                return _foreignEndpoints.Count == _rotation.Count;
             }
         }
     }
@@ -77,7 +77,7 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
     /// <exception cref="UnknownSessionException">A server reports that the session has expired.</exception>
     internal async Task<SessionConnection> ConnectAsync(SessionCredentials session, long lastZxid, Func<bool> takesWithoutQuorum, Action attemptFailed, CancellationToken token)
     {
-        var pause = ShortestPause;
+        var pause = MinRetryDelay;
 
         // A server that hangs must not delay the attachment to another one for long: the first round has short timeouts, later rounds longer ones.
         var timeout = session.Id == 0 ? options.AttemptTimeout : options.AttemptTimeout / 4;
@@ -105,7 +105,7 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
             }
 
             await Task.Delay(pause * (0.5 + (random.NextDouble() / 2)), options.TimeProvider, token).ConfigureAwait(false);
-            pause = pause * 2 < LongestPause ? pause * 2 : LongestPause;
+            pause = pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay;
             timeout = timeout * 2 < options.AttemptTimeout ? timeout * 2 : options.AttemptTimeout;
         }
     }
@@ -139,8 +139,8 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
         }
         catch (Exception e) when (e is ServerConnectionException or FormatException)
         {
-            var isStranger = connection is null && e is ServerConnectionException { IsPermanent: true };
-            Failed(endpoint, e.Message, isStranger || (connection is null && options.TimeProvider.GetElapsedTime(begun) < Refusal), isStranger);
+            var isForeign = connection is null && e is ServerConnectionException { IsPermanent: true };
+            Failed(endpoint, e.Message, isForeign || (connection is null && options.TimeProvider.GetElapsedTime(begun) < RefusalThreshold), isForeign);
         }
         catch (Exception e) when (e is not (OperationCanceledException or UnknownSessionException))
         {
@@ -158,13 +158,13 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
         return null;
     }
 
-    private void Failed(ServerEndpoint endpoint, string reason, bool isRefusal = false, bool isStranger = false)
+    private void Failed(ServerEndpoint endpoint, string reason, bool isRefusal = false, bool isForeign = false)
     {
         lock (_lock)
         {
             _failures[endpoint] = reason;
             _ = isRefusal ? _refusals.Add(endpoint) : _refusals.Remove(endpoint);
-            _ = isStranger ? _unknownSenders.Add(endpoint) : _unknownSenders.Remove(endpoint);
+            _ = isForeign ? _foreignEndpoints.Add(endpoint) : _foreignEndpoints.Remove(endpoint);
         }
     }
 

@@ -11,7 +11,7 @@ namespace GrainKeeper.Client.Sessions;
 internal sealed class SessionLease(TimeProvider time) : IDisposable
 {
     /// <summary>The longest timer interval. Timers do not advance while the machine is suspended, so the lease checks the clock several times.</summary>
-    private static readonly TimeSpan LongestWait = TimeSpan.FromSeconds(0.5);
+    private static readonly TimeSpan MaxTimerInterval = TimeSpan.FromSeconds(0.5);
 
     private readonly Lock _lock = new();
     private CancellationTokenSource _current = new();
@@ -121,7 +121,7 @@ internal sealed class SessionLease(TimeProvider time) : IDisposable
         }
     }
 
-    private static TimeSpan Wait(TimeSpan left) => left < LongestWait ? left : LongestWait;
+    private static TimeSpan Wait(TimeSpan left) => left < MaxTimerInterval ? left : MaxTimerInterval;
 
     private void StopTimer()
     {

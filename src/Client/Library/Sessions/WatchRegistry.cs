@@ -158,16 +158,16 @@ internal sealed class WatchRegistry
     {
         lock (_lock)
         {
-            WatchEventPosition? least = null;
+            WatchEventPosition? earliest = null;
             foreach (var watch in watches)
             {
-                if (watch.Position is { } position && (least is null || position < least))
+                if (watch.Position is { } position && (earliest is null || position < earliest))
                 {
-                    least = position;
+                    earliest = position;
                 }
             }
 
-            return least;
+            return earliest;
         }
     }
 

@@ -14,8 +14,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="timeout">The maximum duration of each phase.</param>
 internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, string? transaction, TimeSpan timeout) : IAsyncDisposable
 {
-    private static readonly TimeSpan ShortestPause = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
 
     // Long enough for several recovery rounds of the workers.
     private static readonly TimeSpan ScopeLifetime = TimeSpan.FromSeconds(15);
@@ -351,7 +351,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         GrainKeeperClient? other = null;
         try
         {
-            for (var pause = ShortestPause; ; pause = pause * 2 < LongestPause ? pause * 2 : LongestPause)
+            for (var pause = MinRetryDelay; ; pause = pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay)
             {
                 try
                 {

@@ -15,8 +15,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="until">When to stop, as a value of <see cref="Environment.TickCount64"/>.</param>
 internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictionary<string, int> leaders, string tree, long until) : IAsyncDisposable
 {
-    private static readonly TimeSpan ShortestConnect = TimeSpan.FromMilliseconds(750);
-    private static readonly TimeSpan LongestConnect = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan MinConnectTimeout = TimeSpan.FromMilliseconds(750);
+    private static readonly TimeSpan MaxConnectTimeout = TimeSpan.FromSeconds(3);
 
     /// <summary>The timeout for asking the connected server for the leader. The server answers without waiting, so one that exceeds this hangs or is disconnected.</summary>
     private static readonly TimeSpan LeaderQueryTimeout = TimeSpan.FromSeconds(2);
@@ -25,15 +25,15 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     private const int MinLeaderPollInterval = 250;
 
     private const int MaxLeaderPollInterval = 1_000;
-    private const int ShortestPause = 20;
-    private const int LongestPause = 1_000;
+    private const int MinRetryDelay = 20;
+    private const int MaxRetryDelay = 1_000;
 
     /// <summary>How long, in milliseconds, to stay with a server that knows no leader. An election normally takes no longer, and a new connection costs more than another call.</summary>
     private const int LeaderlessTimeout = 300;
 
     private IRpcClientLease? _access;
     private int? _leader = leaders.TryGetValue(tree, out var last) ? last : null;
-    private TimeSpan _connectTimeout = LongestConnect;
+    private TimeSpan _connectTimeout = MaxConnectTimeout;
     private long? _failingSince;
     private long? _leaderlessSince;
     private bool _isSent;
@@ -74,22 +74,22 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     {
         try
         {
-            _access ??= await servers.ConnectAsync(Least(_connectTimeout, TimeRemaining), cancellationToken).ConfigureAwait(false);
+            _access ??= await servers.ConnectAsync(Min(_connectTimeout, TimeRemaining), cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when (e is ServerConnectionException or TimeoutException)
         {
             // The next attempt gives a slow server more time.
-            _connectTimeout = Least(_connectTimeout * 2, LongestConnect);
+            _connectTimeout = Min(_connectTimeout * 2, MaxConnectTimeout);
             LastError = e.Message;
             await PauseAsync(cancellationToken).ConfigureAwait(false);
             return null;
         }
 
         var server = _leader ?? _access.Info.Server;
-        var waits = (int)Least(wait, TimeRemaining).TotalMilliseconds;
+        var waits = (int)Min(wait, TimeRemaining).TotalMilliseconds;
         try
         {
-            var called = _access.CallCoordinatorAsync(server, tree, g => call(g, waits), Least(TimeSpan.FromMilliseconds(waits) + IServerRpcClient.Deadline, TimeRemaining + TimeSpan.FromMilliseconds(200)), cancellationToken);
+            var called = _access.CallCoordinatorAsync(server, tree, g => call(g, waits), Min(TimeSpan.FromMilliseconds(waits) + IServerRpcClient.Deadline, TimeRemaining + TimeSpan.FromMilliseconds(200)), cancellationToken);
             if (await HasLeaderChangedAsync(_access, called, server, cancellationToken).ConfigureAwait(false))
             {
                 // The result no longer matters, even if the call fails.
@@ -202,7 +202,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         _leaderlessSince = null;
 
         // A server that has just failed may cost up to this time.
-        _connectTimeout = ShortestConnect;
+        _connectTimeout = MinConnectTimeout;
         if (_access is { } access)
         {
             _access = null;
@@ -221,9 +221,9 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         }
 
         _failingSince ??= Environment.TickCount64;
-        var pause = Math.Clamp((Environment.TickCount64 - _failingSince.Value) / 10, ShortestPause, LongestPause);
-        await Task.Delay(Least(TimeSpan.FromMilliseconds(pause), TimeRemaining), cancellationToken).ConfigureAwait(false);
+        var pause = Math.Clamp((Environment.TickCount64 - _failingSince.Value) / 10, MinRetryDelay, MaxRetryDelay);
+        await Task.Delay(Min(TimeSpan.FromMilliseconds(pause), TimeRemaining), cancellationToken).ConfigureAwait(false);
     }
 
-    private static TimeSpan Least(TimeSpan a, TimeSpan b) => a < b ? a : b;
+    private static TimeSpan Min(TimeSpan a, TimeSpan b) => a < b ? a : b;
 }

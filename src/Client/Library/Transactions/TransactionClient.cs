@@ -68,7 +68,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         var calls = new LeaderRpcClient(_servers, _leaders, TransactionId.Parse(query.Transaction).Home, Environment.TickCount64 + (long)limit.TotalMilliseconds);
         await using var callsEnd = calls.ConfigureAwait(false);
         TransactionAnswer? last = null;
-        while (await calls.CallAsync((grain, wait) => grain.QueryTransaction(query, wait), TransactionSettings.LongestWait, cancellationToken).ConfigureAwait(false) is { } answer)
+        while (await calls.CallAsync((grain, wait) => grain.QueryTransaction(query, wait), TransactionSettings.MaxPollDuration, cancellationToken).ConfigureAwait(false) is { } answer)
         {
             last = answer;
             if (answer.Status is TransactionStatus.Running or TransactionStatus.InDoubt)
@@ -179,7 +179,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         var reason = "";
         var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, Environment.TickCount64 + (long)settings.Timeout.TotalMilliseconds);
         await using var callsEnd = calls.ConfigureAwait(false);
-        while (await calls.CallAsync((grain, wait) => grain.SubmitTransaction(submission, wait), TransactionSettings.LongestWait, cancellationToken).ConfigureAwait(false) is { } answer)
+        while (await calls.CallAsync((grain, wait) => grain.SubmitTransaction(submission, wait), TransactionSettings.MaxPollDuration, cancellationToken).ConfigureAwait(false) is { } answer)
         {
             if (OutcomeOf(ticket.Id, answer) is { } outcome and not TransactionOutcome.InDoubt)
             {

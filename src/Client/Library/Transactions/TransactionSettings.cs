@@ -53,7 +53,7 @@ public sealed record TransactionSettings
     internal static int Milliseconds(TimeSpan? time) => (int)Math.Ceiling(time?.TotalMilliseconds ?? 0);
 
     /// <summary>The longest wait of a single call.</summary>
-    internal static TimeSpan LongestWait { get; } = TimeSpan.FromMilliseconds(TransactionSubmission.MaxWait / 4);
+    internal static TimeSpan MaxPollDuration { get; } = TimeSpan.FromMilliseconds(TransactionSubmission.MaxWait / 4);
 
     private static bool IsWithin(TimeSpan time, int low) => time >= TimeSpan.FromMilliseconds(low) && time <= TimeSpan.FromHours(1);
 

@@ -161,7 +161,7 @@ public sealed class FastLeaderElection : IElection
         if (from == Self || !_configuration.Contains(from))
         {
             _counters = _counters with { UnknownSenders = _counters.UnknownSenders + 1 };
-            AnswerStranger(from, notification, effects);
+            AnswerNonMember(from, notification, effects);
             return;
         }
 
@@ -196,7 +196,7 @@ public sealed class FastLeaderElection : IElection
     }
 
     /// <summary>Answers a server outside the configuration. It is about to be added or was removed, and has no vote, but it may follow as a learner and needs to know the leader.</summary>
-    private void AnswerStranger(ServerId from, VoteNotification notification, List<Effect> effects)
+    private void AnswerNonMember(ServerId from, VoteNotification notification, List<Effect> effects)
     {
         if (from == Self || !from.IsServer || !VoteRules.IsRound(notification.Round) || !VoteRules.IsWellFormed(notification.Vote))
         {

@@ -12,9 +12,9 @@ namespace GrainKeeper.Core.Replica.Events;
 /// begins with the first exact state after a start.
 /// </summary>
 /// <param name="since">The ACLs of events of all transactions after this one are known.</param>
-/// <param name="most">The maximum number of events with such an ACL.</param>
-/// <param name="mostBytes">The maximum size of the encoded ACLs in bytes. One ACL may have 4,096 entries, and its nodes may have been deleted long ago.</param>
-internal sealed class EventAclHistory(Zxid since, int most = 100_000, int mostBytes = 8 * 1024 * 1024) : ITreeChangeListener
+/// <param name="max">The maximum number of events with such an ACL.</param>
+/// <param name="maxBytes">The maximum size of the encoded ACLs in bytes. One ACL may have 4,096 entries, and its nodes may have been deleted long ago.</param>
+internal sealed class EventAclHistory(Zxid since, int max = 100_000, int maxBytes = 8 * 1024 * 1024) : ITreeChangeListener
 {
     private readonly Deque<(WatchEventPosition At, int Acl)> _restricted = new();
     private readonly ReferenceCountedAclCache _acls = new();
@@ -102,7 +102,7 @@ internal sealed class EventAclHistory(Zxid since, int most = 100_000, int mostBy
         var id = _acls.Intern(acl);
         _acls.Acquire(id);
         _restricted.Add((at, id));
-        while (_restricted.Count > most || (_acls.EncodedBytes > mostBytes && _restricted.Count > 1))
+        while (_restricted.Count > max || (_acls.EncodedBytes > maxBytes && _restricted.Count > 1))
         {
             var first = _restricted.RemoveFirst();
             _acls.Release(first.Acl);

@@ -16,10 +16,10 @@ namespace GrainKeeper.Core.Replica.Events;
 /// <param name="after">Events up to this position are omitted.</param>
 /// <param name="acls">The ACLs that applied to the events; null when the client may read everything.</param>
 /// <param name="caller">The client's credentials.</param>
-/// <param name="mostEvents">The maximum number of events.</param>
-/// <param name="mostBytes">The number of bytes after which no more events are written.</param>
+/// <param name="maxEvents">The maximum number of events.</param>
+/// <param name="maxBytes">The number of bytes after which no more events are written.</param>
 /// <param name="output">Receives the events.</param>
-internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acls, Credentials caller, int mostEvents, int mostBytes, ByteBuffer output) : IWatchSink
+internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acls, Credentials caller, int maxEvents, int maxBytes, ByteBuffer output) : IWatchSink
 {
     private const long Watcher = 1;
     private readonly int _start = output.Length;
@@ -87,7 +87,7 @@ internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acl
             return;
         }
 
-        if (Count == mostEvents || output.Length - _start >= mostBytes)
+        if (Count == maxEvents || output.Length - _start >= maxBytes)
         {
             IsFull = true;
             return;

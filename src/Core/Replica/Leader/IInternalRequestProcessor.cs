@@ -32,7 +32,7 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
     private readonly ByteBuffer _body = new();
     private int _collected;
     private int _found;
-    private bool _moreToLookAt;
+    private bool _hasMoreToCheck;
 
     /// <summary>Monotonic ms at which <see cref="Collect"/> is due.</summary>
     public long NextDeadline { get; private set; } = now + options.ContainerCheckInterval;
@@ -44,7 +44,7 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
         {
             _collectable.Clear();
             _collected = 0;
-            _moreToLookAt = state.Tree.FindCollectable(now.Wall, Math.Min(MaxPerStep, options.ContainerMaxPerCheck - _found), _collectable);
+            _hasMoreToCheck = state.Tree.FindCollectable(now.Wall, Math.Min(MaxPerStep, options.ContainerMaxPerCheck - _found), _collectable);
             _found += _collectable.Count;
         }
 
@@ -55,7 +55,7 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
             requests.Submit(new WriteRequest(0, 0, OpCode.DeleteContainer, Credentials.Server, _body.Written.ToArray()));
         }
 
-        if (_collected < _collectable.Count || (_moreToLookAt && _found < options.ContainerMaxPerCheck))
+        if (_collected < _collectable.Count || (_hasMoreToCheck && _found < options.ContainerMaxPerCheck))
         {
             NextDeadline = now.Monotonic + Pause;
             return;

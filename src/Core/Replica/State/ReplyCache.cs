@@ -49,12 +49,12 @@ public sealed class ReplyCache
     }
 
     /// <summary>Adds a session that is created.</summary>
-    internal void Open(long sessionId, int most)
+    internal void Open(long sessionId, int max)
     {
         // A restored copy may already have the session and its first replies.
-        if (most > 0 && !_sessions.ContainsKey(sessionId))
+        if (max > 0 && !_sessions.ContainsKey(sessionId))
         {
-            _sessions.Add(sessionId, new SessionReplyCache(most));
+            _sessions.Add(sessionId, new SessionReplyCache(max));
         }
     }
 
@@ -103,14 +103,14 @@ public static class WriteSequenceNumber
 /// The replies to the last writes of one session, by write number. Their number and size are limited. The client keeps its pending writes within the same limits,
 /// so the replies to these are always cached.
 /// </summary>
-/// <param name="most">The maximum number of replies.</param>
-internal sealed class SessionReplyCache(int most)
+/// <param name="max">The maximum number of replies.</param>
+internal sealed class SessionReplyCache(int max)
 {
     private readonly Deque<CachedReply> _results = new();
     private int _bytes;
 
     /// <summary>The maximum number of replies.</summary>
-    public int Capacity => most;
+    public int Capacity => max;
 
     /// <summary>The number of the last write; 0 before the first.</summary>
     public int LastWrite { get; private set; }
@@ -156,7 +156,7 @@ internal sealed class SessionReplyCache(int most)
         LastWrite = number;
         _results.Add(result);
         _bytes += result.Body.Length;
-        while (_results.Count > most || (_bytes > ReplyCache.MaxSessionBytes && _results.Count > 1))
+        while (_results.Count > max || (_bytes > ReplyCache.MaxSessionBytes && _results.Count > 1))
         {
             _bytes -= _results.RemoveFirst().Body.Length;
         }

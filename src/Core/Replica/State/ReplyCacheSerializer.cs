@@ -59,15 +59,15 @@ internal sealed class ReplyCacheSerializer(ReplyCache table)
             throw new FormatException($"a slice of cached replies has format {format}; this program reads format {Format}");
         }
 
-        while (reader.Unsigned32("size of the reply cache") is not 0 and var most)
+        while (reader.Unsigned32("size of the reply cache") is not 0 and var max)
         {
-            if (most > TxnReader.MaxReplyCacheSize)
+            if (max > TxnReader.MaxReplyCacheSize)
             {
-                throw new FormatException($"a session cannot cache {most} replies; 1 to {TxnReader.MaxReplyCacheSize} are possible");
+                throw new FormatException($"a session cannot cache {max} replies; 1 to {TxnReader.MaxReplyCacheSize} are possible");
             }
 
             var id = reader.Fixed64("session id");
-            into.Add(id, Read(ref reader, (int)most));
+            into.Add(id, Read(ref reader, (int)max));
         }
 
         reader.ExpectEnd("a slice of cached replies");
@@ -92,16 +92,16 @@ internal sealed class ReplyCacheSerializer(ReplyCache table)
         return bytes;
     }
 
-    private static SessionReplyCache Read(ref CompactReader reader, int most)
+    private static SessionReplyCache Read(ref CompactReader reader, int max)
     {
         var last = reader.Unsigned32("last write");
-        var count = reader.Count(smallest: 10, most, "cached replies");
+        var count = reader.Count(smallest: 10, max, "cached replies");
         if (last > int.MaxValue || (last == 0) != (count == 0))
         {
             throw new FormatException($"{last} is not the number of a last write with {count} cached replies");
         }
 
-        var results = new SessionReplyCache(most);
+        var results = new SessionReplyCache(max);
         for (var i = 0; i < count; i++)
         {
             var zxid = new Zxid(reader.Fixed64("zxid"));

@@ -4,11 +4,11 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Serves the state of the ensemble for the dashboard's first page, and the permissions of the present user.</summary>
-internal sealed class EnsembleRoutes(EnsembleMonitor watch, DashboardAuthentication dashboardAuthentication) : IAdminRoutes
+internal sealed class EnsembleRoutes(EnsembleMonitor monitor, DashboardAuthentication dashboardAuthentication) : IAdminRoutes
 {
     public void Map(IEndpointRouteBuilder routes)
     {
-        routes.MapMethods("/api/ensemble", [HttpMethods.Get], async context => await DashboardJson.SendAsync(context, await watch.GetAsync(), DashboardJson.Default.EnsembleView));
+        routes.MapMethods("/api/ensemble", [HttpMethods.Get], async context => await DashboardJson.SendAsync(context, await monitor.GetAsync(), DashboardJson.Default.EnsembleView));
         routes.MapMethods("/api/who", [HttpMethods.Get], dashboardAuthentication.Authenticate((context, caller) => DashboardJson.SendAsync(context, new ViewerView(caller.IsSuper), DashboardJson.Default.ViewerView)));
     }
 }

@@ -12,7 +12,7 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 /// Serves the history of a node: which session changed it, when, and to what. It goes back as far as this server's log, which is read in
 /// parts.
 /// </summary>
-internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer trees, ServerFanOut round, IServerQueries questions) : IAdminRoutes
+internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer trees, ServerFanOut round, IServerQueries queries) : IAdminRoutes
 {
     private const int MaxChanges = 500;
 
@@ -46,7 +46,7 @@ internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthenticat
         }
 
         var sessions = report.Changes.Select(c => c.SessionId).Where(s => s != 0).Distinct().TakeLast(MaxSessions).ToArray();
-        var (found, _) = sessions.Length > 0 ? await round.QueryAllAsync(server => questions.FindSessionsAsync(server, caller, target.Tree, sessions)) : ([], []);
+        var (found, _) = sessions.Length > 0 ? await round.QueryAllAsync(server => queries.FindSessionsAsync(server, caller, target.Tree, sessions)) : ([], []);
         var addresses = found.SelectMany(f => f).DistinctBy(c => c.Session).ToDictionary(c => c.Session, c => c.Address.Length > 0 ? c.Address : "gateway");
         await DashboardJson.SendAsync(
             context,

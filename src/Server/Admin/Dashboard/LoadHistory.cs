@@ -41,15 +41,15 @@ internal sealed class LoadHistory(EndpointStatistics statistics, ITreeStatusSour
     public void Dispose() => _timer?.Dispose();
 
     /// <inheritdoc/>
-    public ServerLoad Read(int most) => Read(most, Now);
+    public ServerLoad Read(int max) => Read(max, Now);
 
     /// <summary>Returns the last samples at a given time.</summary>
-    internal ServerLoad Read(int most, long now)
+    internal ServerLoad Read(int max, long now)
     {
         lock (_gate)
         {
             Sample(now);
-            return new ServerLoad(now, [.. _samples.Skip(_samples.Count - Math.Clamp(most, 0, _samples.Count))]);
+            return new ServerLoad(now, [.. _samples.Skip(_samples.Count - Math.Clamp(max, 0, _samples.Count))]);
         }
     }
 

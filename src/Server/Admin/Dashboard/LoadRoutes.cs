@@ -7,7 +7,7 @@ using GrainKeeper.Grains.Hosting;
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Serves the ensemble's throughput and latencies of the last ten minutes.</summary>
-internal sealed class LoadRoutes(DashboardAuthentication dashboardAuthentication, ServerFanOut round, IServerQueries questions, ILoadHistory own) : IAdminRoutes
+internal sealed class LoadRoutes(DashboardAuthentication dashboardAuthentication, ServerFanOut round, IServerQueries queries, ILoadHistory own) : IAdminRoutes
 {
     public void Map(IEndpointRouteBuilder routes) => routes.MapMethods("/api/load", [HttpMethods.Get], dashboardAuthentication.Authenticate(ShowAsync));
 
@@ -15,10 +15,10 @@ internal sealed class LoadRoutes(DashboardAuthentication dashboardAuthentication
     {
         // A page that has the earlier points requests only those after a given time.
         var now = own.Read(0).Now;
-        var most = long.TryParse(NodeTarget.Query(context, "after"), NumberStyles.None, CultureInfo.InvariantCulture, out var after)
+        var max = long.TryParse(NodeTarget.Query(context, "after"), NumberStyles.None, CultureInfo.InvariantCulture, out var after)
             ? (int)Math.Clamp((now - after) / ServerLoad.Step, 1, ServerLoad.MostSamples)
             : ServerLoad.MostSamples;
-        var (answers, silent) = await round.QueryAllAsync(async server => await questions.LoadAsync(server, caller, most) is { } load ? (object)(server.Value, load) : null);
+        var (answers, silent) = await round.QueryAllAsync(async server => await queries.LoadAsync(server, caller, max) is { } load ? (object)(server.Value, load) : null);
         var loads = answers.Cast<(int Server, ServerLoad Load)>().ToArray();
         await DashboardJson.SendAsync(context, new LoadView(LoadAggregator.Of(now, loads.Select(l => l.Load)), loads.ToDictionary(l => l.Server, l => LoadAggregator.RateOf(l.Load)), silent), DashboardJson.Default.LoadView);
     }

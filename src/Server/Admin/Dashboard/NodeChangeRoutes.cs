@@ -61,7 +61,7 @@ internal sealed class NodeChangeRoutes(DashboardAuthentication dashboardAuthenti
     }
 
     /// <returns>The data; null when it is too large, and the error has been sent.</returns>
-    private static async Task<byte[]?> ReadAsync(HttpContext context, int most)
+    private static async Task<byte[]?> ReadAsync(HttpContext context, int max)
     {
         if (context.Features.Get<IHttpMaxRequestBodySizeFeature>() is { IsReadOnly: false } limit)
         {
@@ -69,10 +69,10 @@ internal sealed class NodeChangeRoutes(DashboardAuthentication dashboardAuthenti
             limit.MaxRequestBodySize = null;
         }
 
-        if (context.Request.ContentLength is not { } length || length > most)
+        if (context.Request.ContentLength is not { } length || length > max)
         {
             await AdminResponse.TextAsync(
-                context, StatusCodes.Status413PayloadTooLarge, string.Create(CultureInfo.InvariantCulture, $"A node can have at most {Math.Max(0, most)} bytes: the limit is jute.maxbuffer on all servers."));
+                context, StatusCodes.Status413PayloadTooLarge, string.Create(CultureInfo.InvariantCulture, $"A node can have at most {Math.Max(0, max)} bytes: the limit is jute.maxbuffer on all servers."));
             return null;
         }
 

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Serves the messages between the servers: those of the last elections, and all messages while a page requests them.</summary>
-internal sealed class ProtocolTraceRoutes(DashboardAuthentication dashboardAuthentication, ServerFanOut round, IServerQueries questions) : IAdminRoutes
+internal sealed class ProtocolTraceRoutes(DashboardAuthentication dashboardAuthentication, ServerFanOut round, IServerQueries queries) : IAdminRoutes
 {
     public void Map(IEndpointRouteBuilder routes)
     {
@@ -16,7 +16,7 @@ internal sealed class ProtocolTraceRoutes(DashboardAuthentication dashboardAuthe
     private async Task ShowElectionsAsync(HttpContext context, Credentials caller)
     {
         var tree = context.Request.Query["tree"].ToString() is { Length: > 0 } named ? named : HealthProbe.Root;
-        var (answers, silent) = await round.QueryAllAsync(server => questions.ElectionsAsync(server, caller, tree));
+        var (answers, silent) = await round.QueryAllAsync(server => queries.ElectionsAsync(server, caller, tree));
         await SendAsync(context, answers.SelectMany(a => a), null, 0, silent);
     }
 
@@ -32,7 +32,7 @@ internal sealed class ProtocolTraceRoutes(DashboardAuthentication dashboardAuthe
             }
         }
 
-        var (answers, silent) = await round.QueryAllAsync(async server => (object)(server.Value, await questions.TraceAsync(server, caller, known.GetValueOrDefault(server.Value, -1))));
+        var (answers, silent) = await round.QueryAllAsync(async server => (object)(server.Value, await queries.TraceAsync(server, caller, known.GetValueOrDefault(server.Value, -1))));
         var traces = answers.Cast<(int Server, TracedMessages Trace)>().ToArray();
         foreach (var (server, trace) in traces)
         {

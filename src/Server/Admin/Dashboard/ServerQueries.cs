@@ -26,7 +26,7 @@ internal sealed class ServerQueries(IGrainFactory grains, DelegatedCredentialsSi
 
     public Task<TracedMessages> TraceAsync(ServerId server, Credentials caller, long after) => Monitor(server).TraceMessages(signer.Create(server, caller), after);
 
-    public Task<ServerLoad?> LoadAsync(ServerId server, Credentials caller, int most) => Monitor(server).GetLoad(signer.Create(server, caller), most);
+    public Task<ServerLoad?> LoadAsync(ServerId server, Credentials caller, int max) => Monitor(server).GetLoad(signer.Create(server, caller), max);
 
     public Task<ServerTrees?> TreesAsync(ServerId server, Credentials caller) => Monitor(server).GetTrees(signer.Create(server, caller));
 
@@ -59,7 +59,7 @@ internal interface IServerQueries
     Task<TracedMessages> TraceAsync(ServerId server, Credentials caller, long after);
 
     /// <summary>Returns the recent client load of a server.</summary>
-    Task<ServerLoad?> LoadAsync(ServerId server, Credentials caller, int most);
+    Task<ServerLoad?> LoadAsync(ServerId server, Credentials caller, int max);
 
     /// <summary>Returns the status of all trees of a server.</summary>
     Task<ServerTrees?> TreesAsync(ServerId server, Credentials caller);

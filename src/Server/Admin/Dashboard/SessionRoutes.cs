@@ -7,7 +7,7 @@ using GrainKeeper.Grains.Trees;
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Serves the ensemble's sessions, with their ephemeral nodes and watches.</summary>
-internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer trees, ServerFanOut round, IServerQueries questions) : IAdminRoutes
+internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer trees, ServerFanOut round, IServerQueries queries) : IAdminRoutes
 {
     private const int MaxSessions = 100;
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(3);
@@ -34,7 +34,7 @@ internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthenticat
 
         var shown = page.Sessions.Take(MaxSessions).ToArray();
         var ids = shown.Select(s => s.Id).ToArray();
-        var (answers, silent) = await round.QueryAllAsync(server => questions.FindSessionsAsync(server, caller, tree, ids));
+        var (answers, silent) = await round.QueryAllAsync(server => queries.FindSessionsAsync(server, caller, tree, ids));
         var clients = answers.SelectMany(a => a).DistinctBy(c => c.Session).ToDictionary(c => c.Session);
         await DashboardJson.SendAsync(
             context,

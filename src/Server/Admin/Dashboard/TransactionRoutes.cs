@@ -4,12 +4,12 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Serves transactions over several participants, and the events that each of their parties has recorded.</summary>
-internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthentication, ServerFanOut round, IServerQueries questions) : IAdminRoutes
+internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthentication, ServerFanOut round, IServerQueries queries) : IAdminRoutes
 {
     /// <summary>The maximum number of parties that each server lists, and of transactions that are shown.</summary>
     private const int MaxListed = 200;
 
-    private const int LongestId = 200;
+    private const int MaxIdLength = 200;
 
     public void Map(IEndpointRouteBuilder routes)
     {
@@ -19,7 +19,7 @@ internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthent
 
     private async Task ListAsync(HttpContext context, Credentials caller)
     {
-        var (answers, silent) = await round.QueryAllAsync(server => questions.ListTransactionsAsync(server, caller, MaxListed));
+        var (answers, silent) = await round.QueryAllAsync(server => queries.ListTransactionsAsync(server, caller, MaxListed));
         var (roles, leaderless, isCut) = MergedTransactionSummaries.Of(answers.OfType<Contracts.Monitoring.ServerTransactions>().Select(a => (a.Hosted, (LoggedTransactions?)a.Logged)), MaxListed);
         if (context.Request.Query["id"].ToString() is { Length: > 0 } id)
         {
@@ -33,7 +33,7 @@ internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthent
     private async Task ShowAsync(HttpContext context, Credentials caller)
     {
         var id = context.Request.Query["id"].ToString();
-        var (answers, silent) = id.Length <= LongestId ? await round.QueryAllAsync(server => questions.ShowTransactionAsync(server, caller, id)) : ([], []);
+        var (answers, silent) = id.Length <= MaxIdLength ? await round.QueryAllAsync(server => queries.ShowTransactionAsync(server, caller, id)) : ([], []);
         var lines = TimelineMerger.Merge(answers.SelectMany(a => a)).Select(l => new TimelineEventView(l.At, l.Server, l.Party, l.What));
         await DashboardJson.SendAsync(context, new TimelineView(id, [.. lines], silent), DashboardJson.Default.TimelineView);
     }
@@ -72,12 +72,12 @@ internal sealed record TimelineView(string Id, IReadOnlyList<TimelineEventView> 
 internal sealed record TransactionView(
     string Id, string? Protocol, string State, HealthLevel Condition, long Since, IReadOnlyList<string> Participants, IReadOnlyList<TransactionRoleView> Parties)
 {
-    public static IReadOnlyList<TransactionView> Of(IEnumerable<TransactionSummary> roles, int most) =>
+    public static IReadOnlyList<TransactionView> Of(IEnumerable<TransactionSummary> roles, int max) =>
     [
         .. roles.GroupBy(p => p.Transaction, StringComparer.Ordinal)
             .OrderBy(g => g.All(p => p.Finished))
             .ThenByDescending(g => g.Min(p => p.Since))
-            .Take(most)
+            .Take(max)
             .Select(g => Of(g.Key, [.. g])),
     ];
 

@@ -15,13 +15,13 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Serves the ensemble's trees and their leaders.</summary>
-internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication, TreeMonitor watch, ServerFanOut round, IServerQueries questions) : IAdminRoutes
+internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication, TreeMonitor monitor, ServerFanOut round, IServerQueries queries) : IAdminRoutes
 {
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(3);
 
     public void Map(IEndpointRouteBuilder routes)
     {
-        routes.MapMethods("/api/trees", [HttpMethods.Get], dashboardAuthentication.Authenticate(async (context, _) => await DashboardJson.SendAsync(context, await watch.GetAsync(), DashboardJson.Default.TreesView)));
+        routes.MapMethods("/api/trees", [HttpMethods.Get], dashboardAuthentication.Authenticate(async (context, _) => await DashboardJson.SendAsync(context, await monitor.GetAsync(), DashboardJson.Default.TreesView)));
         routes.MapMethods("/api/tree/leader", [HttpMethods.Post], dashboardAuthentication.RequireAdministrator(TransferLeadershipAsync));
     }
 
@@ -34,17 +34,17 @@ internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication
             return;
         }
 
-        var leader = (await watch.GetAsync()).Trees.FirstOrDefault(t => t.Name == tree)?.Leader;
+        var leader = (await monitor.GetAsync()).Trees.FirstOrDefault(t => t.Name == tree)?.Leader;
         var refusal = leader is null ? "The tree has no leader at present." : null;
         if (leader is { } present && present != successor)
         {
             // Without a pause, the servers would move the leadership back when they rebalance leaders.
             await round.QueryAllAsync(async server =>
             {
-                await questions.PauseRebalancingAsync(server, caller);
+                await queries.PauseRebalancingAsync(server, caller);
                 return string.Empty;
             });
-            refusal = await questions.TransferLeadershipAsync(new ServerId(present), caller, tree, successor).WaitAsync(_timeout);
+            refusal = await queries.TransferLeadershipAsync(new ServerId(present), caller, tree, successor).WaitAsync(_timeout);
         }
 
         await (refusal is null ? DashboardJson.DoneAsync(context) : AdminResponse.TextAsync(context, StatusCodes.Status409Conflict, refusal));
@@ -149,7 +149,7 @@ internal sealed record TreeView(
 internal sealed record TreesView(IReadOnlyList<TreeView> Trees, IReadOnlyDictionary<int, string> Problems, IReadOnlyList<int> Silent);
 
 /// <summary>Queries the trees of all servers when a page requests them. Concurrent requests share one query. Thread-safe.</summary>
-internal sealed class TreeMonitor(ServerFanOut round, IServerQueries questions)
+internal sealed class TreeMonitor(ServerFanOut round, IServerQueries queries)
 {
     /// <summary>The result is kept for longer than that of the first page, because there may be hundreds of trees.</summary>
     private const long MaxAge = 2_000;
@@ -179,7 +179,7 @@ internal sealed class TreeMonitor(ServerFanOut round, IServerQueries questions)
 
     private async Task<TreesView> QueryAsync()
     {
-        var (answers, silent) = await round.QueryAllAsync(async server => await questions.TreesAsync(server, Credentials.None) is { } reported ? (object)(server.Value, reported) : null);
+        var (answers, silent) = await round.QueryAllAsync(async server => await queries.TreesAsync(server, Credentials.None) is { } reported ? (object)(server.Value, reported) : null);
         var servers = answers.Cast<(int Id, ServerTrees Status)>().ToArray();
         var trees = TreeStatusAggregator.Of(servers.SelectMany(s => s.Status.Trees));
         var leaderless = trees.Where(t => t.Leader is null).Select(t => t.Name).ToHashSet(StringComparer.Ordinal);

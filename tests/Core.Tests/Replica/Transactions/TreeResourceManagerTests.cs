@@ -221,9 +221,9 @@ public class TreeResourceManagerTests
             var (type, body) = Operation(prepared);
             ensemble.Leader.MustPrepare(1, (type, body));
             var vote = ensemble.Leader.Prepare(2, TransactionLogProbe.Operations(Operation(other)), lockWait: 0);
-            var said = ensemble.Leader.VoteOf(vote);
-            var isLock = said!.StartsWith("No (root:7:2 waited too long for root:7:1, which has locked /", StringComparison.Ordinal);
-            Assert.True(waits == isLock, $"{prepared} against {other}: {said}");
+            var answer = ensemble.Leader.VoteOf(vote);
+            var isLock = answer!.StartsWith("No (root:7:2 waited too long for root:7:1, which has locked /", StringComparison.Ordinal);
+            Assert.True(waits == isLock, $"{prepared} against {other}: {answer}");
         }
     }
 

@@ -163,11 +163,11 @@ public sealed class SynchronizationBugTests
             leader.FlushAll();
             leader.TakeSent();
             leader.Receive(2, new ZabMessage.AckEpoch(new Epoch(1), Z(1, last), Zxid.Zero, true)).CompleteAllReads();
-            var said = leader.TakeSent();
-            Assert.Equal("2: DIFF to 1.20", said[0]);
-            Assert.Equal("2: NEWLEADER 2 at 1.20", said[^1]);
-            Assert.All(said[1..^1], m => Assert.StartsWith("2: PROPOSAL", m));
-            Assert.Equal(last == 20, said.Length == 2);
+            var sent = leader.TakeSent();
+            Assert.Equal("2: DIFF to 1.20", sent[0]);
+            Assert.Equal("2: NEWLEADER 2 at 1.20", sent[^1]);
+            Assert.All(sent[1..^1], m => Assert.StartsWith("2: PROPOSAL", m));
+            Assert.Equal(last == 20, sent.Length == 2);
         }
     }
 
