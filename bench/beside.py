@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""How long small requests wait beside a crowd that writes large values, or beside the removal of large subtrees.
+"""Measures the latency of small requests while many clients write large values, or while large subtrees are removed.
 
 A few sessions set and get a small node each, one request at a time: alone, beside the crowd or the removals, and beside processes that only burn processor time, which shows the machine's own share.
-Prints a line of JSON for each of these phases, times in milliseconds. The servers may speak ZooKeeper's protocol only: it measures ZooKeeper as well, without removals."""
+Prints one line of JSON for each phase, with times in milliseconds. Servers that support only ZooKeeper's protocol, including ZooKeeper, are measured without removals."""
 import argparse
 import json
 import multiprocessing
@@ -61,7 +61,7 @@ def burn(end):
 
 
 def measure(options, begin, end):
-    """Gives how long each pair of a set and a get took, one behind the other."""
+    """Returns the durations of each set and of the get that follows it."""
     waits = []
 
     def loop(i):

@@ -17,7 +17,7 @@ lines() { # the configuration that GrainKeeper and ZooKeeper share, for server $
   printf '%s\n' "tickTime=$tick" "dataDir=$dir/$1/data" 'maxClientCnxns=0' '4lw.commands.whitelist=*' "${@:2}"
 }
 
-members() { # a list with the server's number for {i}, and the ports BASEPORT+{100,200}+i for {a} and {b}; $2: between them
+members() { # repeats a template for each server, with i for {i}, BASEPORT+100+i for {a} and BASEPORT+200+i for {b}; $2 is the separator
   local all=
   for ((j = 1; j <= servers; j++)); do
     local one=${1//\{i\}/$j}

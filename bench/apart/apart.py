@@ -1,4 +1,4 @@
-"""What the scripts in this directory share: the network of relay.c, servers in its namespaces, and kazoo clients."""
+"""Shared code of the scripts in this directory: the network of relay.c, servers in its namespaces, and kazoo clients."""
 import atexit
 import contextlib
 import ctypes
@@ -18,7 +18,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 PROGRAM = pathlib.Path(os.environ.get('GK_PROGRAM', HERE.parents[1] / 'src/Silo/bin/Release/net10.0/GrainKeeper.Silo'))
 GK = HERE.parents[1] / 'src/Console/bin/Release/net10.0/gk'
 CLIENT, SILO, GATEWAY, ADMIN = 2181, 2888, 3888, 8080
-PATIENCE = 60  # seconds
+TIMEOUT = 60  # seconds
 
 
 class Network:
@@ -91,7 +91,7 @@ class Server:
             self.process.wait()
 
     def get(self, path):
-        """Returns status and text of an answer of the admin port; status 0 if there is none."""
+        """Returns the status and text of a response from the admin port; status 0 if the server does not respond."""
         try:
             with contextlib.closing(http.client.HTTPConnection(self.address, ADMIN, timeout=2)) as connection:
                 connection.request('GET', path)
@@ -132,8 +132,8 @@ def until(condition, what):
     """Returns the seconds until the condition holds. Exits if that takes too long."""
     begun = time.monotonic()
     while not condition():
-        if time.monotonic() - begun > PATIENCE:
-            sys.exit(f'after {PATIENCE} s: {what}')
+        if time.monotonic() - begun > TIMEOUT:
+            sys.exit(f'after {TIMEOUT} s: {what}')
         time.sleep(0.02)
     return time.monotonic() - begun
 
@@ -141,7 +141,7 @@ def until(condition, what):
 def connect(hosts, **options):
     from kazoo.client import KazooClient
     client = KazooClient(hosts=hosts, timeout=10, connection_retry={'max_tries': -1, 'delay': 0.05, 'max_delay': 0.5}, **options)
-    client.start(PATIENCE)
+    client.start(TIMEOUT)
     atexit.unregister(client.handler.stop)  # After a failure it would wait forever for a watch that waits for the servers.
     return client
 
@@ -153,7 +153,7 @@ def fill(hosts, parent, nodes):
         for folder in range(0, nodes, 1000):
             client.ensure_path(f'{parent}/{folder}')
             for created in [client.create_async(f'{parent}/{folder}/{n}', os.urandom(1000)) for n in range(min(1000, nodes - folder))]:
-                created.get(PATIENCE)
+                created.get(TIMEOUT)
         client.stop()
 
 
@@ -168,7 +168,7 @@ def run_alone(parser, run):
     options = parser.parse_args()
     logging.disable()  # Clients report each lost connection.
     if 'APART_ALONE' not in os.environ:
-        # With mounts of its own, so that other uses of relay.c on this machine keep their namespaces.
+        # A separate mount namespace protects the network namespaces of other running instances of relay.c.
         os.execvpe('unshare', ['unshare', '--mount', sys.executable, *sys.argv], {**os.environ, 'APART_ALONE': '1'})
     signal.signal(signal.SIGTERM, lambda *_: sys.exit('terminated'))
     folder, code = pathlib.Path(tempfile.mkdtemp(prefix=f'{parser.prog}-')), 1

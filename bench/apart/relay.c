@@ -1,6 +1,6 @@
-// Puts servers of one machine apart: a network namespace for each and one for clients, and a relay between them that delays, loses or cuts what goes from one to another.
+// Simulates a network on one machine: one network namespace for each server and one for clients, and a relay between them that delays, drops or blocks packets.
 //     relay SERVERS CONTROL     Needs root and /dev/net/tun. Namespaces apart1, apart2, … have the addresses 10.77.0.1, 10.77.0.2, …; the last one is for clients.
-// Lines written to the pipe CONTROL, from one namespace to another, 0 for all:
+// Commands are written to the pipe CONTROL. FROM and TO are namespace numbers; 0 means all:
 //     delay FROM TO MICROSECONDS    loss FROM TO PERMILLE    rate FROM TO KBIT_PER_SECOND (0: no limit)    cut FROM TO    heal FROM TO
 #define _GNU_SOURCE
 #include <errno.h>
@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 enum { MOST = 9, QUEUE = 16384, MTU = 9000, AT_ONCE = 64 };
-static const long BUFFER = 200000000; // A slow line holds what it carries in 0.2 s, and loses the rest.
+static const long BUFFER = 200000000; // A link with a rate limit queues packets for up to 0.2 s, and drops the rest.
 
 struct packet { long due; int length; unsigned char *bytes; };
 struct line { struct packet queue[QUEUE]; unsigned in, out; long delay, rate, busy; int loss, cut; };
@@ -58,7 +58,7 @@ static void take(int from, const unsigned char *bytes, int length) {
   memcpy(packet->bytes, bytes, length);
 }
 
-// Hands over what has been under way for long enough; returns when the next one is due, or -1.
+// Delivers the packets that are due. Returns the time at which the next one is due, or -1.
 static long deliver(void) {
   long next = -1, time = now();
   for (int i = 0; i < count * count; i++) {
@@ -101,7 +101,7 @@ int main(int argc, char **argv) {
   for (int i = 0; i < count; i++) ends[i] = open_end(i + 1);
   lines = calloc(count * count, sizeof *lines);
 
-  // Else a wait would take 50 us longer than it should, and beside busy servers much longer.
+  // Otherwise each wait would take 50 us too long, and much longer while the servers are busy.
   prctl(PR_SET_TIMERSLACK, 1);
   sched_setscheduler(0, SCHED_RR, &(struct sched_param){ .sched_priority = 50 });
   puts("ready");

@@ -1,4 +1,4 @@
-"""A block: rows that are measured on servers started for them."""
+"""A block is a group of rows that share the servers on which they are measured."""
 import sys
 import time
 
@@ -7,7 +7,7 @@ from .rows import NAMES, OURS, ZOOKEEPER
 
 
 class Recorder:
-    """Takes the figures of one side and round, and knows which are still missing."""
+    """Records the figures of one side and round, and tracks which are still missing."""
 
     def __init__(self, results, setting, side, number, wanted, version=''):
         self._results, self._setting, self.side, self._number, self._wanted = results, setting, side, number, wanted
@@ -25,7 +25,7 @@ class Recorder:
             self.take(row, step, series, x)
 
     def take(self, row, step, series=None, x=None):
-        """The same in any case. A step that fails is recorded as failed, and the run continues."""
+        """Runs `step` and records its result, even if one exists. A step that fails is recorded as failed, and the run continues."""
         began = time.monotonic()
         try:
             figures, command = step()
@@ -41,7 +41,7 @@ class Recorder:
 
     def _append(self, row, series, x, what, began):
         if 'error' in what:
-            # Results are published: no paths of this machine.
+            # Results are published, so they must not contain local paths.
             what = {'error': what['error'].replace(self._setting.directory, 'DIR').replace(self._setting.root, '.')}
         line = {'row': row, 'side': self.side, 'round': self._number, 'series': series, 'x': x, 'took_s': round(time.monotonic() - began, 1), 'version': self.version, **what}
         self._results.append({k: v for k, v in line.items() if v is not None})
@@ -50,7 +50,7 @@ class Recorder:
 
 
 class Block:
-    """Its rows, its sides, and how often they are measured."""
+    """The rows of a block, its sides, and the number of rounds."""
     rows = ()
     sides = (OURS, ZOOKEEPER)
 
@@ -80,5 +80,5 @@ class Block:
 
 
 def in_turn(sides, number):
-    """A B C, C B A, A B C, …: a steady change of the machine's speed favours no side."""
+    """Orders the sides A B C, C B A, A B C, …, so that a steady change of the machine's speed favours none."""
     return list(sides) if number % 2 == 0 else list(reversed(sides))

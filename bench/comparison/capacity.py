@@ -36,7 +36,7 @@ class CapacityBlock(Block):
 
 
 def restart(ensemble):
-    """kill -9 and a start. Returns the time from the start to the first successful read, in milliseconds."""
+    """Kills the server with SIGKILL and restarts it. Returns the time from the start to the first successful read, in milliseconds."""
     ensemble.kill()
     os.sync()
     time.sleep(1)
@@ -44,7 +44,7 @@ def restart(ensemble):
     ensemble.start(wait=False)
     while time.monotonic() < began + 150:
         try:
-            session = Session(ensemble.hosts, patience=1)
+            session = Session(ensemble.hosts, reply_timeout=1)
             found = session.get('/b128/d0000/k0000000') == 0
             session.close()
             if found:
@@ -56,7 +56,7 @@ def restart(ensemble):
 
 
 def live_heap(setting, ensemble, nodes):
-    """Bytes of live objects for each node. ZooKeeper: the class histogram after a full collection. GrainKeeper: after a collection, in a process that loaded the same tree."""
+    """Returns the bytes of live objects per node, after a full garbage collection. Uses the class histogram for ZooKeeper, and a process that loaded the same tree for GrainKeeper."""
     if ensemble.side == OURS:
         out = run(['dotnet', setting.benchmarks, 'restart', '--nodes', nodes, '--bytes', 128, '--tail', 1000, '--runs', 1,
                    '--dir', os.path.join(ensemble.directory, 'live')], 240)
@@ -100,13 +100,13 @@ class SnapshotWatch(threading.Thread):
 
 
 def snapshots(setting, ensemble, nodes, clients):
-    """Compares the longest write at an equal load without snapshots and with one after another. Only snapCount differs between both starts."""
+    """Compares the slowest write under the same load without snapshots and with continuous snapshots. The two starts differ only in snapCount."""
     kept = {}
     for name, every in (('without', NO_SNAPSHOTS), ('with', f'snapCount={setting.scale(1000 * clients, 200 * clients)}')):
         ensemble.kill()
         ensemble.start(lines=(every,))
         with SnapshotWatch(ensemble.data()) as watch:
-            # The runtimes compile and collect during the first seconds.
+            # The runtimes compile code and collect garbage during the first seconds.
             found, command = run_load(setting, ensemble, 'set', clients, 1, keys=nodes, warmup=setting.scale(8, 1), seconds=setting.scale(10, 1))
         kept.update({f'{name}_{k}': found[k] for k in ('max_us', 'p999_us', 'p50_us', 'ops_s')})
     kept['snapshots'] = watch.count()

@@ -7,18 +7,18 @@ OPEN_ACL = struct.pack('>iii5si6s', 1, 31, 5, b'world', 6, b'anyone')
 
 
 class SessionExpired(ConnectionError):
-    """The server does not know the session to continue."""
+    """The server does not know the session that the client tries to resume."""
 
 
 class Session:
-    """Belongs to one thread. `previous`: the session that this connection continues. `patience`: seconds that a reply may take."""
+    """Not thread-safe. `previous` is the session that this connection resumes. `reply_timeout` is the maximum wait for a reply, in seconds."""
 
-    def __init__(self, address, timeout_ms=20_000, patience=60, previous=None):
+    def __init__(self, address, timeout_ms=20_000, reply_timeout=60, previous=None):
         host, port = address.rsplit(':', 1)
-        self.socket = socket.create_connection((host, int(port)), min(30, patience))
+        self.socket = socket.create_connection((host, int(port)), min(30, reply_timeout))
         try:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.socket.settimeout(patience)
+            self.socket.settimeout(reply_timeout)
             number, password = previous.identity if previous else (0, bytes(16))
             self.socket.sendall(struct.pack('>iiqiqi16s', 44, 0, 0, timeout_ms, number, 16, password))
             granted, number, _, password = struct.unpack('>iqi16s', self.receive()[4:36])

@@ -6,7 +6,7 @@ import json
 from .block import Block
 from .capacity import NO_SNAPSHOTS
 from .ensemble import OURS, Ensemble
-from .generator import heat, load_keys, run_load
+from .generator import load_keys, run_load, warm_up
 from .process import StepFailed, run
 
 SECONDS = 2
@@ -29,14 +29,14 @@ class CurveBlock(Block):
 
 
 class SpreadBlock(CurveBlock):
-    """Connections, value size and watchers: three servers, heated once."""
+    """Varies connections, value size and watchers on three servers that are warmed up once."""
     rows = ('curve-connections', 'curve-value-size', 'curve-watches')
 
     def run(self, setting, recorder):
         with Ensemble(setting, recorder.side, 3) as ensemble:
             recorder.version = ensemble.version
             load_keys(setting, ensemble)
-            heat(setting, ensemble, setting.scale(12, 1))
+            warm_up(setting, ensemble, setting.scale(12, 1))
             ours, quick = recorder.side == OURS, setting.quick
             for n in ((1, 10, 100) if quick else (1, 10, 100, 1_000, 10_000)) if ours else ((10,) if quick else (1, 100, 1_000)):
                 for op in ('get', 'set'):
@@ -61,7 +61,7 @@ class ChildrenBlock(CurveBlock):
         with Ensemble(setting, recorder.side, 1, lines=(NO_SNAPSHOTS,)) as ensemble:
             recorder.version = ensemble.version
             load_keys(setting, ensemble)
-            heat(setting, ensemble, setting.scale(12, 1))
+            warm_up(setting, ensemble, setting.scale(12, 1))
             for n in self.chosen(setting, recorder.side):
                 if not any(recorder.needs(self.rows[0], op, n) for op in ('ls', 'create')):
                     continue
@@ -82,7 +82,7 @@ class TreeSizeBlock(CurveBlock):
         with Ensemble(setting, recorder.side, 1, lines=(NO_SNAPSHOTS,)) as ensemble:
             recorder.version = ensemble.version
             load_keys(setting, ensemble)
-            heat(setting, ensemble, setting.scale(12, 1))
+            warm_up(setting, ensemble, setting.scale(12, 1))
             for n in self.chosen(setting, recorder.side):
                 if not any(recorder.needs(self.rows[0], op, n) for op in ('get', 'set')):
                     continue
@@ -105,8 +105,8 @@ class ServersBlock(CurveBlock):
                 with Ensemble(setting, recorder.side, n) as ensemble:
                     recorder.version = ensemble.version
                     load_keys(setting, ensemble)
-                    # All servers compile on the same processors.
-                    heat(setting, ensemble, setting.scale(max(9, 6 * n), 1))
+                    # The servers share the processors for their JIT compilation.
+                    warm_up(setting, ensemble, setting.scale(max(9, 6 * n), 1))
                     for op in ('get', 'set'):
                         recorder.measure(self.rows[0], lambda op=op: _run(setting, ensemble, op, 16, 32), op, n)
             except StepFailed as problem:
@@ -115,7 +115,7 @@ class ServersBlock(CurveBlock):
 
 
 class TreesBlock(CurveBlock):
-    """Named trees are reached by the native client only, so it is ours alone."""
+    """Measures only GrainKeeper, because only its native client can access named trees."""
     rows = ('curve-trees',)
     sides = (OURS,)
     points = (1, 2, 4, 8, 16)

@@ -22,13 +22,13 @@ def _command_line(pid):
 
 
 def processes_under(directory):
-    """Processes whose command line names a file in a directory of ours, whatever became of their pid files."""
+    """Returns the processes with a command line that names a file in the directory, even if their pid files are missing."""
     mark = directory.rstrip('/') + '/'
     return [int(p) for p in os.listdir('/proc') if p.isdigit() and int(p) != os.getpid() and mark in _command_line(p)]
 
 
 def is_running(pid):
-    """Whether any of its threads lives: the first one may be gone while others still hold the process's sockets."""
+    """Whether any thread of the process is running. The main thread may have exited while others still hold the sockets."""
     try:
         for task in os.listdir(f'/proc/{pid}/task'):
             with open(f'/proc/{pid}/task/{task}/stat') as f:
@@ -57,7 +57,7 @@ def processor_seconds(pid):
 
 
 class Ensemble:
-    """Stops its servers and removes their data when the with statement ends, however it ends."""
+    """A context manager that stops its servers and removes their data on exit, also after an error."""
 
     def __init__(self, setting, side, servers, tick=2000, lines=(), env=None):
         self.side, self.servers, self.tick, self.lines = side, servers, tick, tuple(lines)
@@ -80,7 +80,7 @@ class Ensemble:
         self.close()
 
     def start(self, wait=True, lines=None, timeout=150):
-        """Starts the servers that are down. New configuration lines hold for those."""
+        """Starts the servers that are down. New configuration lines apply only to those."""
         if lines is not None:
             self.lines = tuple(lines)
         out = run([self.script, self.servers, self.base, self.directory, self.tick, *self.lines], timeout, env={**self.env, 'NOWAIT': '' if wait else '1'})
@@ -92,7 +92,7 @@ class Ensemble:
             self.version = self.ask(1).partition('\n')[0].partition(':')[2].strip() or 'unknown'
 
     def ask(self, server, word='srvr', timeout=2):
-        """What a server answers to a four-letter word; nothing when it does not answer in time."""
+        """Returns a server's answer to a four-letter word; empty if it does not answer in time."""
         try:
             with socket.create_connection(('127.0.0.1', self.base + server - 1), timeout) as s:
                 s.settimeout(timeout)
@@ -114,7 +114,7 @@ class Ensemble:
         return os.path.join(self.directory, str(server), 'data')
 
     def kill(self):
-        """Ends all servers as a crash would; their data stays."""
+        """Kills all servers to simulate a crash, and keeps their data."""
         self._end(signal.SIGKILL)
         for i in range(1, self.servers + 1):
             pid_file = os.path.join(self.directory, str(i), 'pid')
@@ -134,7 +134,7 @@ class Ensemble:
     @staticmethod
     def _signal(pids, how):
         for pid in pids:
-            for number in (how, signal.SIGCONT):  # a stopped process takes a signal only when it goes on
+            for number in (how, signal.SIGCONT):  # A stopped process handles a signal only after SIGCONT.
                 try:
                     os.kill(pid, number)
                 except ProcessLookupError:
@@ -146,6 +146,6 @@ class Ensemble:
 
 
 def server_facts(text):
-    """Mode and epoch out of an answer to srvr, ours or ZooKeeper's."""
+    """Parses mode and epoch from GrainKeeper's or ZooKeeper's answer to srvr."""
     facts = dict(line.split(': ', 1) for line in text.splitlines() if ': ' in line)
     return facts.get('Mode'), (int(facts['Zxid'], 16) >> 32 if 'Zxid' in facts else None)

@@ -1,4 +1,4 @@
-"""The leader is killed or suspended under writes; and no election happens without a cause."""
+"""Measures failover when the leader is killed or suspended under writes, and checks that load alone causes no election."""
 import os
 import signal
 import threading
@@ -15,7 +15,7 @@ TIMEOUT_MS = 10_000
 
 
 class Writer(threading.Thread):
-    """Creates nodes at a steady rate through failures, and knows which were acknowledged and when. It continues its session on another server."""
+    """Creates nodes at a steady rate, and records which were acknowledged and when. After a failure it resumes its session on another server."""
 
     def __init__(self, hosts, number, end):
         super().__init__(daemon=True)
@@ -58,7 +58,7 @@ def lost(hosts, paths):
     while True:
         for host in hosts:
             try:
-                session = Session(host, patience=10)
+                session = Session(host, reply_timeout=10)
                 if session.sync() == 0:
                     missing = sum(session.exists(path) != 0 for path in paths)
                     session.close()
@@ -79,7 +79,7 @@ def find_leader(ensemble):
 
 
 def fail_leader(ensemble, how, seconds):
-    """Sends the leader a signal under writes, and returns the longest gap without an acknowledged one."""
+    """Sends the leader a signal under load, and returns the longest time without an acknowledged write."""
     time.sleep(1.5)
     hosts = ensemble.hosts.split(',')
     end = time.monotonic() + seconds
@@ -116,11 +116,11 @@ class FailoverBlock(Block):
 
     def _measure(self, setting, ensemble):
         kill, ours = self._how == signal.SIGKILL, ensemble.side == OURS
-        # ZooKeeper detects a suspended leader after twenty seconds.
+        # ZooKeeper needs twenty seconds to detect a suspended leader.
         seconds = setting.scale(8, 6) if kill else setting.scale(14 if ours else 35, 10 if ours else 30)
         failures = []
         for number in range(setting.scale(4 if kill else 3 if ours else 1, 1)):
-            if number and not kill:  # A suspended leader needs new servers.
+            if number and not kill:  # After a suspended leader, the next round starts new servers.
                 ensemble.close()
                 os.makedirs(ensemble.directory)
             if number:
@@ -133,7 +133,7 @@ class FailoverBlock(Block):
 
 
 class Witness(threading.Thread):
-    """Asks all servers once a second for their state, and notes every change of the epoch or of the leader."""
+    """Polls the state of all servers once a second, and records every change of the epoch or the leader."""
 
     def __init__(self, ensemble):
         super().__init__(daemon=True)

@@ -6,7 +6,7 @@ from .process import StepFailed, run
 from .rows import ETCD
 
 KEYS = 10_000
-HEAT = 40  # Seconds. After half of it GrainKeeper's three servers still compile on two processors.
+WARM_UP = 40  # Seconds. After half of this time, three GrainKeeper servers on two processors are still compiling.
 
 
 def call(setting, ensemble, arguments, timeout):
@@ -38,9 +38,9 @@ def run_load(setting, ensemble, op, clients, pipeline, *, seconds, warmup, size=
     return found, command
 
 
-def heat(setting, ensemble, seconds=None):
-    """Warms up a server, above all its compiler. The nodes must exist."""
-    seconds = setting.scale(HEAT, 8) if seconds is None else seconds
+def warm_up(setting, ensemble, seconds=None):
+    """Warms up a server, so that the JIT compiler has optimized its hot code. The nodes must exist."""
+    seconds = setting.scale(WARM_UP, 8) if seconds is None else seconds
     # Deleting the created nodes takes as long as creating them.
     for op, share in (('mixed:50', 1 / 3), ('create', 1 / 6), ('multi', 1 / 3)):
         run_load(setting, ensemble, op, 16, 32, warmup=0, seconds=round(seconds * share, 2), timeout=60 + 3 * seconds)

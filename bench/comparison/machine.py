@@ -19,7 +19,7 @@ def _cpu_model():
 
 
 def flush_latency(directory, seconds):
-    """Measures an append of 512 B with fdatasync to a preallocated file, as logs do it, in microseconds."""
+    """Measures the time in microseconds to append 512 B to a preallocated file and call fdatasync, like a transaction log."""
     path, size, block = os.path.join(directory, 'flush'), 16 << 20, b'x' * 512
     file = os.open(path, os.O_CREAT | os.O_RDWR, 0o600)
     try:
@@ -39,7 +39,7 @@ def flush_latency(directory, seconds):
 
 
 def describe(setting):
-    """The line of the results that describes a run. It has no paths: results are published."""
+    """Returns the record that describes a run. It contains no local paths, because results are published."""
     def git(*a):
         return _first(['git', '-C', setting.root, *a])
     return {

@@ -1,11 +1,11 @@
-"""Rows of the load generator's operations, and of sessions. The servers of all sides are up, and the load is on them in turn."""
+"""The rows for the load generator's operations and for sessions. The servers of all sides keep running, and receive the load in turn."""
 import sys
 import time
 from contextlib import ExitStack
 
 from .block import Block, Recorder, in_turn
 from .ensemble import Ensemble
-from .generator import call, heat, load_keys, run_load
+from .generator import call, load_keys, run_load, warm_up
 from .process import StepFailed
 from .rows import NAMES, OPERATIONS, OURS, ROWS, ZOOKEEPER
 
@@ -17,7 +17,7 @@ class OperationsBlock(Block):
 
     def measure(self, setting, results, wanted):
         sides_of = {row: [side for side in (OPERATIONS.get(row) or ROWS[row]).sides if side not in setting.missing] for row in self.rows if row in wanted}
-        # A round that lacks one side is measured again as a whole: only neighbours in time are compared.
+        # A round that lacks one side is repeated completely, because only consecutive runs are comparable.
         rounds = {row: [n for n in range(setting.rounds_of(3 if row == SESSIONS else 5)) if not all(results.has(row, side, n) for side in sides)]
                   for row, sides in sides_of.items()}
         rounds = {row: numbers for row, numbers in rounds.items() if numbers}
@@ -34,7 +34,7 @@ class OperationsBlock(Block):
                         weighed[side] = weigh(setting, ensembles[side])
                     load_keys(setting, ensembles[side])
                     if side in (OURS, ZOOKEEPER):  # The others are compiled ahead of time.
-                        heat(setting, ensembles[side])
+                        warm_up(setting, ensembles[side])
                 except StepFailed as problem:
                     ensembles.pop(side, None)
                     for row in rows:
@@ -61,7 +61,7 @@ def _connect(setting, ensemble, count, hold):
 def weigh(setting, ensemble):
     """Measures the memory of sessions, on servers whose heaps have not grown under load."""
     count = setting.scale(5_000, 300)
-    time.sleep(setting.scale(10, 0.5))  # The runtimes still compile what the start used, and grow by megabytes.
+    time.sleep(setting.scale(10, 0.5))  # The runtimes are still compiling startup code, which uses several megabytes.
     _connect(setting, ensemble, count // 10, 0)
     time.sleep(setting.scale(2, 0.5))
     found, _ = _connect(setting, ensemble, count, setting.scale(5, 1))

@@ -11,7 +11,7 @@ DASHES = ('', '5 3', '2 2')
 
 
 def short(value):
-    """1,500,000 as 1.5 M, for axes."""
+    """Formats a number for an axis, such as 1,500,000 as 1.5 M."""
     for factor, letter in ((1e6, ' M'), (1e3, ' k')):
         if abs(value) >= factor:
             return f'{value / factor:.3g}{letter}'
@@ -19,7 +19,7 @@ def short(value):
 
 
 class Axis:
-    """A logarithmic axis that ends at whole decades, or at 1, 2, 5 when there is less than one; 0 has a place of its own before the smallest value."""
+    """A logarithmic axis that ends at powers of ten, or at 1, 2 or 5 if it spans less than a decade. Zero is placed before the smallest value."""
 
     def __init__(self, values, begin, length, own_ticks=False):
         self._positive = [v for v in values if v > 0] or [1]

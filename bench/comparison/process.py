@@ -1,15 +1,15 @@
-"""Child processes that never outlive their time limit, nor an interruption of ours."""
+"""Runs child processes, and kills them after a timeout or an interruption."""
 import os
 import signal
 import subprocess
 
 
 class StepFailed(Exception):
-    """A step of a measurement ended badly or took too long; the message says which and how."""
+    """A step of a measurement failed or timed out. The message names the step and the reason."""
 
 
 def run(command, timeout, env=None, check=True, accept=()):
-    """Runs a command in a process group of its own and returns its standard output. What it started is killed with it when the time is over or we are interrupted."""
+    """Runs a command in its own process group and returns its standard output. Kills the whole group after a timeout or an interruption."""
     child = subprocess.Popen([str(c) for c in command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
                              start_new_session=True, env={**os.environ, **(env or {})})
     name = os.path.basename(str(command[0]))

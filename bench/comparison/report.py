@@ -29,7 +29,7 @@ def table(heads, lines):
 
 
 def value_text(runs, row, side, metric, take='median'):
-    """A side's figure, or why there is none."""
+    """Returns a side's figure, or the reason why it is missing."""
     values = runs.values(row.name, side, metric)
     if values:
         return figure(metric, TAKES[take](values))
@@ -43,7 +43,7 @@ def spread(values, form):
 
 
 def operations_table(runs, names, notes=None):
-    """Throughput. Both ratios are of speed: more is better, also for watches."""
+    """Returns the throughput table. Both ratios compare speed, so higher is better, also for watches."""
     lines = []
     for operation in (o for o in OPERATIONS.values() if o.name in names and o.name in runs):
         metric = operation.metric
@@ -79,7 +79,7 @@ def goals_table(runs, notes):
 
 
 def curve_lines(runs, curve, notes, folder):
-    """The rows of a curve in the table; and its plot."""
+    """Returns the table rows of a curve, and writes its plot."""
     series, lines = [], []
     for side in (OURS, ZOOKEEPER):
         for key, what in curve.series.items():

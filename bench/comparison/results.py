@@ -1,4 +1,4 @@
-"""The results file: one JSON object a line, flushed after each, so that an interrupted run can continue."""
+"""The results file, with one JSON object per line. Each line is flushed, so that an interrupted run can be resumed."""
 import json
 import os
 import sys
@@ -21,7 +21,7 @@ def read(path):
 
 
 def newest(lines):
-    """The lines that count: of each row those of the last run that has results for it, and the environments of these runs."""
+    """Selects the current lines: for each row those of the last run that measured it, and the environments of these runs."""
     last = {}
     for line in lines:
         if 'side' in line:
@@ -31,7 +31,7 @@ def newest(lines):
 
 
 class Results:
-    """`resume`: what the last run has measured is done, and new lines belong to it."""
+    """With `resume`, the results of the last run are kept, and new lines are added to that run."""
 
     def __init__(self, path, resume):
         self._path = path

@@ -74,7 +74,7 @@ OPERATIONS = {operation.name: operation for operation in _operations()}
 
 @dataclass(frozen=True)
 class Goal:
-    """`against`: the limit is a multiple of ZooKeeper's figure, or a value. `take`: which of the rounds counts."""
+    """`against` states whether the limit is a multiple of ZooKeeper's figure or an absolute value. `take` selects the round that is compared with it."""
     metric: str
     limit: float
     against: str | None = None
@@ -108,7 +108,7 @@ ROWS = {row.name: row for row in (
 
 @dataclass(frozen=True)
 class Series:
-    """`grows`: with which power of x the work of one operation grows: 0 if an operation does the same for every x, 1 if it handles x things."""
+    """`grows` is the exponent of the work per operation: 0 if the work is independent of x, 1 if it is proportional to x."""
     label: str
     grows: int = 0
 

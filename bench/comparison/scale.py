@@ -17,7 +17,7 @@ from .generator import call, load_keys, run_load
 from .process import StepFailed, run
 from .summary import median
 
-SPARE_FILES = 2_000  # of a process, for other things than connections
+SPARE_FILES = 2_000  # File descriptors that a process needs besides those of its connections.
 
 
 class ManySessionsBlock(Block):
@@ -27,7 +27,7 @@ class ManySessionsBlock(Block):
     def run(self, setting, recorder):
         sessions = setting.scale(50_000, 300)
         per_process = resource.getrlimit(resource.RLIMIT_NOFILE)[1] - SPARE_FILES
-        # Many systems allow a process 20,000 open files. Two servers cannot hold all connections then, so three must remain.
+        # Many systems limit a process to 20,000 open files. Two servers then cannot hold all connections, so three must survive.
         with Ensemble(setting, recorder.side, 3 if sessions <= 2 * per_process else 4) as ensemble:
             recorder.version = ensemble.version
             recorder.measure('reconnect', lambda: self._measure(setting, ensemble, sessions, generators=-(-sessions // per_process)))
@@ -36,12 +36,12 @@ class ManySessionsBlock(Block):
     def _measure(setting, ensemble, sessions, generators):
         each = -(-sessions // generators)
         leader = ensemble.pids[find_leader(ensemble)]
-        time.sleep(setting.scale(10, 0.5))  # The runtimes still compile what the start used, and grow by megabytes.
+        time.sleep(setting.scale(10, 0.5))  # The runtimes are still compiling startup code, which uses several megabytes.
         before, began = sum(ensemble.rss_kb()), time.monotonic()
-        # After five times the timeout, a second wave of lost sessions would have followed the first.
+        # A second wave of expired sessions would occur within five session timeouts.
         arguments = ['--op', 'reconnect', '--clients', each, '--timeout', TIMEOUT_MS, '--hold', setting.scale(5 * TIMEOUT_MS // 1000, 4)]
         with ThreadPoolExecutor(generators) as pool, ExitStack() as stack:
-            stack.callback(ensemble.kill)  # After an interruption the generators end only without servers.
+            stack.callback(ensemble.kill)  # After an interruption, the generators exit only when the servers have stopped.
             running = [pool.submit(call, setting, ensemble, arguments, 150) for _ in range(generators)]
             while not any(r.done() for r in running) and connections(ensemble) < each * generators:
                 time.sleep(0.2)
@@ -65,7 +65,7 @@ def connections(ensemble):
 
 
 class LargeTreeBlock(Block):
-    """One server with a large tree: its restart, and its clients during a snapshot. ZooKeeper is not measured: its heap would need 5 GB for 10,000,000 nodes."""
+    """Measures the restart of one server with a large tree, and its throughput during a snapshot. ZooKeeper is not measured: it would need a heap of 5 GB for 10,000,000 nodes."""
     sides = (OURS,)
 
     def __init__(self, millions, has_snapshot_row):
@@ -96,7 +96,7 @@ def restart_time(setting, nodes):
 
 
 def snapshot_cost(setting, nodes):
-    """Loads two servers with the same tree in turn. Their log is so long that a snapshot is due, but only one writes it. The one without load is suspended."""
+    """Puts two servers with the same tree under load in turn, and suspends the idle one. Both have enough log for a snapshot, but only one writes it."""
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(dir=setting.directory))
         run(['dotnet', setting.benchmarks, 'restart', '--nodes', nodes, '--tail', nodes, '--runs', 0, '--dir', directory], 1_800)

@@ -15,7 +15,7 @@ TAKES = {'median': median, 'max': max, 'sum': sum}
 
 
 class Runs:
-    """The lines that count, by row, side and point of a curve."""
+    """The current results, by row, side and point of a curve."""
 
     def __init__(self, lines):
         self.environments = [line for line in lines if 'side' not in line]
@@ -65,13 +65,13 @@ def figure(metric, value):
 
 
 def is_met(goal, reached):
-    # Not rounded: 0.404 is not 0.4.
+    # Compares unrounded values: 0.404 misses a limit of 0.4.
     return reached >= goal.limit if METRICS[goal.metric].more_is_better else reached <= goal.limit
 
 
 @dataclass(frozen=True)
 class Shape:
-    """How the cost of one operation depends on x. `steepest`: the largest local exponent, and between which two points."""
+    """How the cost of one operation depends on x. `steepest` is the largest local exponent, with the two points between which it occurs."""
     first: tuple
     last: tuple
     steepest: float
@@ -80,7 +80,7 @@ class Shape:
 
 
 def shape(points, grows):
-    """`points`: (x, requests/s, CPU per request). Linear or better: between no two neighbours does the cost grow with a higher power of x than the work does (+ 0.15)."""
+    """`points` are (x, requests/s, CPU per request). A curve is linear or better if the exponent of its cost between adjacent points never exceeds that of the work by more than 0.15."""
     usable = [(x, cpu) for x, _, cpu in points if x > 0 and cpu > 0]
     if len(usable) < 2:
         return None

@@ -1,4 +1,4 @@
-"""What a run needs: installed programs, servers that may be missing, and what is built for it."""
+"""Checks the programs and servers that a run needs, and builds the others."""
 import os
 import shutil
 import sys
@@ -10,7 +10,7 @@ NEEDED = {'gcc': 'gcc libc6-dev', 'make': 'make', 'dotnet': 'the .NET SDK of glo
 
 
 def require():
-    """Ends the program if it cannot measure anything here."""
+    """Exits if a required program is missing."""
     missing = [package for program, package in NEEDED.items() if not shutil.which(program)]
     if missing:
         sys.exit(f'bench/run: install first: {", ".join(missing)}')
@@ -29,7 +29,7 @@ def missing_servers():
 
 
 def build(setting):
-    """Builds the load generator, the floor and the servers. What is up to date is not built again."""
+    """Builds the load generator, the floor and the servers, unless they are up to date."""
     print('building', flush=True)
     os.makedirs(setting.tools, exist_ok=True)
     run(['make', '-s', '-C', os.path.join(setting.root, 'bench', 'load'), f'OUT={setting.tools}'], 120)

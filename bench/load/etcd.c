@@ -1,4 +1,4 @@
-// etcd's protocol, as far as the load needs it: gRPC over HTTP/2, each request on a stream of its own. Reads are answered by the server that is asked, like ZooKeeper's.
+// The part of etcd's protocol that the load generator needs: gRPC over HTTP/2, with one stream per request. Reads are answered by the connected server, as in ZooKeeper.
 #include "loadgen.h"
 
 enum { DATA, HEADERS, RST_STREAM = 3, SETTINGS, PING = 6, GOAWAY, WINDOW_UPDATE };
@@ -11,7 +11,7 @@ static void put_frame(struct buffer *out, uint32_t length, int type, int flags, 
   put32(out, stream);
 }
 
-// The greeting also opens the windows as far as possible. Requests are so small that the server's windows never limit them.
+// The connection preface also sets the largest flow-control windows. Requests are so small that the server's windows never limit them.
 static void greet(struct session *session) {
   static const char preface[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", initial_window[] = "\0\4";
   put(&session->out, preface, sizeof preface - 1);
@@ -40,7 +40,7 @@ static void put_header(struct buffer *out, const char *name, int name_length, co
 static bool encode(struct session *session, struct request *request, struct path path, struct path temporary) {
   (void)temporary;
   struct buffer *out = &session->out;
-  if (request->kind == WATCH && session->watch) return false; // It continues after an event.
+  if (request->kind == WATCH && session->watch) return false; // An etcd watch remains active after an event.
   const char *method = request->kind == WATCH ? "/etcdserverpb.Watch/Watch" : request->kind == GET ? "/etcdserverpb.KV/Range"
     : request->kind == DELETE ? "/etcdserverpb.KV/DeleteRange" : "/etcdserverpb.KV/Put";
   if (session->count >> (30 - session->shift)) fail("session %d has no more stream numbers", session->number);
@@ -49,7 +49,7 @@ static bool encode(struct session *session, struct request *request, struct path
   request->stream = stream;
   if (request->kind == WATCH) session->watch = stream;
 
-  // Names and values that HPACK's static table has are one byte; other fields are not added to the dynamic table.
+  // Names and values in HPACK's static table take one byte. Other fields are not added to the dynamic table.
   size_t start = out->length;
   put_frame(out, 0, HEADERS, END_HEADERS, stream);
   put(out, "\x83\x86", 2); // POST, http

@@ -1,9 +1,9 @@
-// floor ID COUNT BASEPORT DIR: the least that COUNT processes can do for the load generator's requests with the same durability. It is a limit for real servers, not a server.
+// floor ID COUNT BASEPORT DIR: COUNT processes do the minimum work for the load generator's requests, with the same durability as a real ensemble. This is an upper bound for throughput, not a usable server.
 //
 // Process ID (1 to COUNT) serves clients on BASEPORT+ID-1. The last process always leads, like in a new ZooKeeper ensemble.
-// Writes: a follower forwards the request to the leader. The leader appends it to its stream, sends the stream to all followers and flushes its log meanwhile. Each follower
-// flushes what it received and acknowledges it. After a majority has, the leader appends a commit to the stream. All processes apply committed records; that of the client replies.
-// There is one such round at a time, and the next one waits up to GATHER for the clients that just received replies. Followers that no majority needs flush every SPARE_FLUSH,
+// Writes: a follower forwards the request to the leader. The leader appends it to its stream, sends the stream to all followers and flushes its log in parallel. Each follower
+// flushes and acknowledges the received records. After a majority has done so, the leader appends a commit. All processes apply committed records, and the client's process replies.
+// One round runs at a time. The next one waits up to GATHER for the clients that just received replies. Followers that are not needed for a majority flush every SPARE_FLUSH,
 // because here all logs share one disk.
 // Reads: answered at once, after the session's earlier writes. Watches are those of getData and exists on existing nodes.
 // Missing: elections, snapshots, recovery, access control, expiry, replicated sessions, and most errors.
@@ -27,7 +27,7 @@ enum { MAX_FD = 65536, EVENTS = 256, SECTOR = 512, MIB = 1 << 20, LOG_SIZE = 64 
 static const uint64_t AWAKE = 30000, GATHER = 250000, SPARE_FLUSH = 2000000; // in nanoseconds
 
 // Records of the stream: length of the whole record and its origin (process << 24 | connection), in the machine's byte order, then the client's request.
-// A record's number is its position among the records. Instead of an origin stands ACKNOWLEDGED or COMMITTED, followed by the number of the last record that is.
+// A record's number is its position in the stream. Control records have ACKNOWLEDGED or COMMITTED as their origin, followed by the number of the last record in that state.
 static const uint32_t ACKNOWLEDGED = 0xffffffff, COMMITTED = 0xfffffffe;
 
 struct connection {
@@ -62,12 +62,12 @@ static struct connection *connections[MAX_FD], *with_output[MAX_FD], *followers[
 static int output_count, follower_count;
 
 static struct buffer stream;
-static size_t seen_at, sent_at, logged_at, applied_at; // how far each step is in the stream
+static size_t seen_at, sent_at, logged_at, applied_at; // the position of each step in the stream
 static bool unflushed;
 static uint64_t last, flushed, committed, applied, time_now; // numbers of records; the time of the changes, big-endian
 
 static struct buffer gathered; // the leader's next round
-static uint64_t gathered_count, expected_count, round_count, since, wait; // `wait`: when to look again
+static uint64_t gathered_count, expected_count, round_count, since, wait; // `wait`: when to check again
 
 static uint32_t own32(const char *p) { uint32_t value; memcpy(&value, p, 4); return value; }
 static uint64_t own64(const char *p) { uint64_t value; memcpy(&value, p, 8); return value; }
@@ -238,7 +238,7 @@ static int change(int operation, const char **at, struct buffer *out) {
 }
 
 static int change_all(const char *at, struct buffer *out) {
-  while (!at[4]) { // The last header says that it is the last.
+  while (!at[4]) { // The last header is marked as done.
     int operation = get32(at);
     at += 9;
     put32(out, operation);
@@ -313,7 +313,7 @@ static void send_output(void) {
   output_count = 0;
 }
 
-// Applies the committed records that were received, and answers their clients, also the reads after them.
+// Applies the committed records that were received. Answers their clients, including reads that waited for these writes.
 static void apply(void) {
   struct timespec time;
   clock_gettime(CLOCK_REALTIME_COARSE, &time);
@@ -461,7 +461,7 @@ static void count_records(void) {
   }
 }
 
-// Writes past the page cache if the file system allows it, so each flush begins a new sector.
+// Bypasses the page cache if the file system allows it, so each flush begins a new sector.
 static void flush_log(void) {
   static char *block;
   static size_t capacity;
@@ -604,7 +604,7 @@ int main(int arguments, char **argument) {
   add_connection(listen_on(port + id - 1), LISTENER);
   for (struct epoll_event events[EVENTS]; ; ) {
     int ready = 0;
-    // A session that reads alone is waited for awake: waking a core takes longer than the reply.
+    // Busy-waits for a single reading session, because waking a core takes longer than the reply.
     if (clients == 1 && reads)
       for (uint64_t end = now() + AWAKE; !(ready = epoll_wait(epoll_fd, events, EVENTS, 0)) && now() < end;) sched_yield();
     if (!ready) ready = epoll_pwait2(epoll_fd, events, EVENTS, wait ? &(struct timespec){ 0, wait } : NULL, NULL);

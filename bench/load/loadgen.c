@@ -1,4 +1,4 @@
-// Measures servers that speak ZooKeeper's or etcd's protocol, and prints one line of JSON. A request costs it a few microseconds, so that the servers are the limit.
+// Measures servers with ZooKeeper's or etcd's protocol, and prints one line of JSON. It needs a few microseconds per request, so that the servers are the bottleneck.
 #define _GNU_SOURCE
 #include "loadgen.h"
 #include <errno.h>
@@ -30,12 +30,12 @@ static const char usage[] =
   "--threads N          [1]                --timeout MS        [30000] of sessions\n"
   "--pids PID,…         the servers, whose processor time and memory are measured\n";
 
-enum { AT_ONCE = 64, EVENTS = 256, PATH_SIZE = 256, ERRORS = 256, PATIENCE = 10 };
+enum { CONCURRENT_CONNECTS = 64, EVENTS = 256, PATH_SIZE = 256, ERRORS = 256, REPLY_TIMEOUT = 10 };
 
 enum operation { LOAD, CREATES, SETS, GETS, EXISTS_ONLY, LISTS, MIXED, MULTIS, EPHEMERAL, SEQUENTIAL, WATCHES, SESSIONS, RECONNECT, OPERATIONS };
 static const char *const names[OPERATIONS] = { "load", "create", "set", "get", "exists", "ls", "mixed", "multi", "ephemeral", "seq", "watch", "sessions", "reconnect" };
 
-// Only the replies of MEASURE count. DRAIN waits for the last ones, and CLEAN deletes what the run created.
+// Only replies in the phase MEASURE are counted. DRAIN waits for the last ones, and CLEAN deletes the nodes that the run created.
 static volatile enum { PREPARE, WARM_UP, MEASURE, DRAIN, CLEAN } phase;
 
 struct path value;
@@ -82,7 +82,7 @@ static double percentile(const struct times *times, double share) { // in micros
   return times->longest / 1e3;
 }
 
-// ---- threads, each with an epoll of its own for its sessions
+// ---- threads, each with its own epoll instance
 
 struct worker {
   pthread_t thread;
@@ -215,7 +215,7 @@ static bool load_next(struct request *request, uint64_t time) {
   return send_request(request, CREATE, place ? key_path(path, key) : directory_path(path, directory), value, time);
 }
 
-// Sends a place's next request. Returns false if the phase has none.
+// Sends the next request of a pipeline slot. Returns false if the phase has no more requests.
 static bool next(struct request *request, uint64_t time) {
   struct session *session = request->session;
   char path[PATH_SIZE], temporary[PATH_SIZE];
@@ -268,7 +268,7 @@ void replied(struct request *request, int error) {
   if (request->kind == CLOSE || operation >= WATCHES || !next(request, time)) worker->busy--;
 }
 
-// Keeps all places busy until the phase has no more requests.
+// Keeps all pipeline slots busy until the phase has no more requests.
 static void run_phase(struct worker *worker) {
   for (int i = worker->first; i < worker->last; i++) {
     for (int place = 0; place < pipeline; place++) worker->busy += next(&sessions[i].requests[place], now());
@@ -278,8 +278,8 @@ static void run_phase(struct worker *worker) {
   while (worker->busy) {
     poll_sessions(worker, 100);
     if (phase != DRAIN) continue;
-    if (!late) late = now() + PATIENCE * 1000000000ull;
-    if (now() > late) fail("%ld requests have had no reply for %d s", worker->busy, PATIENCE);
+    if (!late) late = now() + REPLY_TIMEOUT * 1000000000ull;
+    if (now() > late) fail("%ld requests have had no reply for %d s", worker->busy, REPLY_TIMEOUT);
   }
 }
 
@@ -327,7 +327,7 @@ static void begin_connection(struct session *session, struct worker *worker) {
   epoll_ctl(worker->epoll, EPOLL_CTL_ADD, session->fd, &event);
 }
 
-// Pings each of the first sessions that is connected three times within its timeout, at different times.
+// Pings each connected session among the first ones three times per timeout, at staggered times.
 static void keep_alive(int count) {
   static uint64_t last;
   uint64_t time = now(), period = session_timeout * 300000ull;
@@ -341,7 +341,7 @@ static void keep_alive(int count) {
 static void connect_all(struct worker *worker, int count) {
   sessions = calloc(count, sizeof *sessions);
   for (int begun = 0; connections < count;) {
-    for (; begun < count && begun - connections < AT_ONCE; begun++) {
+    for (; begun < count && begun - connections < CONCURRENT_CONNECTS; begun++) {
       sessions[begun].number = begun;
       begin_connection(&sessions[begun], worker);
     }
@@ -360,7 +360,7 @@ static void close_all(struct worker *worker, int count) {
   while (worker->busy) poll_sessions(worker, 1000);
 }
 
-// ---- what the machine does meanwhile
+// ---- resource usage
 
 struct usage { uint64_t time; double servers, own, machine; long memory_kb; }; // processor time in seconds
 
@@ -457,7 +457,7 @@ static void measure_requests(void) {
     all.times.count += workers[i].times.count;
     if (workers[i].times.longest > all.times.longest) all.times.longest = workers[i].times.longest;
   }
-  if (operation == LOAD) all.errors[110] = 0; // Nodes that exist already are as good.
+  if (operation == LOAD) all.errors[110] = 0; // A node that already exists is no error.
   phase = CLEAN;
   pthread_barrier_wait(&gate);
   pthread_barrier_wait(&gate);
@@ -521,7 +521,7 @@ static void measure_sessions(void) {
   if (hold > 0) end = usage_now();
   print_result(&worker.times, clients, NULL, &before, &after);
   printf(",\"memory_before_kb\":%ld,\"memory_held_kb\":%ld", before.memory_kb, end.memory_kb);
-  // Runtimes still compile at first, so the last third counts.
+  // Only the last third is counted, because the runtimes are still compiling at first.
   if (hold > 0) printf(",\"idle_cores\":%.4f", (end.servers - settled.servers) / ((end.time - settled.time) / 1e9));
   puts("}");
   close_all(&worker, clients);
@@ -548,7 +548,7 @@ static void measure_reconnection(void) {
     scanned = time;
     // Only a few at a time, so that replies are not read late.
     static int turn;
-    for (int looked = 0, before = attempts; looked < clients && attempts - before < AT_ONCE; looked++, turn = (turn + 1) % clients) {
+    for (int checked = 0, before = attempts; checked < clients && attempts - before < CONCURRENT_CONNECTS; checked++, turn = (turn + 1) % clients) {
       struct session *session = &sessions[turn];
       // Like ZooKeeper's Java client, a session gives each server a share of its timeout.
       if (session->state == CONNECTING && session->began + session_timeout * 1000000ull / host_count < time) lose(session);

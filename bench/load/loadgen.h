@@ -1,11 +1,11 @@
-// What the load generator shares with the protocols of ZooKeeper and etcd.
+// Declarations shared by the load generator and its ZooKeeper and etcd protocols.
 #pragma once
 #include "common.h"
 #include <stdbool.h>
 
 enum kind { CREATE, CREATE_EPHEMERAL, CREATE_SEQUENTIAL, DELETE, SET, GET, EXISTS, LIST, MULTI, WATCH, CLOSE };
 
-// One place of a session's pipeline. It sends a request, waits for the reply, and sends the next one.
+// One slot of a session's pipeline. It sends a request, waits for the reply, and sends the next one.
 struct request {
   struct session *session;
   uint64_t sent, random; // `sent`: 0 while no reply is expected
@@ -16,14 +16,14 @@ struct request {
 };
 
 struct session {
-  int number, fd, shift; // `shift`: bits of a request's ID that name its place in the pipeline
+  int number, fd, shift; // `shift`: the number of bits in a request's ID that identify its pipeline slot
   enum { CONNECTING, CONNECTED, CLOSED, LOST } state;
   bool blocked;     // the socket accepts no more bytes
   uint32_t count;   // requests so far
   uint32_t watch;   // etcd's stream of events
   long created, deleted; // nodes in the session's own directory
   bool cleaned;          // that directory is deleted
-  uint64_t began;   // when it tried to connect, or will
+  uint64_t began;   // the time of its last or next connection attempt
   int attempts;     // to connect
   int64_t id;       // 0 before the first connection
   char password[16];
@@ -55,7 +55,7 @@ void replied(struct request *request, int error);
 void notified(struct session *session);
 void fail(const char *format, ...) __attribute__((noreturn, format(printf, 1, 2)));
 
-// IDs only grow, as HTTP/2 demands of its streams, and name the request's place in the pipeline.
+// IDs increase, as HTTP/2 requires for streams, and identify the request's pipeline slot.
 static inline uint32_t next_id(struct session *session, struct request *request) {
   return session->count++ << session->shift | (uint32_t)(request - session->requests);
 }

@@ -1,4 +1,4 @@
-// ZooKeeper's client protocol: messages with a length before them, and replies in the order of the requests.
+// ZooKeeper's client protocol: length-prefixed messages, and replies in the order of the requests.
 #include "loadgen.h"
 
 enum { OP_CREATE = 1, OP_DELETE, OP_EXISTS, OP_GET, OP_SET, OP_LIST = 8, OP_PING = 11, OP_CHECK = 13, OP_MULTI, OP_CLOSE = -11 };
@@ -64,7 +64,7 @@ static bool encode(struct session *session, struct request *request, struct path
 
 static void ping(struct session *session) { put32(&session->out, 8); put32(&session->out, PING_ID); put32(&session->out, OP_PING); }
 
-// The error of a reply, also of one whose body is not what the request asked for.
+// Returns the error of a reply. A body that does not match the request is also an error.
 static int error_of(const struct request *request, const char *reply, uint32_t length) {
   int error = get32(reply + 12);
   if (error) return error;

@@ -47,7 +47,7 @@ public final class Recipes {
         boolean holds() throws Exception;
     }
 
-    private static final int PATIENCE = 60;
+    private static final int TIMEOUT = 60;
     private static final ExecutorService POOL = Executors.newCachedThreadPool(r -> {
         Thread thread = new Thread(r);
         thread.setDaemon(true);
@@ -61,7 +61,7 @@ public final class Recipes {
     }
 
     static void until(Condition condition, String what) throws InterruptedException {
-        long end = System.nanoTime() + TimeUnit.SECONDS.toNanos(PATIENCE);
+        long end = System.nanoTime() + TimeUnit.SECONDS.toNanos(TIMEOUT);
         Exception last = null;
         while (true) {
             try {
@@ -72,7 +72,7 @@ public final class Recipes {
                 last = e;
             }
             if (System.nanoTime() > end) {
-                throw new AssertionError("not within " + PATIENCE + " s: " + what, last);
+                throw new AssertionError("not within " + TIMEOUT + " s: " + what, last);
             }
             Thread.sleep(10);
         }
@@ -85,7 +85,7 @@ public final class Recipes {
     static CuratorFramework client(String hosts) throws InterruptedException {
         CuratorFramework client = CuratorFrameworkFactory.newClient(hosts, 10000, 10000, new RetryNTimes(20, 250));
         client.start();
-        check(client.blockUntilConnected(PATIENCE, TimeUnit.SECONDS), "connected");
+        check(client.blockUntilConnected(TIMEOUT, TimeUnit.SECONDS), "connected");
         return client;
     }
 
@@ -114,7 +114,7 @@ public final class Recipes {
             }));
         }
         for (Future<?> one : all) {
-            one.get(PATIENCE, TimeUnit.SECONDS);
+            one.get(TIMEOUT, TimeUnit.SECONDS);
         }
         check(turns.get() == 20, "turns " + turns);
     }
@@ -123,11 +123,11 @@ public final class Recipes {
         InterProcessReadWriteLock one = new InterProcessReadWriteLock(a, base);
         InterProcessReadWriteLock two = new InterProcessReadWriteLock(b, base);
         one.readLock().acquire();
-        check(two.readLock().acquire(PATIENCE, TimeUnit.SECONDS), "readers share");
+        check(two.readLock().acquire(TIMEOUT, TimeUnit.SECONDS), "readers share");
         check(!POOL.submit(() -> new InterProcessReadWriteLock(b, base).writeLock().acquire(300, TimeUnit.MILLISECONDS)).get(), "a writer waits");
         one.readLock().release();
         two.readLock().release();
-        check(two.writeLock().acquire(PATIENCE, TimeUnit.SECONDS), "then it writes");
+        check(two.writeLock().acquire(TIMEOUT, TimeUnit.SECONDS), "then it writes");
         check(!one.readLock().acquire(300, TimeUnit.MILLISECONDS), "a reader waits");
         two.writeLock().release();
     }
@@ -136,12 +136,12 @@ public final class Recipes {
         LeaderLatch one = new LeaderLatch(a, base, "one");
         LeaderLatch two = new LeaderLatch(b, base, "two");
         one.start();
-        check(one.await(PATIENCE, TimeUnit.SECONDS), "one leads");
+        check(one.await(TIMEOUT, TimeUnit.SECONDS), "one leads");
         two.start();
         until(() -> two.getParticipants().size() == 2, "both take part");
         check(!two.hasLeadership() && two.getLeader().getId().equals("one"), "two does not lead");
         one.close();
-        check(two.await(PATIENCE, TimeUnit.SECONDS), "two leads");
+        check(two.await(TIMEOUT, TimeUnit.SECONDS), "two leads");
         two.close();
     }
 
@@ -163,7 +163,7 @@ public final class Recipes {
             selector.start();
             selectors.add(selector);
         }
-        check(turns.await(PATIENCE, TimeUnit.SECONDS), "leaders take turns");
+        check(turns.await(TIMEOUT, TimeUnit.SECONDS), "leaders take turns");
         for (LeaderSelector selector : selectors) {
             selector.close();
         }
@@ -173,10 +173,10 @@ public final class Recipes {
         DistributedBarrier barrier = new DistributedBarrier(a, base);
         barrier.setBarrier();
         untilThere(b, base);
-        Future<Boolean> waiting = POOL.submit(() -> new DistributedBarrier(b, base).waitOnBarrier(PATIENCE, TimeUnit.SECONDS));
+        Future<Boolean> waiting = POOL.submit(() -> new DistributedBarrier(b, base).waitOnBarrier(TIMEOUT, TimeUnit.SECONDS));
         check(!new DistributedBarrier(b, base).waitOnBarrier(200, TimeUnit.MILLISECONDS), "the barrier holds");
         barrier.removeBarrier();
-        check(waiting.get(PATIENCE, TimeUnit.SECONDS), "the barrier falls");
+        check(waiting.get(TIMEOUT, TimeUnit.SECONDS), "the barrier falls");
     }
 
     static void doubleBarrier(CuratorFramework a, CuratorFramework b, String base) throws Exception {
@@ -187,29 +187,29 @@ public final class Recipes {
             both.add(POOL.submit(() -> {
                 DistributedDoubleBarrier barrier = new DistributedDoubleBarrier(client, base, 2);
                 come.incrementAndGet();
-                check(barrier.enter(PATIENCE, TimeUnit.SECONDS), "entered");
+                check(barrier.enter(TIMEOUT, TimeUnit.SECONDS), "entered");
                 check(come.get() == 2, "nobody enters before all have come");
                 // Curator's leave() does not always wait for the others. A client could then leave while another one still waits for it to enter.
                 entered.countDown();
-                check(entered.await(PATIENCE, TimeUnit.SECONDS), "all have entered");
-                check(barrier.leave(PATIENCE, TimeUnit.SECONDS), "left");
+                check(entered.await(TIMEOUT, TimeUnit.SECONDS), "all have entered");
+                check(barrier.leave(TIMEOUT, TimeUnit.SECONDS), "left");
                 return null;
             }));
         }
         for (Future<?> one : both) {
-            one.get(PATIENCE, TimeUnit.SECONDS);
+            one.get(TIMEOUT, TimeUnit.SECONDS);
         }
     }
 
     static void semaphore(CuratorFramework a, CuratorFramework b, String base) throws Exception {
         InterProcessSemaphoreV2 one = new InterProcessSemaphoreV2(a, base, 2);
         InterProcessSemaphoreV2 two = new InterProcessSemaphoreV2(b, base, 2);
-        Lease first = one.acquire(PATIENCE, TimeUnit.SECONDS);
-        Lease second = two.acquire(PATIENCE, TimeUnit.SECONDS);
+        Lease first = one.acquire(TIMEOUT, TimeUnit.SECONDS);
+        Lease second = two.acquire(TIMEOUT, TimeUnit.SECONDS);
         check(first != null && second != null, "two leases");
         check(two.acquire(300, TimeUnit.MILLISECONDS) == null, "no third");
         one.returnLease(first);
-        check(two.acquire(PATIENCE, TimeUnit.SECONDS) != null, "one was returned");
+        check(two.acquire(TIMEOUT, TimeUnit.SECONDS) != null, "one was returned");
     }
 
     static void pathCache(CuratorFramework a, CuratorFramework b, String base) throws Exception {
@@ -277,7 +277,7 @@ public final class Recipes {
             }));
         }
         for (Future<?> one : both) {
-            one.get(PATIENCE, TimeUnit.SECONDS);
+            one.get(TIMEOUT, TimeUnit.SECONDS);
         }
         until(() -> new DistributedAtomicLong(a, base, new RetryNTimes(1, 1)).get().postValue() == 40, "no increment is lost");
     }
@@ -296,7 +296,7 @@ public final class Recipes {
     static void persistentNode(CuratorFramework a, CuratorFramework b, String base) throws Exception {
         PersistentNode node = new PersistentNode(a, CreateMode.EPHEMERAL, false, base, "x".getBytes());
         node.start();
-        check(node.waitForInitialCreate(PATIENCE, TimeUnit.SECONDS), "created");
+        check(node.waitForInitialCreate(TIMEOUT, TimeUnit.SECONDS), "created");
         b.delete().forPath(base);
         until(() -> b.checkExists().forPath(base) != null, "it comes back");
         node.close();

@@ -56,7 +56,7 @@ class Moving:
     def guard(self, work):
         try:
             work()
-        except Exception as e:  # Reported in the result, because nobody sees the exception of a thread.
+        except Exception as e:  # Reported in the result, because the exception of a thread would otherwise be lost.
             self.fail('%s: %s: %s' % (work.__name__, type(e).__name__, e))
 
     def see(self, data, stat):
@@ -151,7 +151,7 @@ def main():
         print('written %d longest pause %.0f ms%s' % (moving.written, pause * 1000, ' FAILED ' + moving.problem if moving.problem else ''), flush=True)
     problem = moving.check()
     print('FAILED: ' + problem if problem else 'ok: %d writes, longest pause %.0f ms' % (moving.written, moving.pause * 1000), flush=True)
-    # Leaves without closing the sessions: the servers may be gone.
+    # Exits without closing the sessions, because the servers may have stopped.
     os._exit(1 if problem else 0)
 
 
