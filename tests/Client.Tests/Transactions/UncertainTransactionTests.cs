@@ -118,7 +118,18 @@ public sealed class UncertainTransactionTests : RecipeTest
         {
             if (batch.AsSpan().IndexOf("alice:a"u8) >= 0)
             {
+                // An answer that arrived before the caller began to wait would take precedence over the cancellation.
+                Replica.DropsReplies = true;
                 cancellation.Cancel();
+            }
+
+            return true;
+        };
+        Replica.OnProcessed = batch =>
+        {
+            if (batch.AsSpan().IndexOf("alice:a"u8) >= 0)
+            {
+                Replica.DropsReplies = false;
             }
 
             return true;
