@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
@@ -321,8 +322,8 @@ public sealed class ReconnectionTests : IAsyncLifetime
     [Fact]
     public async Task Callbacks_that_throw_or_block_do_not_affect_the_session()
     {
-        var faults = new List<Exception>();
-        await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { CallbackFailed = faults.Add });
+        var faults = new ConcurrentQueue<Exception>();
+        await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { CallbackFailed = faults.Enqueue });
         using var gate = new ManualResetEventSlim();
         await client.CreateAsync("/a");
         await client.ExistsAsync("/a", _ => throw new InvalidOperationException("mine"));
@@ -331,8 +332,8 @@ public sealed class ReconnectionTests : IAsyncLifetime
         await client.CreateAsync("/b");
         Assert.Equal(0, (await client.GetDataAsync("/b")).Data.Length);
         gate.Set();
-        await Eventually.Is(() => faults.Count == 1, "the fault");
-        Assert.Equal("mine", faults[0].Message);
+        await Eventually.Is(() => !faults.IsEmpty, "the fault");
+        Assert.Equal("mine", Assert.Single(faults).Message);
     }
 
     [Fact]
