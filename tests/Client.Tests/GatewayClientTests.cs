@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Client.Transactions;
@@ -36,11 +35,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     [Fact]
     public async Task Client_can_use_the_applications_own_Orleans_cluster_client()
     {
-        GatewayClient? orleans = null;
-
-        // An Orleans client that has not started within two seconds is abandoned. On a busy machine the test starts another one.
-        await Eventually.Is(async () => (orleans = await TryConnectAsync()) is not null, "an Orleans client");
-        await using var own = orleans!;
+        await using var own = await _silo.ConnectGatewayAsync();
         await using (var client = await own.Grains.ConnectGrainKeeperAsync(_silo.ClientOptions with { Servers = ConnectString.Parse("cluster") }))
         {
             await client.CreateAsync("/app");
@@ -214,18 +209,6 @@ public sealed class GatewayClientTests : IAsyncLifetime
         Assert.Equal(2, status.Output.Split('\n').Count(line => line.Contains("leading", StringComparison.Ordinal)));
         Assert.Equal(0, (await GkAsync("--auth", TestSilo.Administrator, "trees", "delete", "orders", "--yes")).Code);
         Assert.Equal((0, "root\n", string.Empty), await GkAsync("trees", "list"));
-    }
-
-    private async Task<GatewayClient?> TryConnectAsync()
-    {
-        try
-        {
-            return await GatewayClient.ConnectAsync(TestSilo.Cluster, _silo.ClientOptions.Servers.Servers[0]);
-        }
-        catch (ServerConnectionException e) when (e.InnerException is OperationCanceledException or TimeoutException)
-        {
-            return null;
-        }
     }
 
     /// <summary>Repeats the command on a busy machine, because a server that takes longer than two seconds is shown as down.</summary>

@@ -1,31 +1,20 @@
 namespace GrainKeeper.Client.Connections;
 
 /// <summary>This process's connections to gateways: one per gateway, shared by all sessions that use it, closed when the last session returns it.</summary>
-internal sealed class GatewayPool
+/// <param name="connect">Opens a connection to a gateway of a cluster, within a limited time.</param>
+internal sealed class GatewayPool(Func<string, ServerEndpoint, Task<GatewayClient>> connect)
 {
     private readonly Lock _lock = new();
     private readonly Dictionary<(string Cluster, ServerEndpoint Endpoint), Entry> _entries = [];
     private readonly Dictionary<GatewayClient, Entry> _open = [];
 
-    internal static GatewayPool Shared { get; } = new();
+    internal static GatewayPool Shared { get; } = new(GatewayClient.ConnectAsync);
 
     /// <summary>Opens a connection, or shares an existing one.</summary>
     /// <exception cref="ServerConnectionException">No server answers, or the gateway does not belong to this ensemble.</exception>
     internal async Task<GatewayLease> RentAsync(string cluster, ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
-        Entry entry;
-        lock (_lock)
-        {
-            if (!_entries.TryGetValue((cluster, endpoint), out entry!) || entry.IsDead)
-            {
-                // All concurrent callers share this attempt, so the first caller's cancellation must not end it.
-                entry = new Entry(GatewayClient.ConnectAsync(cluster, endpoint));
-                _entries[(cluster, endpoint)] = entry;
-            }
-
-            entry.Users++;
-        }
-
+        var entry = Acquire(cluster, endpoint);
         try
         {
             var gatewayClient = await entry.Gateway.WaitAsync(cancellationToken).ConfigureAwait(false);
@@ -63,6 +52,26 @@ internal sealed class GatewayPool
         }
 
         Release(entry);
+    }
+
+    private Entry Acquire(string cluster, ServerEndpoint endpoint)
+    {
+        Entry entry;
+        lock (_lock)
+        {
+            if (_entries.TryGetValue((cluster, endpoint), out entry!) && !entry.IsDead)
+            {
+                entry.Users++;
+                return entry;
+            }
+
+            // The attempt counts as a second user until it ends. On a busy machine, starting an Orleans client takes longer than a caller waits, and the caller's retry must not start another one.
+            entry = new Entry(connect(cluster, endpoint)) { Users = 2 };
+            _entries[(cluster, endpoint)] = entry;
+        }
+
+        _ = entry.Gateway.ContinueWith(_ => Release(entry), CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
+        return entry;
     }
 
     private void Release(Entry entry)
