@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Collections.Concurrent;
 using System.Net;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Sessions;
@@ -54,7 +55,7 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
     internal TimeSpan Ahead { get; set; }
 
     /// <summary>The ports to which clients have connected, in order.</summary>
-    internal List<int> Dialled { get; } = [];
+    internal ConcurrentQueue<int> Dialled { get; } = [];
 
     /// <summary>Called for each batch of a client. If it returns false, the batch is lost and the connection breaks.</summary>
     internal Func<byte[], bool>? OnFrames { get; set; }
@@ -143,7 +144,7 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
     {
         lock (_lock)
         {
-            Dialled.Add(endpoint.Port);
+            Dialled.Enqueue(endpoint.Port);
             if (DialFailure is { } failure)
             {
                 throw failure();

@@ -29,8 +29,8 @@ public sealed class ReconnectionTests : IAsyncLifetime
     [Fact]
     public async Task Closing_the_client_reports_no_connection_loss()
     {
-        var states = new List<ClientState>();
-        var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { StateChanged = states.Add });
+        var states = new ConcurrentQueue<ClientState>();
+        var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { StateChanged = states.Enqueue });
         var before = SynchronizationContext.Current;
         SynchronizationContext.SetSynchronizationContext(new DelayedSynchronizationContext());
         var closed = client.DisposeAsync().AsTask();
@@ -112,8 +112,8 @@ public sealed class ReconnectionTests : IAsyncLifetime
     [Fact]
     public async Task Session_continues_at_another_server_after_connection_loss()
     {
-        var states = new List<ClientState>();
-        await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { StateChanged = states.Add });
+        var states = new ConcurrentQueue<ClientState>();
+        await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { StateChanged = states.Enqueue });
         var (session, server) = (client.SessionId, client.Server);
         await client.CreateAsync("/e", mode: CreateMode.Ephemeral);
 

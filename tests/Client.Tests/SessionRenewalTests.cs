@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Watches;
@@ -16,15 +17,15 @@ public sealed class SessionRenewalTests : IAsyncLifetime
     [Fact]
     public async Task Renewed_session_keeps_its_watches_and_loses_its_ephemeral_nodes()
     {
-        var states = new List<ClientState>();
+        var states = new ConcurrentQueue<ClientState>();
         await using var client = await _replica.ConnectAsync(
-            LoopbackReplica.Options("one:1") with { RenewSession = true, StateChanged = states.Add });
+            LoopbackReplica.Options("one:1") with { RenewSession = true, StateChanged = states.Enqueue });
         await using var other = await _replica.ConnectAsync(LoopbackReplica.Options("two:2") with { SessionTimeout = TimeSpan.FromSeconds(60) });
         var session = client.SessionId;
         await client.CreateAsync("/e", mode: CreateMode.Ephemeral);
         await client.CreateAsync("/watched");
-        var heard = new TaskCompletionSource<WatchEvent>();
-        await client.GetDataAsync("/watched", heard.SetResult);
+        var notified = new TaskCompletionSource<WatchEvent>();
+        await client.GetDataAsync("/watched", notified.SetResult);
         _replica.SwitchOff(1);
         var waiting = client.SyncAsync();
         _replica.Clock.Advance(client.SessionTimeout + TimeSpan.FromSeconds(1));
@@ -35,7 +36,7 @@ public sealed class SessionRenewalTests : IAsyncLifetime
         await Assert.ThrowsAsync<SessionExpiredException>(() => waiting.WaitAsync(TimeSpan.FromSeconds(30)));
         Assert.Null(await client.ExistsAsync("/e"));
         Assert.NotEqual(session, client.SessionId);
-        Assert.Equal(WatchEventType.NodeDataChanged, (await heard.Task.WaitAsync(TimeSpan.FromSeconds(30))).Type);
+        Assert.Equal(WatchEventType.NodeDataChanged, (await notified.Task.WaitAsync(TimeSpan.FromSeconds(30))).Type);
         await client.CreateAsync("/e", mode: CreateMode.Ephemeral);
         await Eventually.Is(() => states.ToArray() is var now && now.IndexOf(ClientState.Expired) is >= 0 and var end && now.Length >= end + 3, "the changes of state");
         Assert.Equal([ClientState.Expired, ClientState.Connecting, ClientState.Connected], states.SkipWhile(s => s != ClientState.Expired).Take(3));

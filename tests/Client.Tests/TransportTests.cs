@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Client.Connections;
@@ -146,7 +147,7 @@ public sealed class TransportTests
     /// <summary>A client that writes continuously and watches its own writes.</summary>
     private sealed class TransportClient(string name, ExactlyOnceWriter writer) : IAsyncDisposable
     {
-        private readonly List<WatchEvent> _reported = [];
+        private readonly ConcurrentQueue<WatchEvent> _reported = [];
 
         public ExactlyOnceWriter Writer => writer;
 
@@ -155,7 +156,7 @@ public sealed class TransportTests
             var client = await GrainKeeperClient.ConnectAsync(options, dialer(options), new Random(number), CancellationToken.None);
             var transportClient = new TransportClient(name, new ExactlyOnceWriter(client, number, underWay: 50));
             await transportClient.Writer.StartAsync();
-            await client.AddWatchAsync(transportClient.Writer.Parent, WatchMode.PersistentRecursive, transportClient._reported.Add, fromZxid: 0);
+            await client.AddWatchAsync(transportClient.Writer.Parent, WatchMode.PersistentRecursive, transportClient._reported.Enqueue, fromZxid: 0);
             return transportClient;
         }
 

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
@@ -18,9 +19,9 @@ public sealed class UnresponsiveNetworkTests
     {
         await using var silo = await TestSilo.StartNewAsync(withClientPort: true);
         await using var way = new PortForward(silo.ClientPort);
-        var states = new List<ClientState>();
+        var states = new ConcurrentQueue<ClientState>();
         await using var client = await GrainKeeperClient.ConnectAsync(
-            silo.ClientOptions with { Servers = ConnectString.Parse($"localhost:{way.Port}"), SessionTimeout = SessionTimeout, StateChanged = states.Add });
+            silo.ClientOptions with { Servers = ConnectString.Parse($"localhost:{way.Port}"), SessionTimeout = SessionTimeout, StateChanged = states.Enqueue });
         var session = client.SessionId;
         await client.CreateAsync("/node", "before");
 
@@ -39,9 +40,9 @@ public sealed class UnresponsiveNetworkTests
     {
         await using var silo = await TestSilo.StartNewAsync(withClientPort: true);
         await using var way = new PortForward(silo.ClientPort);
-        var states = new List<ClientState>();
+        var states = new ConcurrentQueue<ClientState>();
         await using var client = await GrainKeeperClient.ConnectAsync(
-            silo.ClientOptions with { Servers = ConnectString.Parse($"localhost:{way.Port}"), SessionTimeout = 2.5 * TcpLiveness.LossTimeout, StateChanged = states.Add });
+            silo.ClientOptions with { Servers = ConnectString.Parse($"localhost:{way.Port}"), SessionTimeout = 2.5 * TcpLiveness.LossTimeout, StateChanged = states.Enqueue });
         await client.CreateAsync("/large", new byte[700_000]);
         await using var held = await new DistributedLock(client, "/lock").AcquireAsync();
 

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using GrainKeeper.Core.Watches;
 
@@ -25,9 +26,9 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         await using var slow = await _replica.ConnectAsync();
         await writer.CreateAsync("/w");
         var began = writer.LastZxid;
-        var (reported, children) = (new List<WatchEvent>(), new List<WatchEvent>());
-        await watcher.AddWatchAsync("/w", WatchMode.PersistentRecursive, reported.Add);
-        await watcher.AddWatchAsync("/w", WatchMode.Persistent, children.Add);
+        var (reported, children) = (new ConcurrentQueue<WatchEvent>(), new ConcurrentQueue<WatchEvent>());
+        await watcher.AddWatchAsync("/w", WatchMode.PersistentRecursive, reported.Enqueue);
+        await watcher.AddWatchAsync("/w", WatchMode.Persistent, children.Enqueue);
         var streamed = new List<WatchEvent>();
         var reading = ReadAsync(slow.WatchAsync("/w", WatchMode.PersistentRecursive, capacity: 40, fromZxid: began), 900, streamed);
 
@@ -56,7 +57,7 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         Assert.Equal(expected, (await reading.WaitAsync(Limit)).Select(e => (e.Type, e.Path, e.Zxid)));
 
         // Repeats this for a watch that is added later, from the middle of a transaction.
-        var middle = reported[450 + (450 % 3)];
+        var middle = reported.ElementAt(450);
         Assert.Equal(2, reported.Count(e => e.Zxid == middle.Zxid));
         await using var late = await _replica.ConnectAsync();
         var rest = reported.SkipWhile(e => e != middle).Skip(1).ToList();
@@ -100,8 +101,8 @@ public sealed class WatchResumptionTests : IAsyncLifetime
         var options = LoopbackReplica.Options() with { RenewSession = true };
         await using var watcher = await _replica.ConnectAsync(options);
         await using var writer = await _replica.ConnectAsync(LoopbackReplica.Options("writer:9") with { SessionTimeout = TimeSpan.FromSeconds(60) });
-        var reported = new List<WatchEvent>();
-        await watcher.AddWatchAsync("/", WatchMode.PersistentRecursive, reported.Add);
+        var reported = new ConcurrentQueue<WatchEvent>();
+        await watcher.AddWatchAsync("/", WatchMode.PersistentRecursive, reported.Enqueue);
         var session = watcher.SessionId;
         _replica.SwitchOff(1, 2, 3);
         var sessions = _replica.Status.Sessions;
@@ -153,15 +154,15 @@ public sealed class WatchResumptionTests : IAsyncLifetime
             zxids.Add((await client.CreateAsync(string.Create(CultureInfo.InvariantCulture, $"/n{i:d2}"))).Stat.Czxid);
         }
 
-        var reported = new List<WatchEvent>[] { [], [], [] };
+        var reported = new ConcurrentQueue<WatchEvent>[] { [], [], [] };
         var watches = new List<IAsyncDisposable>
         {
-            await client.AddWatchAsync("/", WatchMode.PersistentRecursive, reported[0].Add, fromZxid: 0),
-            await client.AddWatchAsync("/", WatchMode.PersistentRecursive, reported[1].Add, fromZxid: zxids[50]),
-            await client.AddWatchAsync("/", WatchMode.PersistentRecursive, reported[2].Add),
+            await client.AddWatchAsync("/", WatchMode.PersistentRecursive, reported[0].Enqueue, fromZxid: 0),
+            await client.AddWatchAsync("/", WatchMode.PersistentRecursive, reported[1].Enqueue, fromZxid: zxids[50]),
+            await client.AddWatchAsync("/", WatchMode.PersistentRecursive, reported[2].Enqueue),
         };
         await client.CreateAsync("/p");
-        await Eventually.Is(() => reported[0].Count(e => e.Path.StartsWith("/n", StringComparison.Ordinal)) == 60 && reported.All(t => t.Exists(e => e.Path == "/p")), "all");
+        await Eventually.Is(() => reported[0].Count(e => e.Path.StartsWith("/n", StringComparison.Ordinal)) == 60 && reported.All(t => t.Any(e => e.Path == "/p")), "all");
         Assert.Equal(10, reported[1].Count);
         Assert.Equal("/p", Assert.Single(reported[2]).Path);
 

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Core.Watches;
@@ -32,10 +33,10 @@ public sealed class WatchFailoverTests(ITestOutputHelper output)
             var began = (await clients[0].CreateAsync("/w")).Stat.Czxid;
             var writers = clients.Take(3).Select((c, n) => new WatchedWriter(c, "/w", n)).ToList();
             var watchers = clients.Skip(3).ToList();
-            var reported = watchers.ConvertAll(_ => new List<WatchEvent>());
+            var reported = watchers.ConvertAll(_ => new ConcurrentQueue<WatchEvent>());
             for (var i = 0; i < watchers.Count; i++)
             {
-                await watchers[i].AddWatchAsync("/w", WatchMode.PersistentRecursive, reported[i].Add, fromZxid: began);
+                await watchers[i].AddWatchAsync("/w", WatchMode.PersistentRecursive, reported[i].Enqueue, fromZxid: began);
             }
 
             writers.ForEach(w => w.Start());
@@ -60,7 +61,7 @@ public sealed class WatchFailoverTests(ITestOutputHelper output)
             await Eventually.Is(() => reported.TrueForAll(t => t.Count >= expected.Count), $"all of {expected.Count} events are delivered, seed {seed}", 90_000, () => ensemble.Tails);
             output.WriteLine(string.Create(
                 CultureInfo.InvariantCulture, $"seed {seed}: {Kills} kills disconnected {cut} watchers; {expected.Count} writes, delivered to each of {watchers.Count}: {string.Join(", ", reported.Select(t => t.Count))}"));
-            reported.ForEach(t => AssertExpected(expected, t));
+            reported.ForEach(t => AssertExpected(expected, [.. t]));
 
             // A client that connects for the first time receives the same events from the log.
             await using var late = await GrainKeeperClient.ConnectAsync(options);
@@ -90,22 +91,22 @@ public sealed class WatchFailoverTests(ITestOutputHelper output)
         await ensemble.StartAllAsync();
         await using var client = await GrainKeeperClient.ConnectAsync(ensemble.ClientOfAll());
         var began = (await client.CreateAsync("/w")).Stat.Czxid;
-        var events = new List<WatchEvent>();
+        var events = new ConcurrentQueue<WatchEvent>();
         await Eventually.Is(
             async () =>
             {
                 await Task.WhenAll(Enumerable.Range(0, 500).Select(_ => client.SetDataAsync("/w", new byte[1])));
                 events.Clear();
-                await using var watch = await client.AddWatchAsync("/w", WatchMode.Persistent, events.Add, fromZxid: began);
-                await Eventually.Is(() => events.Count > 0, "an event is delivered", 60_000);
-                return events[0].Type == WatchEventType.EventsLost;
+                await using var watch = await client.AddWatchAsync("/w", WatchMode.Persistent, events.Enqueue, fromZxid: began);
+                await Eventually.Is(() => !events.IsEmpty, "an event is delivered", 60_000);
+                return events.First().Type == WatchEventType.EventsLost;
             },
             "the log is purged",
             120_000);
 
-        Assert.True(events[0].Zxid > began + 400, $"lost up to {events[0].Zxid}");
+        Assert.True(events.First().Zxid > began + 400, $"lost up to {events.First().Zxid}");
         var reported = new TaskCompletionSource<WatchEvent>(TaskCreationOptions.RunContinuationsAsynchronously);
-        await client.AddWatchAsync("/w", WatchMode.Persistent, reported.SetResult, fromZxid: events[0].Position);
+        await client.AddWatchAsync("/w", WatchMode.Persistent, reported.SetResult, fromZxid: events.First().Position);
         var last = (await client.SetDataAsync("/w", new byte[2])).Mzxid;
         Assert.Equal((WatchEventType.NodeDataChanged, last), ((await reported.Task.WaitAsync(Limit)).Type, (await reported.Task).Zxid));
     }

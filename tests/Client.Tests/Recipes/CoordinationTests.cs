@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Text;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Core.Jute;
@@ -13,20 +14,17 @@ public sealed class CoordinationTests : RecipeTest
         var clients = await ConnectAsync(3);
         var elections = clients.Select(c => new LeaderElection(c, "/election")).ToArray();
         using var stop = new CancellationTokenSource();
-        var heard = new List<string>();
+        var observed = new ConcurrentQueue<string>();
         var observing = Task.Run(async () =>
         {
             await foreach (var leader in elections[2].ObserveAsync(stop.Token))
             {
-                lock (heard)
-                {
-                    heard.Add(leader is { } name ? Encoding.UTF8.GetString(name.Span) : "none");
-                }
+                observed.Enqueue(leader is { } name ? Encoding.UTF8.GetString(name.Span) : "none");
             }
         });
-        await Eventually.Is(() => TextOf(heard) == "none", "the observer to begin");
+        await Eventually.Is(() => TextOf(observed) == "none", "the observer to begin");
         var first = await elections[0].CampaignAsync("first"u8.ToArray());
-        await Eventually.Is(() => TextOf(heard) == "none,first", "the first leader");
+        await Eventually.Is(() => TextOf(observed) == "none,first", "the first leader");
         using var step = new SemaphoreSlim(0);
         var led = 0;
         using var retire = new CancellationTokenSource();
@@ -42,7 +40,7 @@ public sealed class CoordinationTests : RecipeTest
         await Eventually.Is(() => Replica.Status.Ephemerals == 2, "the second candidate");
         Assert.Equal("first", Encoding.UTF8.GetString((await elections[2].GetLeaderAsync())!.Value.Span));
         await first.DisposeAsync();
-        await Eventually.Is(() => TextOf(heard) == "none,first,second", "the second leader");
+        await Eventually.Is(() => TextOf(observed) == "none,first,second", "the second leader");
         step.Release();
         await Eventually.Is(() => Volatile.Read(ref led) == 2, "its next leadership");
         await retire.CancelAsync();
@@ -171,29 +169,26 @@ public sealed class CoordinationTests : RecipeTest
         var directory = new ServiceDirectory(watcher, "/services");
         using var stop = new CancellationTokenSource();
         using var stopObserving = new CancellationTokenSource();
-        var heard = new List<string>();
+        var observed = new ConcurrentQueue<string>();
         var observing = Task.Run(async () =>
         {
             await foreach (var instances in directory.ObserveAsync("web", stopObserving.Token))
             {
-                lock (heard)
-                {
-                    heard.Add(string.Join('+', instances.Select(i => $"{i.Id}={Encoding.UTF8.GetString(i.Data.Span)}")));
-                }
+                observed.Enqueue(string.Join('+', instances.Select(i => $"{i.Id}={Encoding.UTF8.GetString(i.Data.Span)}")));
             }
         });
-        await Eventually.Is(() => TextOf(heard) == "", "no instance at first");
+        await Eventually.Is(() => TextOf(observed) == "", "no instance at first");
         var running = new ServiceDirectory(renewing, "/services").RunAsync("web", new ServiceInstance("a", "host:1"u8.ToArray()), stop.Token);
-        await Eventually.Is(() => TextOf(heard).EndsWith("a=host:1", StringComparison.Ordinal), "the instance");
+        await Eventually.Is(() => TextOf(observed).EndsWith("a=host:1", StringComparison.Ordinal), "the instance");
         var session = renewing.SessionId;
 
         Replica.SwitchOff(1);
         Replica.Clock.Advance(renewing.SessionTimeout + TimeSpan.FromSeconds(1));
         await Eventually.Is(() => Replica.Status.Ephemerals == 0, "the session's end");
-        await Eventually.Is(() => TextOf(heard).EndsWith(','), "the instance's end");
+        await Eventually.Is(() => TextOf(observed).EndsWith(','), "the instance's end");
         Replica.SwitchOn(1);
 
-        await Eventually.Is(() => TextOf(heard).EndsWith("a=host:1", StringComparison.Ordinal), "the instance again");
+        await Eventually.Is(() => TextOf(observed).EndsWith("a=host:1", StringComparison.Ordinal), "the instance again");
         Assert.NotEqual(session, renewing.SessionId);
         await stop.CancelAsync();
         await SoonAsync(running);
@@ -202,11 +197,5 @@ public sealed class CoordinationTests : RecipeTest
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => observing);
     }
 
-    private static string TextOf(List<string> heard)
-    {
-        lock (heard)
-        {
-            return string.Join(',', heard);
-        }
-    }
+    private static string TextOf(IEnumerable<string> observed) => string.Join(',', observed);
 }

@@ -61,7 +61,7 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
 
     public HttpClient Client { get; } = new() { Timeout = TimeSpan.FromSeconds(30) };
 
-    public List<string> Lines { get; } = [];
+    public ConcurrentQueue<string> Lines { get; } = [];
 
     public ConcurrentQueue<string> WebServerErrors { get; } = new();
 
@@ -123,10 +123,7 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
     {
         if (IsEnabled(logLevel))
         {
-            lock (Lines)
-            {
-                Lines.Add(formatter(state, exception));
-            }
+            Lines.Enqueue(formatter(state, exception));
         }
     }
 

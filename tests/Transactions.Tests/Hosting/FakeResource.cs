@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Transactions.Participants;
@@ -27,7 +28,7 @@ internal sealed class FakeResource(int balance) : IParticipantResource
         }
     }
 
-    public List<string> Calls { get; } = [];
+    public ConcurrentQueue<string> Calls { get; } = [];
 
     /// <summary>Delays a Yes vote, by the incarnation of the host that called.</summary>
     public Func<long, Task>? Answers { get; set; }
@@ -48,7 +49,7 @@ internal sealed class FakeResource(int balance) : IParticipantResource
             var held = false;
             lock (_gate)
             {
-                Calls.Add($"prepare {id}");
+                Calls.Enqueue($"prepare {id}");
                 if (_over.Contains(id))
                 {
                     return Answer(TransactionVote.No("it is over"), default);
@@ -93,7 +94,7 @@ internal sealed class FakeResource(int balance) : IParticipantResource
         lock (_gate)
         {
             Fail();
-            Calls.Add($"apply {id}");
+            Calls.Enqueue($"apply {id}");
             if (_over.Add(id))
             {
                 Assert.Equal(id, _holder);
@@ -112,11 +113,11 @@ internal sealed class FakeResource(int balance) : IParticipantResource
             Fail();
             if (_holder == id && incarnation < _incarnation)
             {
-                Calls.Add($"late undo {id}");
+                Calls.Enqueue($"late undo {id}");
                 return Task.CompletedTask;
             }
 
-            Calls.Add($"undo {id}");
+            Calls.Enqueue($"undo {id}");
             _over.Add(id);
             Free(id);
             return Task.CompletedTask;
