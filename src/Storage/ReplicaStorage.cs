@@ -327,7 +327,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
     {
         _logger.LogError(
             cause,
-            "The disk of {Directory} has no room for a snapshot: it is abandoned, and the next scheduled one tries again. Free space soon: without snapshots the log is never purged, and this server stops when the log has no room",
+            "The disk of {Directory} has no space for a snapshot: it is abandoned, and the next scheduled one tries again. Free space soon: without snapshots the log is never purged, and this server stops when the log has no room",
             _options.Directory);
         snapshot.Abandon();
         Try(snapshot.Dispose);
@@ -366,7 +366,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
         }
         catch (DiskFullException e)
         {
-            _logger.LogError(e, "The disk of {Directory} has no room to preallocate log space: the log grows with each write, which is slower. Free space soon", _options.Directory);
+            _logger.LogError(e, "The disk of {Directory} is too full to preallocate log space: the log grows with each write, which is slower. Free space soon", _options.Directory);
         }
     }));
 

@@ -197,12 +197,12 @@ public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixt
     {
         using var limit = new CancellationTokenSource(TimeSpan.FromSeconds(60));
         var buffer = new byte[1_000];
-        var heard = string.Empty;
-        while (heard.Split(awaited).Length <= times)
+        var received = string.Empty;
+        while (received.Split(awaited).Length <= times)
         {
-            heard += Encoding.UTF8.GetString(buffer, 0, await systemd.ReceiveAsync(buffer, limit.Token));
+            received += Encoding.UTF8.GetString(buffer, 0, await systemd.ReceiveAsync(buffer, limit.Token));
         }
 
-        return heard;
+        return received;
     }
 }

@@ -61,13 +61,13 @@ public sealed class SystemdNotificationTests
     {
         using var folder = new TemporaryDirectory();
         var path = Path.Combine(folder.Path, "notify");
-        using var heard = new Socket(AddressFamily.Unix, SocketType.Dgram, ProtocolType.Unspecified);
-        heard.Bind(new UnixDomainSocketEndPoint(isAbstract ? "\0" + path : path));
+        using var receiver = new Socket(AddressFamily.Unix, SocketType.Dgram, ProtocolType.Unspecified);
+        receiver.Bind(new UnixDomainSocketEndPoint(isAbstract ? "\0" + path : path));
         using var systemd = new SystemdNotifySocket(isAbstract ? "@" + path : path);
         systemd.Send("READY=1\nSTATUS=größer\n");
         var buffer = new byte[100];
-        Assert.Equal("READY=1\nSTATUS=größer\n", Encoding.UTF8.GetString(buffer, 0, heard.Receive(buffer)));
-        heard.Dispose();
+        Assert.Equal("READY=1\nSTATUS=größer\n", Encoding.UTF8.GetString(buffer, 0, receiver.Receive(buffer)));
+        receiver.Dispose();
         systemd.Send("WATCHDOG=1\n");
     }
 }

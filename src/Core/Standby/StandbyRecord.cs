@@ -130,7 +130,7 @@ public sealed record StandbyRecord
         return false;
     }
 
-    /// <summary>Returns why this ensemble's servers do not fit the pair any more, with the remedy; null if they do. Majorities of the servers in the record decide about permissions and promotions, so other servers must not vote.</summary>
+    /// <summary>Returns why this ensemble's servers no longer match the record of the pair, with the remedy; null if they match. Majorities of the servers in the record decide about permissions and promotions, so other servers must not vote.</summary>
     /// <param name="configuration">The votes in force.</param>
     public string? FindServerListProblem(QuorumConfiguration configuration)
     {

@@ -3,10 +3,10 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Contracts.Standby;
 
-/// <summary>What is asked of one server's replica of a tree, about the pair of ensembles.</summary>
+/// <summary>An operation on a pair of ensembles, sent to one server's replica of a tree.</summary>
 public enum StandbyAction
 {
-    /// <summary>Only return the report. Everybody may ask for it.</summary>
+    /// <summary>Only return the report. Needs no permission.</summary>
     None = 0,
 
     /// <summary>Replace the record of the pair. On the leader of the root tree.</summary>
@@ -115,7 +115,7 @@ public sealed record StandbyReport
     /// <summary>Whether this ensemble is the active one, or the only one.</summary>
     public bool IsActive { get; init; }
 
-    /// <summary>Whether the standby has had everything once.</summary>
+    /// <summary>Whether the standby has caught up at least once.</summary>
     public bool IsComplete { get; init; }
 
     /// <summary>The name of this ensemble in the pair.</summary>
@@ -157,7 +157,7 @@ public sealed record StandbyReport
     /// <summary>The time of the last copy of the whole tree, in ms since the Unix epoch; 0 if there was none.</summary>
     public long CopiedAt { get; init; }
 
-    /// <summary>Why transactions over several trees may be half done after a promotion; empty if they are not.</summary>
+    /// <summary>Why transactions over several trees may be partially applied after a promotion; empty if they are not.</summary>
     public string Inconsistency { get; init; } = string.Empty;
 
     /// <summary>The lowest generation that this ensemble may begin by a promotion, as far as the server knows.</summary>
@@ -196,7 +196,7 @@ public sealed record StandbyReport
     /// <summary>The lease of the active ensemble's servers in ms, or <c>standby.lease</c> without a pair; 0 if there is none.</summary>
     public int Lease { get; init; }
 
-    /// <summary>A random number of the server's process. Reports of two ensembles never have the same.</summary>
+    /// <summary>A random number of the server's process. It differs between the reports of two ensembles.</summary>
     public long Process { get; init; }
 
     /// <summary>Encodes the report.</summary>

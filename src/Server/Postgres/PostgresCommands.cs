@@ -45,14 +45,14 @@ internal static class PostgresCommands
     /// would then undo the commit.</returns>
     public static async Task<(int Rows, bool Kept)> CommitAsync(NpgsqlConnection connection, string text, int timeout, CancellationToken token, params object[] parameters)
     {
-        var cut = false;
-        void Hear(object sender, NpgsqlNoticeEventArgs e) => cut |= e.Notice.Routine == StandbyWait;
+        var interrupted = false;
+        void OnNotice(object sender, NpgsqlNoticeEventArgs e) => interrupted |= e.Notice.Routine == StandbyWait;
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
         limit.CancelAfter(timeout);
-        connection.Notice += Hear;
+        connection.Notice += OnNotice;
         try
         {
-            return (await RunAsync(connection, text, limit.Token, parameters), !cut);
+            return (await RunAsync(connection, text, limit.Token, parameters), !interrupted);
         }
         catch (OperationCanceledException) when (!token.IsCancellationRequested)
         {
@@ -60,7 +60,7 @@ internal static class PostgresCommands
         }
         finally
         {
-            connection.Notice -= Hear;
+            connection.Notice -= OnNotice;
         }
     }
 

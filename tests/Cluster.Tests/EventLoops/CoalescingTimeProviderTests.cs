@@ -52,12 +52,12 @@ public sealed class CoalescingTimeProviderTests
     public async Task Periodic_timer_fires_with_its_execution_context_until_it_is_disposed()
     {
         var ticks = new SemaphoreSlim(0);
-        var ambient = new AsyncLocal<string> { Value = "the maker's" };
-        var heard = "";
+        var ambient = new AsyncLocal<string> { Value = "the creator's" };
+        var observed = "";
         var timer = CoalescingTimeProvider.Instance.CreateTimer(
             state =>
             {
-                heard = ambient.Value + (string)state!;
+                observed = ambient.Value + (string)state!;
                 ticks.Release();
             },
             " context",
@@ -68,7 +68,7 @@ public sealed class CoalescingTimeProviderTests
             Assert.True(await ticks.WaitAsync(Limit));
         }
 
-        Assert.Equal("the maker's context", heard);
+        Assert.Equal("the creator's context", observed);
         await timer.DisposeAsync();
         Assert.False(timer.Change(TimeSpan.Zero, TimeSpan.Zero));
         await Assert.ThrowsAsync<TimeoutException>(() => new TaskCompletionSource().Task.WaitAsync(TimeSpan.FromMilliseconds(20), CoalescingTimeProvider.Instance));

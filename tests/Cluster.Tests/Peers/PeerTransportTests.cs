@@ -186,7 +186,7 @@ public sealed class PeerTransportTests
                 return !receivedByTwo.Received.IsEmpty;
             },
             "a received message");
-        Assert.All(receivedByTwo.Received, heard => Assert.Equal(3, heard));
+        Assert.All(receivedByTwo.Received, received => Assert.Equal(3, received));
     }
 
     [Fact]

@@ -215,8 +215,8 @@ public class DataTreeTests
     public void Listener_receives_each_operation_in_order_with_intermediate_node_state()
     {
         var tree = new DataTree();
-        var heard = new Recorder();
-        tree.ApplyNext(TestTransactions.Create(tree, "/e", kind: NodeKind.Ephemeral, lifetime: Session), heard);
+        var recorder = new Recorder();
+        tree.ApplyNext(TestTransactions.Create(tree, "/e", kind: NodeKind.Ephemeral, lifetime: Session), recorder);
         tree.ApplyNext(
             TestTransactions.Make(
                 OpCode.Multi,
@@ -229,9 +229,9 @@ public class DataTreeTests
                     w.SetAcl("/a"u8, AclList.ReadOnly, 1);
                     w.Delete(OpCode.Delete, "/a"u8);
                 }),
-            heard);
-        tree.ApplyNext(TestTransactions.Make(OpCode.Error, w => w.Error(ErrorCode.BadVersion)), heard);
-        tree.ApplyNext(TestTransactions.CloseSession(Session, "/e"), heard);
+            recorder);
+        tree.ApplyNext(TestTransactions.Make(OpCode.Error, w => w.Error(ErrorCode.BadVersion)), recorder);
+        tree.ApplyNext(TestTransactions.CloseSession(Session, "/e"), recorder);
 
         Assert.Equal(
             [
@@ -245,7 +245,7 @@ public class DataTreeTests
                 "0x100000003 Failed BadVersion",
                 "0x100000004 CloseSession /e world:anyone:cdrwa below / 1",
             ],
-            heard.Lines);
+            recorder.Lines);
     }
 
     [Fact]

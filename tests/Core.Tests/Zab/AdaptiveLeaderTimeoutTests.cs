@@ -38,10 +38,10 @@ public sealed class AdaptiveLeaderTimeoutTests
     [Theory]
     [InlineData(true, 2_000)]
     [InlineData(false, 60_000)]
-    public void New_leader_or_disabled_adaptation_uses_the_full_sync_timeout(bool learns, int heard)
+    public void New_leader_or_disabled_adaptation_uses_the_full_sync_timeout(bool learns, int duration)
     {
         var follower = Following(learns);
-        Listen(follower, heard, pause: 250);
+        Listen(follower, duration, pause: 250);
         Assert.Equal("Following/Broadcast", follower.Wait(2_000).State);
         Assert.Equal("Looking/Election", follower.Wait(250).State);
     }

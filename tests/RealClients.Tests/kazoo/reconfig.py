@@ -179,13 +179,13 @@ def scenario():
 
     writers = Writers(3)
     writers.go_on()
-    heard = []
+    config_events = []
     watcher = connect((4,), auth=False)
-    watcher.get('/zookeeper/config', watch=heard.append)
+    watcher.get('/zookeeper/config', watch=config_events.append)
     # The server list contains the address at which server 4 can be reached, not 0.0.0.0.
     text, stat = change(client, joining=line(4).replace('127.0.0.1', '0.0.0.0', 1) + ',' + line(5), from_config=stat.mzxid)
     assert text.decode().splitlines() == [line(n) for n in (1, 2, 3, 4, 5)] + ['version=%x' % stat.mzxid], text
-    until(lambda: [e.type for e in heard] == ['CHANGED'], 'the watch fires')
+    until(lambda: [e.type for e in config_events] == ['CHANGED'], 'the watch fires')
     watcher.stop()
     until(lambda: sorted(filter(None, modes().values())) == ['follower'] * 4 + ['leader'], 'five vote')
     writers.go_on()

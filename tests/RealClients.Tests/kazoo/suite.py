@@ -496,7 +496,7 @@ def test_a_paused_client_learns_that_its_session_has_expired(w):
         # Its last ping was up to a third of the timeout before it was stopped.
         assert timeout / 2 <= took <= timeout + 2 * tick + 1, took
         os.kill(child.pid, signal.SIGCONT)
-        wait_for(lambda: child.stdout.readline().strip() == 'LOST', 'the client hears that its session has expired')
+        wait_for(lambda: child.stdout.readline().strip() == 'LOST', 'the client reports that its session has expired')
     finally:
         child.kill()
         child.wait()

@@ -170,7 +170,7 @@ public sealed class PairLocker(int number, int tree, PairSimulation world, SimRa
     /// <summary>How often it has had the lock.</summary>
     public int Acquired { get; private set; }
 
-    /// <summary>Whether it believes to hold the lock. A client no longer does when it has heard nothing for two thirds of its session's timeout.</summary>
+    /// <summary>Whether the client assumes that it holds the lock. It stops assuming this after two thirds of the session timeout without a reply.</summary>
     public bool BelievesToHold => _isHeld && World.Loop.Now - LastReceivedAt < Timeout * 2 / 3 * EventLoop.Millisecond;
 
     /// <inheritdoc/>

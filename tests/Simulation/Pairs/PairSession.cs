@@ -17,7 +17,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
 
     private const long RequestTimeout = 5 * EventLoop.Second;
 
-    /// <summary>A session that was heard so recently cannot have expired, whatever failed.</summary>
+    /// <summary>A session cannot expire within this time after its last reply, regardless of failures.</summary>
     private const long SafeTime = 7 * EventLoop.Second;
 
     private readonly byte[] _password = new byte[16];
@@ -49,7 +49,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     protected PairServer? ConnectedTo => _connection?.Server;
 
     /// <summary>Describes its state, for a failure.</summary>
-    public string Describe() => $"session 0x{_session:x}, {(_connection is null ? "not connected" : $"{(_connection.IsOpen ? "connected" : "connecting")} to {_connection.Server.Name}")}, has seen {LastSeen}, awaits {(_pending is null ? "nothing" : _pending.Type)}, heard {(world.Loop.Now - LastReceivedAt) / EventLoop.Millisecond} ms ago";
+    public string Describe() => $"session 0x{_session:x}, {(_connection is null ? "not connected" : $"{(_connection.IsOpen ? "connected" : "connecting")} to {_connection.Server.Name}")}, has seen {LastSeen}, awaits {(_pending is null ? "nothing" : _pending.Type)}, last reply {(world.Loop.Now - LastReceivedAt) / EventLoop.Millisecond} ms ago";
 
     /// <summary>Starts to connect, and continues to do so.</summary>
     public void Start()

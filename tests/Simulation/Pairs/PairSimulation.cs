@@ -204,7 +204,7 @@ public sealed class PairSimulation
         {
             if (Loop.Now > SplitUntil && PromotedAt < other.LastReceivedAt && PromotedAt < holder.LastReceivedAt)
             {
-                throw new PropertyViolatedException("one client holds a lock", $"two clients believe to hold that of tree {holder.Tree}; one was heard {(Loop.Now - other.LastReceivedAt) / EventLoop.Millisecond} ms ago");
+                throw new PropertyViolatedException("one client holds a lock", $"two clients assume that they hold the lock of tree {holder.Tree}; one received its last reply {(Loop.Now - other.LastReceivedAt) / EventLoop.Millisecond} ms ago");
             }
         }
     }

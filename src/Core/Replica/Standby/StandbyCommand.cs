@@ -121,7 +121,7 @@ public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool 
     /// <summary>On the active ensemble's leader: whether the standby has asked within the last seconds.</summary>
     public bool IsStandbyConnected { get; init; }
 
-    /// <summary>In the root tree: why this ensemble's server list does not fit the pair any more, and the remedy; empty if it does.</summary>
+    /// <summary>In the root tree: why this ensemble's server list no longer matches the record of the pair, and the remedy; empty if it matches.</summary>
     public string ServerListProblem { get; init; } = string.Empty;
 
     /// <summary>Why nothing is copied, or no permission is given; empty if all is well.</summary>

@@ -758,7 +758,7 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>Returns why this server does not permit the other ensemble to serve clients, or null if it does. By that permission it gives up its own, and any promotion in progress.</summary>
+    /// <summary>Returns why this server does not permit the other ensemble to serve clients, or null if it does. Granting it revokes this server's own permission, and cancels any promotion in progress.</summary>
     private string? FindObjection(StandbyRecord record, StandbyQuestion.Permission question, bool isServing)
     {
         var known = Math.Max(Generation, StandbyTranslation.LastGenerationOf(_peer.GetUnappliedTransactions()));

@@ -566,7 +566,7 @@ internal static class StandbyTranslation
         return generation;
     }
 
-    /// <summary>A transaction without a change, for what concerns only the other ensemble.</summary>
+    /// <summary>Creates an empty transaction. It replaces one that applies only to the other ensemble.</summary>
     private static byte[] Nothing(long time)
     {
         var output = new ArrayBufferWriter<byte>(32);

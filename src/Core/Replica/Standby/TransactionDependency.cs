@@ -13,16 +13,16 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <param name="MustBeDecided">Whether the role must know the decision, or have forgotten the transaction. Otherwise any record is enough.</param>
 public readonly record struct TransactionDependency(string Tree, TransactionRoleKey Role, bool MustBeDecided);
 
-/// <summary>Whether a record of another tree is there when the wait for it is over.</summary>
+/// <summary>The result of waiting for a record of another tree.</summary>
 public enum DependencyResult
 {
-    /// <summary>It is, or it was and is forgotten.</summary>
+    /// <summary>The record exists, or existed and was removed.</summary>
     Reached,
 
-    /// <summary>It is missing, but the trees do not fit together yet in any case.</summary>
+    /// <summary>The record is missing, but the trees are not yet consistent with each other anyway.</summary>
     Passed,
 
-    /// <summary>It is missing, because the trees waited for each other.</summary>
+    /// <summary>The record is missing, because the trees waited for each other.</summary>
     Abandoned,
 }
 

@@ -26,7 +26,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     /// </summary>
     private const int Interval = 10_000;
 
-    /// <summary>The size of the log in bytes at which a snapshot does not wait for <see cref="Interval"/>. Small transactions do not reach it in that time, and a small disk has room for it.</summary>
+    /// <summary>The size of the log in bytes at which a snapshot does not wait for <see cref="Interval"/>. Small transactions do not reach it in that time, and it fits on a small disk.</summary>
     private const long MaxLogOfInterval = MinReplayCost;
 
     /// <summary>
