@@ -5,42 +5,42 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Standby;
 
-/// <summary>A question of one ensemble's replica to a replica of the same tree in the other ensemble. A question may be lost, and may be repeated.</summary>
+/// <summary>A request from a replica in one ensemble to a replica of the same tree in the other ensemble. A request may be lost, and may be repeated.</summary>
 /// <param name="Pair">The pair.</param>
 /// <param name="Generation">The highest generation that the sender knows.</param>
 public abstract record StandbyQuestion(long Pair, int Generation)
 {
-    /// <summary>Asks for the committed transactions after one. Without any, the answer waits a moment for the next.</summary>
+    /// <summary>Requests the committed transactions after a given zxid. If no such transaction exists yet, the receiver waits briefly for the next commit.</summary>
     /// <param name="Pair">The pair.</param>
     /// <param name="Generation">The highest generation that the sender knows.</param>
     /// <param name="After">The last transaction in the sender's log.</param>
     /// <param name="Committed">The last transaction that a quorum of the sender's ensemble has.</param>
-    /// <param name="IsComplete">Whether that ensemble has a complete copy of all trees.</param>
-    /// <param name="MaxBytes">The approximate maximum size of the answer.</param>
-    /// <param name="MaxTxns">The maximum number of transactions, because another question asks for those after them; 0 for no limit.</param>
+    /// <param name="IsComplete">Whether the sender's ensemble has a complete copy of all trees.</param>
+    /// <param name="MaxBytes">The approximate maximum size of the response.</param>
+    /// <param name="MaxTxns">The maximum number of transactions, because another request covers the following range; 0 for no limit.</param>
     public sealed record Fetch(long Pair, int Generation, Zxid After, Zxid Committed, bool IsComplete, int MaxBytes, int MaxTxns) : StandbyQuestion(Pair, Generation);
 
-    /// <summary>Asks for a part of a copy of the whole state.</summary>
+    /// <summary>Requests a slice of a copy of the whole state.</summary>
     /// <param name="Pair">The pair.</param>
     /// <param name="Generation">The highest generation that the sender knows.</param>
-    /// <param name="CopyId">The number of the copy from the first answer; 0 begins a new copy.</param>
+    /// <param name="CopyId">The id of the copy, from the first response; 0 starts a new copy.</param>
     /// <param name="Index">The number of the slice, from 0.</param>
     /// <param name="Last">The last transaction in the sender's log. The copy must be newer.</param>
     public sealed record Copy(long Pair, int Generation, long CopyId, int Index, Zxid Last) : StandbyQuestion(Pair, Generation);
 
-    /// <summary>Asks the leader for the last transaction that may have been committed before the question.</summary>
+    /// <summary>Asks the leader for the last transaction that may have been committed before this request.</summary>
     /// <param name="Pair">The pair.</param>
     /// <param name="Generation">The highest generation that the sender knows.</param>
     public sealed record Position(long Pair, int Generation) : StandbyQuestion(Pair, Generation);
 
-    /// <summary>Asks a server for the permission to acknowledge writes. The replica of the root tree decides which ensemble may; those of other trees only whether they have something that the sender lacks.</summary>
+    /// <summary>Asks a server for permission to acknowledge writes. The replica of the root tree decides which ensemble may do so. Replicas of other trees only check whether they have transactions that the sender lacks.</summary>
     /// <param name="Pair">The pair.</param>
-    /// <param name="Generation">The generation of the sender, which its ensemble has begun.</param>
+    /// <param name="Generation">The generation that the sender's ensemble has begun.</param>
     /// <param name="Last">The last transaction in the sender's log.</param>
-    /// <param name="Promotion">The generation of the last promotion that the sender knows; 0 if there was none. The sender need not have what it replaced.</param>
+    /// <param name="Promotion">The generation of the last promotion that the sender knows; 0 if it knows of no promotion. The sender need not have the transactions that this promotion replaced.</param>
     public sealed record Permission(long Pair, int Generation, Zxid Last, int Promotion) : StandbyQuestion(Pair, Generation);
 
-    /// <summary>Encodes the question.</summary>
+    /// <summary>Encodes the request.</summary>
     public byte[] Encode()
     {
         var output = new ArrayBufferWriter<byte>(48);
@@ -73,8 +73,8 @@ public abstract record StandbyQuestion(long Pair, int Generation)
         return output.WrittenSpan.ToArray();
     }
 
-    /// <summary>Decodes a question.</summary>
-    /// <exception cref="FormatException">The bytes are not a question.</exception>
+    /// <summary>Decodes a request.</summary>
+    /// <exception cref="FormatException">The bytes are not a valid request.</exception>
     public static StandbyQuestion Decode(ReadOnlySpan<byte> input)
     {
         var reader = new CompactReader(input);
@@ -98,27 +98,27 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     private static int Number(ref CompactReader reader, string what) => (int)Math.Min(reader.Unsigned32(what), int.MaxValue);
 }
 
-/// <summary>The answer to a <see cref="StandbyQuestion"/>.</summary>
+/// <summary>The response to a <see cref="StandbyQuestion"/>.</summary>
 public abstract record StandbyAnswer
 {
     private StandbyAnswer()
     {
     }
 
-    /// <summary>The question cannot be answered here or now.</summary>
-    /// <param name="Generation">The highest generation that this server knows; 0 if it belongs to no pair or to another one.</param>
+    /// <summary>This server cannot serve the request, or cannot serve it now.</summary>
+    /// <param name="Generation">The highest generation that this server knows; 0 if it belongs to no pair or to a different pair.</param>
     /// <param name="Leader">The leader of the tree, if that is another server.</param>
     /// <param name="Reason">The reason.</param>
     public sealed record Refused(int Generation, ServerId? Leader, string Reason) : StandbyAnswer;
 
-    /// <summary>Committed transactions, directly after the requested one.</summary>
+    /// <summary>The committed transactions that directly follow the requested zxid.</summary>
     /// <param name="Committed">The last committed transaction.</param>
-    /// <param name="Txns">The transactions; empty if there was none for a while.</param>
+    /// <param name="Txns">The transactions; empty if no transaction was committed while the request waited.</param>
     public sealed record Transactions(Zxid Committed, IReadOnlyList<Txn> Txns) : StandbyAnswer;
 
-    /// <summary>The requested transactions are no longer in the log, or the sender's last transaction never was: it needs a copy of the whole state.</summary>
+    /// <summary>The requester needs a copy of the whole state: the requested transactions are no longer in the log, or the requester's last transaction was never in the log.</summary>
     /// <param name="Forks">The promotions in the history of the tree, see <see cref="StandbyRecord.FindFork"/>.</param>
-    /// <param name="IsUnknown">Whether the sender's last transaction certainly never was in the log. Otherwise only the forks show that.</param>
+    /// <param name="IsUnknown">Whether the requester's last transaction is known never to have been in the log. If false, only the forks can show whether it was.</param>
     public sealed record Diverged(IReadOnlyList<StandbyFork> Forks, bool IsUnknown) : StandbyAnswer;
 
     /// <summary>A part of a copy of the state.</summary>
@@ -129,14 +129,14 @@ public abstract record StandbyAnswer
     /// <param name="Data">The slice.</param>
     public sealed record Slice(long CopyId, int Index, Zxid Zxid, bool IsLast, ReadOnlyMemory<byte> Data) : StandbyAnswer;
 
-    /// <summary>Everything that had been acknowledged before the question is part of the history up to this transaction.</summary>
+    /// <summary>All writes that were acknowledged before the request are in the history up to this transaction.</summary>
     /// <param name="Zxid">The transaction.</param>
     public sealed record Reached(Zxid Zxid) : StandbyAnswer;
 
-    /// <summary>The sender may acknowledge writes, as far as this server is concerned.</summary>
+    /// <summary>This server permits the requester to acknowledge writes.</summary>
     public sealed record Permitted : StandbyAnswer;
 
-    /// <summary>Encodes the answer.</summary>
+    /// <summary>Encodes the response.</summary>
     public byte[] Encode()
     {
         var output = new ArrayBufferWriter<byte>(64);
@@ -186,8 +186,8 @@ public abstract record StandbyAnswer
         return output.WrittenSpan.ToArray();
     }
 
-    /// <summary>Decodes an answer.</summary>
-    /// <exception cref="FormatException">The bytes are not an answer.</exception>
+    /// <summary>Decodes a response.</summary>
+    /// <exception cref="FormatException">The bytes are not a valid response.</exception>
     public static StandbyAnswer Decode(ReadOnlyMemory<byte> input)
     {
         var reader = new CompactReader(input.Span);

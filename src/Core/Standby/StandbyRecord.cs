@@ -5,15 +5,15 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>
-/// What two ensembles have agreed on: which of them may acknowledge writes. The other one is its standby. The record is part of the replicated state of each tree; that of the root tree decides for all trees.
+/// The agreement between two ensembles on which of them may acknowledge writes. The other ensemble is the standby. The record is part of the replicated state of each tree. The root tree's record is authoritative for all trees.
 /// </summary>
 /// <remarks>
 /// <para>
-/// <b>Generations.</b> Each change of the active ensemble begins a generation. The first ensemble begins odd ones, the second even ones, always above all that it knows, so that both never use the same number.
+/// <b>Generations.</b> Each change of the active ensemble begins a generation. The first ensemble uses odd numbers and the second even numbers, always above all generations that it knows, so the two never use the same number.
 /// </para>
 /// <para>
 /// <b>Epochs.</b> Each generation has its own range of epochs above <see cref="Base"/>: for the election in which a standby is promoted, for the active ensemble, and for its standby. So the zxids of a generation are greater
-/// than all earlier ones, although the ensembles may not know of each other's elections.
+/// than all earlier zxids, even if the ensembles do not know of each other's elections.
 /// </para>
 /// </remarks>
 public sealed record StandbyRecord
@@ -37,36 +37,39 @@ public sealed record StandbyRecord
     /// <summary>The number of the pair, not 0.</summary>
     public required long Pair { get; init; }
 
-    /// <summary>The present generation, from 1.</summary>
+    /// <summary>The current generation, starting at 1.</summary>
     public required int Generation { get; init; }
 
-    /// <summary>Whether this copy of the record belongs to the second ensemble. An ensemble changes it when it copies the record from the other one.</summary>
+    /// <summary>Whether this copy of the record belongs to the second ensemble. An ensemble inverts the flag when it copies the record from the other ensemble.</summary>
     public required bool IsSecond { get; init; }
 
-    /// <summary>At least as great as all epochs that both ensembles had used before they became a pair.</summary>
+    /// <summary>An upper bound of all epochs that either ensemble used before they became a pair.</summary>
     public required Epoch Base { get; init; }
 
-    /// <summary>Whether the standby has had everything once. Before that it cannot replace the active ensemble, which therefore does not depend on it.</summary>
+    /// <summary>Whether the standby has caught up at least once. Until then it cannot replace the active ensemble, so the active ensemble does not depend on it.</summary>
     public bool IsComplete { get; init; }
 
-    /// <summary>Whether this ensemble has written the record itself to become a standby. Its own transactions do not belong to the common history, so it needs a copy of the whole state, with which it gets another record.</summary>
+    /// <summary>Whether this ensemble wrote the record itself in order to become a standby. Its own transactions do not belong to the common history, so it needs a copy of the whole state. That copy replaces this record.</summary>
     public bool NeedsCopy { get; init; }
 
     /// <summary>
-    /// Whether this generation began with a promotion, and the replaced ensemble has not followed completely since. Until then the active ensemble needs no lease, because it could not get one while the other one is lost.
+    /// Whether this generation began with a promotion, and the replaced ensemble has not caught up since. While this is true, the active ensemble needs no lease, because it could not get a lease from an unavailable ensemble.
     /// </summary>
     public bool AwaitsReturn { get; init; }
 
     /// <summary>The number of the planned switch for which this tree is closed; 0 if it is open. Always 0 in the root tree.</summary>
     public long Switch { get; init; }
 
-    /// <summary>Milliseconds for which a server of the active ensemble serves clients after a majority of the standby's servers has permitted it; 0 for no limit. With a limit, a promotion needs no statement that the active ensemble is stopped.</summary>
+    /// <summary>
+    /// Milliseconds for which a server of the active ensemble may serve clients after a majority of the standby's servers has granted permission; 0 for no limit.
+    /// With a limit, a promotion does not require the operator to state that the active ensemble is stopped.
+    /// </summary>
     public int Lease { get; init; }
 
-    /// <summary>The time in ms after which all leases that were permitted before have ended, although clocks differ in speed.</summary>
+    /// <summary>The time in ms after which all previously granted leases have expired, including a margin for clock drift.</summary>
     public int LeaseWait => Lease + (Lease / 4);
 
-    /// <summary>For the last promotions: the last transaction of this tree before the promotion. Later transactions of the replaced ensemble are not part of the history.</summary>
+    /// <summary>For each of the most recent promotions, the last transaction of this tree before the promotion. Later transactions of the replaced ensemble are not part of the history.</summary>
     public IReadOnlyList<StandbyFork> Forks { get; init; } = [];
 
     /// <summary>The ensemble that was active first.</summary>
@@ -78,10 +81,10 @@ public sealed record StandbyRecord
     /// <summary>The key with which both ensembles sign their messages to each other. A secret.</summary>
     public required ReadOnlyMemory<byte> Key { get; init; }
 
-    /// <summary>The key of session passwords that both ensembles accept, so that sessions continue after a switch; empty if they do not use TLS. A secret.</summary>
+    /// <summary>The key for session passwords that both ensembles accept, so that sessions survive a switch; empty if the ensembles do not use TLS. A secret.</summary>
     public ReadOnlyMemory<byte> SessionKey { get; init; }
 
-    /// <summary>The generation of the last promotion; 0 if there was none.</summary>
+    /// <summary>The generation of the last promotion; 0 if no promotion has occurred.</summary>
     public int LastPromotion => Forks.Count > 0 ? Forks[^1].Generation : 0;
 
     /// <summary>Whether this ensemble is the active one.</summary>
@@ -106,14 +109,14 @@ public sealed record StandbyRecord
     /// <summary>The first epoch of the standby's elections. It is above all epochs of the active ensemble, so the standby can log that ensemble's transactions.</summary>
     public Epoch FollowingEpoch(int generation) => EpochOf(generation, FirstFollowingEpoch);
 
-    /// <summary>The generation for whose promotion an epoch is reserved, or null.</summary>
+    /// <summary>Returns the generation if the epoch is reserved for the promotion that begins it; otherwise null.</summary>
     public int? PromotedGenerationOf(Epoch epoch)
     {
         var offset = epoch.Value - Base.Value;
         return offset >= EpochsPerGeneration && offset % EpochsPerGeneration < EpochsForPromotion ? offset / EpochsPerGeneration : null;
     }
 
-    /// <summary>The generation to which an epoch belongs; 0 for those before the pair.</summary>
+    /// <summary>The generation to which an epoch belongs; 0 for epochs from before the pair was formed.</summary>
     public int GenerationOf(Epoch epoch) => Math.Max(0, (epoch.Value - Base.Value) / EpochsPerGeneration);
 
     /// <summary>Whether a transaction was removed from the history by a promotion, because only the replaced ensemble had it.</summary>
@@ -131,7 +134,7 @@ public sealed record StandbyRecord
     }
 
     /// <summary>Returns why this ensemble's servers no longer match the record of the pair, with the remedy; null if they match. Majorities of the servers in the record decide about permissions and promotions, so other servers must not vote.</summary>
-    /// <param name="configuration">The votes in force.</param>
+    /// <param name="configuration">The current quorum configuration.</param>
     public string? FindServerListProblem(QuorumConfiguration configuration)
     {
         ArgumentNullException.ThrowIfNull(configuration);
@@ -142,7 +145,7 @@ public sealed record StandbyRecord
 
     /// <summary>Returns the last transaction that two histories of a tree have in common.</summary>
     /// <param name="own">The promotions in one history.</param>
-    /// <param name="other">Those in the other.</param>
+    /// <param name="other">The promotions in the other history.</param>
     /// <returns>Null if no promotion has separated them.</returns>
     public static Zxid? FindFork(IReadOnlyList<StandbyFork> own, IReadOnlyList<StandbyFork> other)
     {
@@ -297,23 +300,23 @@ public sealed record StandbyRecord
 }
 
 /// <summary>One ensemble of a pair.</summary>
-/// <param name="Name">Its name for people.</param>
+/// <param name="Name">Its display name.</param>
 /// <param name="Servers">Its voting servers.</param>
 public sealed record StandbyEnsemble(string Name, IReadOnlyList<StandbyServer> Servers)
 {
     /// <summary>Its <c>clusterId</c>.</summary>
     public string ClusterId { get; init; } = string.Empty;
 
-    /// <summary>Whether its addresses are ports with TLS.</summary>
+    /// <summary>Whether its addresses use TLS.</summary>
     public bool UsesTls { get; init; }
 }
 
 /// <summary>A server that the other ensemble can call.</summary>
-/// <param name="Id">Its id, which a server of the other ensemble may have too.</param>
+/// <param name="Id">The server's id. A server of the other ensemble may have the same id.</param>
 /// <param name="Address">A client address, <c>host:port</c>.</param>
 public readonly record struct StandbyServer(ServerId Id, string Address);
 
 /// <summary>The point at which a promoted standby has continued the history of one tree.</summary>
 /// <param name="Generation">The generation that began with the promotion.</param>
-/// <param name="Last">The last transaction before it.</param>
+/// <param name="Last">The last transaction before the promotion.</param>
 public readonly record struct StandbyFork(int Generation, Zxid Last);

@@ -11,7 +11,7 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Grains.Standby;
 
 /// <summary>
-/// Writes the transactions that only a replaced ensemble has to a file that people can read, before its log is replaced: one JSON object per operation.
+/// Writes the transactions that exist only in a replaced ensemble to a human-readable file, before the ensemble's log is replaced. The file has one JSON object per operation.
 /// </summary>
 internal static class AloneFile
 {
@@ -25,9 +25,9 @@ internal static class AloneFile
     /// <param name="storage">The tree's log.</param>
     /// <param name="directory">The directory for the file.</param>
     /// <param name="tree">The tree.</param>
-    /// <param name="after">The transactions after this one …</param>
-    /// <param name="upTo">… up to this one.</param>
-    /// <param name="copyState">Copies the tree. Called if the log begins later, because it was purged or this server has received a snapshot: then the file begins with the nodes that the missing transactions have left.</param>
+    /// <param name="after">The start of the range of transactions, exclusive.</param>
+    /// <param name="upTo">The end of the range, inclusive.</param>
+    /// <param name="copyState">Copies the tree. Called if the start of the range is not in the log, because the log was purged or this server has received a snapshot. The file then begins with the nodes that the missing transactions modified last.</param>
     /// <returns>The path of the file, and whether transactions were missing.</returns>
     /// <exception cref="IOException">The file cannot be written now.</exception>
     public static async Task<(string Path, bool WasPurged)> WriteAsync(ReplicaStorage storage, string directory, string tree, Zxid after, Zxid upTo, Func<Task<ReplicaState?>> copyState)
@@ -66,7 +66,7 @@ internal static class AloneFile
         return (path, wasPurged);
     }
 
-    /// <summary>Writes operations, one a line. Data that is text is written as text.</summary>
+    /// <summary>Writes one operation per line. Data that is valid text is written as text, other data as Base64.</summary>
     internal static void Write(Stream output, IEnumerable<AloneOperation> operations)
     {
         using var json = new Utf8JsonWriter(output, _readable);

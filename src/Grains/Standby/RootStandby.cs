@@ -9,13 +9,13 @@ using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Standby;
 
-/// <summary>The state of the pair of ensembles on this server, which the replica of the root tree decides for all trees. Thread-safe.</summary>
+/// <summary>This server's view of the pair of ensembles. The replica of the root tree sets the state for all trees. Thread-safe.</summary>
 internal sealed class RootStandby
 {
     /// <summary>See <see cref="DependencyWait"/>.</summary>
     private const int MaxStandstill = 20_000;
 
-    /// <summary>Milliseconds.</summary>
+    /// <summary>Milliseconds between checks whether another tree has an awaited record.</summary>
     private const int PollInterval = 5;
 
     private volatile RootStandbyState _state = new(null, 0, long.MaxValue);
@@ -27,20 +27,20 @@ internal sealed class RootStandby
     /// <summary>Whether this ensemble belongs to a pair.</summary>
     public bool IsPaired => _state.Record is not null;
 
-    /// <summary>The trees besides the root tree that the ensemble has.</summary>
+    /// <summary>The ensemble's trees other than the root tree.</summary>
     public IReadOnlyList<ListedTree> ListedTrees
     {
         get => _listedTrees;
         set => _listedTrees = value;
     }
 
-    /// <summary>Connections to the other ensemble; null if the host has none.</summary>
+    /// <summary>Connections to the other ensemble; null if the host does not provide them.</summary>
     public IRemoteEnsemble? Remote { get; set; }
 
     /// <summary>Returns this server's replica of a tree; null if it does not run.</summary>
     public Func<string, ReplicaHost?> Find { get; set; } = static _ => null;
 
-    /// <summary>Returns the states of all trees on this server; null for one that does not run yet.</summary>
+    /// <summary>Returns the states of all trees on this server. An element is null if its tree is not running yet.</summary>
     public Func<IEnumerable<StandbyStatus?>> Statuses { get; set; } = static () => [];
 
     /// <summary>Notifies the other trees' replicas of a change.</summary>
@@ -84,10 +84,10 @@ internal sealed class RootStandby
         return result;
     }
 
-    /// <summary>Passes a question of a replica to the other ensemble.</summary>
+    /// <summary>Sends a replica's request to the other ensemble.</summary>
     /// <param name="tree">The tree.</param>
-    /// <param name="question">The question.</param>
-    /// <param name="answered">Receives the answer; empty if there is none.</param>
+    /// <param name="question">The request.</param>
+    /// <param name="answered">Receives the response, which is empty if the request failed.</param>
     /// <param name="logger">The logger.</param>
     public async Task AskAsync(TreeLoadContext tree, ReplicaEffect.AskRemote question, Action<ReplicaInput> answered, ILogger logger)
     {

@@ -4,18 +4,18 @@ using GrainKeeper.Core.Replica.Standby;
 
 namespace GrainKeeper.Grains.Standby;
 
-/// <summary>Passes commands and questions about the pair of ensembles to one replica, and returns its answers. Thread-safe.</summary>
-/// <param name="post">Queues an input of the replica; returns false when the replica has ended.</param>
+/// <summary>Passes commands and requests about the pair of ensembles to one replica, and returns its responses. Thread-safe.</summary>
+/// <param name="post">Queues an input for the replica; returns false if the replica has stopped.</param>
 internal sealed class StandbyCalls(Func<ReplicaInput, bool> post)
 {
-    /// <summary>The other ensemble repeats a question after this time.</summary>
+    /// <summary>How long a request waits for the replica's response. The other ensemble retries a request after this time.</summary>
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(10);
 
     private readonly ConcurrentDictionary<long, TaskCompletionSource<ReadOnlyMemory<byte>>> _questions = [];
     private readonly ConcurrentDictionary<long, TaskCompletionSource<string?>> _commands = [];
     private long _last;
 
-    /// <summary>Answers a question of the other ensemble.</summary>
+    /// <summary>Passes a request from the other ensemble to the replica, and returns the response.</summary>
     /// <exception cref="TimeoutException">The replica does not answer.</exception>
     public async Task<ReadOnlyMemory<byte>> AskAsync(ReadOnlyMemory<byte> question)
     {
@@ -35,7 +35,7 @@ internal sealed class StandbyCalls(Func<ReplicaInput, bool> post)
     /// <summary>Carries out a command.</summary>
     /// <param name="command">The command.</param>
     /// <param name="timeout">The maximum duration.</param>
-    /// <returns>Why it was not carried out; null if it was.</returns>
+    /// <returns>Why the command was not executed; null if it succeeded.</returns>
     public async Task<string?> CommandAsync(StandbyCommand command, TimeSpan timeout)
     {
         var ticket = Interlocked.Increment(ref _last);
@@ -55,7 +55,7 @@ internal sealed class StandbyCalls(Func<ReplicaInput, bool> post)
         }
     }
 
-    /// <summary>The replica has answered a question.</summary>
+    /// <summary>Completes a pending request with the replica's response.</summary>
     public void OnAnswered(ReplicaEffect.AnswerRemote answer)
     {
         if (_questions.TryGetValue(answer.Ticket, out var answered))
@@ -64,7 +64,7 @@ internal sealed class StandbyCalls(Func<ReplicaInput, bool> post)
         }
     }
 
-    /// <summary>The replica has completed a command.</summary>
+    /// <summary>Completes a pending command with the replica's result.</summary>
     public void OnCompleted(ReplicaEffect.StandbyCommandCompleted completed)
     {
         if (_commands.TryGetValue(completed.Ticket, out var command))

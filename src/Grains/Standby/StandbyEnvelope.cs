@@ -4,7 +4,7 @@ using System.Security.Cryptography;
 namespace GrainKeeper.Grains.Standby;
 
 /// <summary>
-/// Signs messages between the two ensembles of a pair with their common key, and compresses large answers, because the line between them is slow. An answer is valid only for its question.
+/// Signs messages between the two ensembles of a pair with their shared key, and compresses large responses, because the network link between the ensembles is slow. A response is valid only for its request.
 /// </summary>
 internal static class StandbyEnvelope
 {
@@ -14,10 +14,10 @@ internal static class StandbyEnvelope
     private const int Window = 20;
     private const int MaxAnswerSize = 128 * 1024 * 1024;
 
-    /// <summary>Signs a question.</summary>
+    /// <summary>Signs a request to the other ensemble.</summary>
     /// <param name="key">The key of the pair.</param>
     /// <param name="tree">The tree.</param>
-    /// <param name="question">The question.</param>
+    /// <param name="question">The request.</param>
     public static byte[] Seal(ReadOnlySpan<byte> key, string tree, ReadOnlySpan<byte> question)
     {
         var sealedQuestion = new byte[NonceLength + MacLength + question.Length];
@@ -27,15 +27,15 @@ internal static class StandbyEnvelope
         return sealedQuestion;
     }
 
-    /// <summary>Verifies a question.</summary>
-    /// <returns>The question; null if it was not signed with this key.</returns>
+    /// <summary>Verifies a request from the other ensemble.</summary>
+    /// <returns>The request; null if it was not signed with this key.</returns>
     public static ReadOnlyMemory<byte>? Open(ReadOnlySpan<byte> key, string tree, ReadOnlyMemory<byte> sealedQuestion) =>
         sealedQuestion.Length > NonceLength + MacLength
             && IsSigned(key, "question " + tree, sealedQuestion.Span[..NonceLength], sealedQuestion.Span[(NonceLength + MacLength)..], sealedQuestion.Span.Slice(NonceLength, MacLength))
             ? sealedQuestion[(NonceLength + MacLength)..]
             : null;
 
-    /// <summary>Signs the answer to a question.</summary>
+    /// <summary>Signs the response to a request.</summary>
     public static byte[] SealAnswer(ReadOnlySpan<byte> key, ReadOnlySpan<byte> sealedQuestion, ReadOnlySpan<byte> answer)
     {
         var body = new byte[sizeof(int) + Math.Max(answer.Length, BrotliEncoder.GetMaxCompressedLength(answer.Length))];
@@ -56,8 +56,8 @@ internal static class StandbyEnvelope
         return sealedAnswer;
     }
 
-    /// <summary>Verifies an answer.</summary>
-    /// <returns>The answer; null if it was not signed for this question.</returns>
+    /// <summary>Verifies a response.</summary>
+    /// <returns>The response; null if it was not signed for this request.</returns>
     public static ReadOnlyMemory<byte>? OpenAnswer(ReadOnlySpan<byte> key, ReadOnlySpan<byte> sealedQuestion, ReadOnlyMemory<byte> sealedAnswer)
     {
         if (sealedAnswer.Length < MacLength + sizeof(int) || !IsSigned(key, "answer", sealedQuestion[..NonceLength], sealedAnswer.Span[MacLength..], sealedAnswer.Span[..MacLength]))
@@ -84,7 +84,7 @@ internal static class StandbyEnvelope
         return signature;
     }
 
-    /// <summary>Verifies such a request.</summary>
+    /// <summary>Verifies a signature created by <see cref="SignRequest"/>.</summary>
     public static bool IsRequestSigned(ReadOnlySpan<byte> key, string tree, int action, long number, ReadOnlySpan<byte> signature) =>
         IsSigned(key, "request " + tree, BitConverter.GetBytes(action), BitConverter.GetBytes(number), signature);
 

@@ -18,26 +18,26 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Standby;
 
 /// <summary>
-/// This server's part in a pair of ensembles beyond a single tree: answers administrators and the other ensemble, carries out a switch over all trees, and informs the root tree's leader when all trees are copied.
+/// Handles this server's work for a pair of ensembles that spans several trees. It answers administrators and the other ensemble, runs a switch across all trees, and notifies the root tree's leader when all trees are copied.
 /// </summary>
 internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, IDisposable
 {
     private static readonly TimeSpan MonitorInterval = TimeSpan.FromMilliseconds(250);
 
-    /// <summary>The interval without a pair. It is long enough to share a wake-up with other timers.</summary>
+    /// <summary>The monitoring interval without a pair. It is long enough to share a wake-up with other timers.</summary>
     private static readonly TimeSpan UnpairedInterval = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(5);
 
-    /// <summary>Shorter than the timeout of administrators' tools.</summary>
+    /// <summary>The timeout for a leader's report. It is shorter than the timeout of the administration tools.</summary>
     private static readonly TimeSpan ReportTimeout = TimeSpan.FromSeconds(2);
 
-    /// <summary>Longer than the core holds writes for a switch.</summary>
+    /// <summary>The timeout for a switch. It is longer than the time for which the core holds writes during a switch.</summary>
     private static readonly TimeSpan SwitchTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>Milliseconds after which a closed tree asks whether its switch has failed.</summary>
     private const int ClosedTreeTimeout = 7_000;
 
-    /// <summary>Milliseconds between two times at which the loss bound is stored.</summary>
+    /// <summary>Milliseconds between writes of the loss bound to disk.</summary>
     private const int BoundInterval = 1_000;
 
     private readonly TreeHosts _trees;
@@ -74,8 +74,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     /// <inheritdoc/>
     public void Dispose() => _stopping.Dispose();
 
-    /// <summary>Answers a signed question of the other ensemble.</summary>
-    /// <exception cref="InvalidOperationException">The question is not signed with the key of the pair, or the tree is not running.</exception>
+    /// <summary>Answers a signed request from the other ensemble.</summary>
+    /// <exception cref="InvalidOperationException">The request is not signed with the key of the pair, or the tree is not running.</exception>
     public async Task<byte[]> AnswerAsync(string tree, byte[] signed)
     {
         var host = _trees.Find(tree);
@@ -134,7 +134,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         _ => Task.FromResult<string?>($"this server does not know request {(int)request.Action}"),
     };
 
-    /// <summary>Makes the standby active. Writes of all trees wait until that is decided.</summary>
+    /// <summary>Makes the standby active. Writes to all trees wait until the switch is decided.</summary>
     private async Task<string?> SwitchAsync(ReplicaHost root, long number)
     {
         _logger.LogWarning("The administrator makes the standby ensemble active: writes wait");
@@ -239,7 +239,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         return tree == TreeName.Root && report.Leads && standby.Mode == StandbyMode.Following ? await AddTreesAsync(report) : report;
     }
 
-    /// <summary>Adds what the leaders of the other trees report to the report of a standby's root tree.</summary>
+    /// <summary>Merges the reports of the other trees' leaders into the report of a standby's root tree.</summary>
     private async Task<StandbyReport> AddTreesAsync(StandbyReport root)
     {
         var trees = _trees.Standby.ListedTrees;
@@ -323,7 +323,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         }
     }
 
-    /// <summary>Opens trees that this server leads and that a failed switch has left closed.</summary>
+    /// <summary>Reopens the trees that this server leads if a failed switch has left them closed.</summary>
     private async Task ReopenTreesAsync()
     {
         foreach (var tree in _trees.All.Where(t => !t.Context.IsRoot))

@@ -4,9 +4,9 @@ using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Grains.Standby;
 
-/// <summary>What a standby had at a certain time, in a small file of its leader.</summary>
-/// <param name="CompleteUntil">Everything that the active ensemble had acknowledged before this time is here, in ms since the Unix epoch.</param>
-/// <param name="LastContact">The time of its last answer.</param>
+/// <summary>The loss bound of a standby, which the standby's leader stores in a small file.</summary>
+/// <param name="CompleteUntil">The standby has all writes that the active ensemble acknowledged before this time, in ms since the Unix epoch.</param>
+/// <param name="LastContact">The time of the last response from the active ensemble.</param>
 internal sealed record StoredBound(long CompleteUntil, long LastContact)
 {
     private const string Name = "standby-bound";
@@ -20,7 +20,7 @@ internal sealed record StoredBound(long CompleteUntil, long LastContact)
         AtomicFile.Replace(DiskFileSystem.Instance, directory, Name, string.Create(CultureInfo.InvariantCulture, $"{pair} {generation} {bound.CompleteUntil} {bound.LastContact}\n"));
 
     /// <summary>Reads the file.</summary>
-    /// <returns>The bound; null if there is none for this generation.</returns>
+    /// <returns>The bound; null if no bound is stored for this pair and generation.</returns>
     public static StoredBound? Read(string directory, long pair, int generation)
     {
         if (!File.Exists(Path.Combine(directory, Name)))

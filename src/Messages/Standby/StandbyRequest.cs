@@ -12,13 +12,13 @@ public enum StandbyAction
     /// <summary>Replace the record of the pair. On the leader of the root tree.</summary>
     SetRecord = 1,
 
-    /// <summary>Make the standby active, with everything that was acknowledged. On the active ensemble's leader of the root tree.</summary>
+    /// <summary>Make the standby active without losing acknowledged writes. On the leader of the active ensemble's root tree.</summary>
     Switch = 2,
 
-    /// <summary>Prepare a promotion. On each server of the standby, root tree.</summary>
+    /// <summary>Prepare a promotion. On the root tree's replica on each server of the standby.</summary>
     GiveTicket = 3,
 
-    /// <summary>Promote the standby, whose active ensemble is stopped. On each server that has given a ticket, root tree.</summary>
+    /// <summary>Promote the standby after the active ensemble was stopped. On the root tree's replica on each server that has issued a ticket.</summary>
     Promote = 4,
 
     /// <summary>Between servers: close a tree for a switch.</summary>
@@ -30,7 +30,7 @@ public enum StandbyAction
     /// <summary>Between servers: confirm that a switch has failed. On the leader of the root tree.</summary>
     ConfirmFailed = 7,
 
-    /// <summary>As <see cref="Promote"/>, without the administrator's statement that the active ensemble is stopped: its leases must have ended.</summary>
+    /// <summary>Like <see cref="Promote"/>, but without the administrator's statement that the active ensemble is stopped. The leases of that ensemble must have expired.</summary>
     PromoteAfterLease = 8,
 
     /// <summary>Only check the administrator's rights.</summary>
@@ -91,7 +91,7 @@ public sealed record StandbyRequest
     public override string ToString() => Action.ToString();
 }
 
-/// <summary>The answer to a <see cref="StandbyRequest"/>: one server's view of the pair, in one tree.</summary>
+/// <summary>The response to a <see cref="StandbyRequest"/>: one server's view of the pair, in one tree.</summary>
 public sealed record StandbyReport
 {
     /// <summary>Why the request was refused, and the remedy; empty if it was carried out.</summary>
@@ -106,13 +106,13 @@ public sealed record StandbyReport
     /// <summary>Whether the server serves clients in the tree.</summary>
     public bool Serves { get; init; }
 
-    /// <summary>The number of the pair; 0 if the ensemble belongs to none.</summary>
+    /// <summary>The number of the pair; 0 if the ensemble belongs to no pair.</summary>
     public long Pair { get; init; }
 
     /// <summary>The generation.</summary>
     public int Generation { get; init; }
 
-    /// <summary>Whether this ensemble is the active one, or the only one.</summary>
+    /// <summary>Whether this ensemble is active. Also true if it belongs to no pair.</summary>
     public bool IsActive { get; init; }
 
     /// <summary>Whether the standby has caught up at least once.</summary>
@@ -127,7 +127,7 @@ public sealed record StandbyReport
     /// <summary>The <c>clusterId</c> of the other ensemble.</summary>
     public string RemoteClusterId { get; init; } = string.Empty;
 
-    /// <summary>Whether the addresses of the other ensemble are ports with TLS.</summary>
+    /// <summary>Whether the addresses of the other ensemble use TLS.</summary>
     public bool RemoteUsesTls { get; init; }
 
     /// <summary>The addresses of the other ensemble.</summary>
@@ -139,43 +139,43 @@ public sealed record StandbyReport
     /// <summary>On the standby's leader: the last transaction that the active ensemble has reported.</summary>
     public long RemoteCommitted { get; init; }
 
-    /// <summary>On the standby's leader: the time in ms until a write of the active ensemble is here, as last measured; −1 if it is unknown. For the root tree: in the slowest tree.</summary>
+    /// <summary>On the standby's leader: the last measured replication lag in ms, which is the time until a write of the active ensemble reaches the standby; −1 if unknown. The root tree reports the lag of the slowest tree.</summary>
     public long Delay { get; init; } = -1;
 
-    /// <summary>On the standby's leader: everything acknowledged before this time is here, in ms since the Unix epoch by the clock of this server; 0 if it is unknown. For the root tree: in all trees.</summary>
+    /// <summary>On the standby's leader: the standby has all writes that were acknowledged before this time, in ms since the Unix epoch by this server's clock; 0 if unknown. The root tree reports a time that holds for all trees.</summary>
     public long CompleteUntil { get; init; }
 
     /// <summary>Why <see cref="CompleteUntil"/> is unknown; empty if it is known.</summary>
     public string Incomplete { get; init; } = string.Empty;
 
-    /// <summary>On the standby's leader: the time of the last answer of the active ensemble; 0 if there was none.</summary>
+    /// <summary>On the standby's leader: the time of the last response from the active ensemble; 0 if no contact is known.</summary>
     public long LastContact { get; init; }
 
-    /// <summary>Milliseconds since <see cref="LastContact"/>; −1 if there was none.</summary>
+    /// <summary>Milliseconds since <see cref="LastContact"/>; −1 if no contact is known.</summary>
     public long ContactAge { get; init; } = -1;
 
-    /// <summary>The time of the last copy of the whole tree, in ms since the Unix epoch; 0 if there was none.</summary>
+    /// <summary>The last time, in ms since the Unix epoch, that the whole tree was copied, or that a transaction was copied although another tree lacked a record on which it depends; 0 if neither is known.</summary>
     public long CopiedAt { get; init; }
 
-    /// <summary>Why transactions over several trees may be partially applied after a promotion; empty if they are not.</summary>
+    /// <summary>Why transactions that span several trees may be partially applied after a promotion; empty if that cannot happen.</summary>
     public string Inconsistency { get; init; } = string.Empty;
 
     /// <summary>The lowest generation that this ensemble may begin by a promotion, as far as the server knows.</summary>
     public int NextGeneration { get; init; }
 
-    /// <summary>On the active ensemble's leader: whether the standby copies the tree.</summary>
+    /// <summary>On the active ensemble's leader: whether the standby is currently copying the tree.</summary>
     public bool IsStandbyConnected { get; init; }
 
-    /// <summary>Why the ensemble's server list does not fit the pair, and the remedy; empty if it does.</summary>
+    /// <summary>Why the ensemble's server list does not match the record of the pair, and the remedy; empty if it matches.</summary>
     public string ServerListProblem { get; init; } = string.Empty;
 
-    /// <summary>Whether this tree is copied completely.</summary>
+    /// <summary>Whether the copy of this tree has caught up with the active ensemble.</summary>
     public bool IsCaughtUp { get; init; }
 
     /// <summary>Whether the tree is closed for a switch.</summary>
     public bool IsClosed { get; init; }
 
-    /// <summary>The current problem; empty if there is none.</summary>
+    /// <summary>The current problem; empty if no problem exists.</summary>
     public string Problem { get; init; } = string.Empty;
 
     /// <summary>Whether the ensemble has nodes or trees of its own.</summary>
@@ -190,13 +190,13 @@ public sealed record StandbyReport
     /// <summary>The highest epoch that this server has accepted in any tree.</summary>
     public int HighestEpoch { get; init; }
 
-    /// <summary>Whether all servers have the same vote, which a pair requires.</summary>
+    /// <summary>Whether all voting servers have equal votes, which a pair requires.</summary>
     public bool HasEqualVotes { get; init; }
 
-    /// <summary>The lease of the active ensemble's servers in ms, or <c>standby.lease</c> without a pair; 0 if there is none.</summary>
+    /// <summary>The lease duration of the active ensemble's servers in ms, or the value of <c>standby.lease</c> without a pair; 0 if leases are disabled.</summary>
     public int Lease { get; init; }
 
-    /// <summary>A random number of the server's process. It differs between the reports of two ensembles.</summary>
+    /// <summary>A random number that identifies the server's process. Reports from two different ensembles have different values.</summary>
     public long Process { get; init; }
 
     /// <summary>Encodes the report.</summary>

@@ -8,16 +8,16 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>A change that only a replaced ensemble has, as it is saved for people before the other ensemble's data replaces it.</summary>
+/// <summary>A change that exists only in a replaced ensemble. It is saved in a human-readable form before the other ensemble's data overwrites it.</summary>
 /// <param name="Zxid">The transaction.</param>
 /// <param name="Time">Its time, in ms since the Unix epoch.</param>
 /// <param name="Session">The client's session; 0 if it is unknown.</param>
-/// <param name="Operation">The operation; <c>state</c> for a node whose last change is no longer in the log.</param>
+/// <param name="Operation">The operation; <c>state</c> if the last change of the node is no longer in the log.</param>
 /// <param name="Path">The node.</param>
-/// <param name="Data">The new data; null if there is none.</param>
+/// <param name="Data">The new data; null if the operation sets no data.</param>
 public sealed record AloneOperation(Zxid Zxid, long Time, long Session, string Operation, string Path, byte[]? Data)
 {
-    /// <summary>Returns the changes of nodes in a transaction.</summary>
+    /// <summary>Returns the node changes that a transaction contains.</summary>
     /// <exception cref="FormatException">The transaction is malformed.</exception>
     public static IReadOnlyList<AloneOperation> Of(Txn txn)
     {
@@ -40,10 +40,10 @@ public sealed record AloneOperation(Zxid Zxid, long Time, long Session, string O
         return found;
     }
 
-    /// <summary>Returns the nodes whose last change is in a range.</summary>
+    /// <summary>Returns the nodes that were last modified within a range of zxids.</summary>
     /// <param name="tree">The tree.</param>
-    /// <param name="after">The range begins after this transaction …</param>
-    /// <param name="upTo">… and ends with this one.</param>
+    /// <param name="after">The start of the range, exclusive.</param>
+    /// <param name="upTo">The end of the range, inclusive.</param>
     public static IEnumerable<AloneOperation> Of(DataTree tree, Zxid after, Zxid upTo)
     {
         ArgumentNullException.ThrowIfNull(tree);

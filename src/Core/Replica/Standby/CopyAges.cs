@@ -2,31 +2,31 @@ using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>How old the copy of a standby's tree is. The leader measures it and reports it to its learners, so the next leader knows it. All times are monotonic ms of this server, or null if they are unknown.</summary>
+/// <summary>Tracks the age of a standby's copy of a tree. The leader measures the age and reports it to its learners, so that the next leader knows it. All times are monotonic ms of this server, or null if they are unknown.</summary>
 internal sealed class CopyAges
 {
-    /// <summary>The leader's messages change what this server knows only up to this age, in ms. Otherwise a difference in the speed of the clocks would add up while there is no contact.</summary>
+    /// <summary>A time from the leader replaces a known time only if its age is below this limit, in ms. Otherwise clock drift would accumulate while the active ensemble is unreachable.</summary>
     private const int MaxAge = 5_000;
 
-    /// <summary>The last moment before which everything acknowledged by the active ensemble is here.</summary>
+    /// <summary>The latest time such that the standby has all writes that the active ensemble acknowledged before it.</summary>
     public long? CompleteAt { get; private set; }
 
-    /// <summary>The last answer of the active ensemble.</summary>
+    /// <summary>The time of the last response from the active ensemble.</summary>
     public long? ContactAt { get; private set; }
 
-    /// <summary>The last copy of the whole tree. Other trees may lack something from before that moment.</summary>
+    /// <summary>The time of the last full copy of the tree. Other trees may lack transactions from before that time.</summary>
     public long? CopiedAt { get; private set; }
 
-    /// <summary>The last transaction that was copied although another tree lacked its record.</summary>
+    /// <summary>The last time that a transaction was copied although another tree lacked a record on which it depends.</summary>
     public long? PassedAt { get; private set; }
 
     /// <summary>Converts a time to this server's wall clock, in ms; 0 for null.</summary>
     public static long WallOf(long? monotonic, Now now) => monotonic is { } at ? now.Wall - (now.Monotonic - at) : 0;
 
-    /// <summary>Forgets everything, because a generation begins.</summary>
+    /// <summary>Clears all times. Called when a new generation begins.</summary>
     public void Reset() => (CompleteAt, ContactAt, CopiedAt, PassedAt) = (null, null, null, null);
 
-    /// <summary>Adds what the leader has measured.</summary>
+    /// <summary>Merges the times that the leader's copier has measured.</summary>
     public void Update(StandbyCopier copier)
     {
         (CompleteAt, ContactAt) = (Latest(CompleteAt, copier.CompleteAt), Latest(ContactAt, copier.ContactAt));
@@ -43,7 +43,7 @@ internal sealed class CopyAges
         }
     }
 
-    /// <summary>Reads the leader's message. It may be late, and the servers' clocks may differ: the greater age counts.</summary>
+    /// <summary>Reads the leader's message. The message may be delayed and the servers' clocks may differ, so <see cref="CompleteAt"/> uses the greater of the reported age and the age by the wall clock.</summary>
     /// <exception cref="FormatException">The message is malformed.</exception>
     public void Read(CompactReader reader, Now now)
     {

@@ -2,7 +2,7 @@ using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>The administrators' commands that a leader has begun, and the records that it has proposed. Tickets are 0 for what no command waits for.</summary>
+/// <summary>Tracks the administrative commands that a leader has started, and the records that it has proposed. The ticket is 0 if no command waits for a record.</summary>
 internal sealed class PendingCommands
 {
     private const int MaxCommands = 64;
@@ -15,25 +15,25 @@ internal sealed class PendingCommands
     /// <summary>Whether too many commands are in progress.</summary>
     public bool IsFull => _uncommitted.Count + _uncopied.Count + _confirming.Count >= MaxCommands;
 
-    /// <summary>Whether nothing is in progress or must be reported.</summary>
+    /// <summary>Whether all proposed records are applied and all results are reported.</summary>
     public bool IsIdle => _uncommitted.Count == 0 && _completed.Count == 0;
 
     /// <summary>Whether a proposed record is not applied yet.</summary>
     public bool HasProposals => _uncommitted.Count > 0;
 
-    /// <summary>Whether commands wait for a quorum's confirmation that this server leads.</summary>
+    /// <summary>Whether commands wait for a quorum to confirm that this server is the leader.</summary>
     public bool AreConfirming => _confirming.Count > 0;
 
-    /// <summary>A command is complete when a record is applied.</summary>
+    /// <summary>Completes a command once the given record is applied.</summary>
     public void AwaitCommit(long ticket, Zxid record) => _uncommitted.Add((ticket, record));
 
-    /// <summary>A command is complete when a quorum of the standby has a record.</summary>
+    /// <summary>Completes a command once a quorum of the standby has the given record.</summary>
     public void AwaitCopy(long ticket, Zxid record) => _uncopied.Add((ticket, record));
 
-    /// <summary>A command about a switch is complete when a round of confirmations is.</summary>
+    /// <summary>Completes a command about a switch once a quorum has confirmed the leadership in the given round.</summary>
     public void AwaitConfirmation(long ticket, long round, long number) => _confirming.Add((ticket, round, number));
 
-    /// <summary>Transactions are applied.</summary>
+    /// <summary>Completes the commands that wait for records up to the last applied transaction.</summary>
     public void OnApplied(Zxid last)
     {
         for (; _uncommitted.Count > 0 && _uncommitted[0].Zxid <= last; _uncommitted.RemoveAt(0))
@@ -42,9 +42,9 @@ internal sealed class PendingCommands
         }
     }
 
-    /// <summary>The standby has transactions.</summary>
-    /// <param name="last">The last one that a quorum of the standby has.</param>
-    /// <param name="lastLogged">The last one of this leader. The record must still be that one.</param>
+    /// <summary>Completes the commands that wait for records that the standby has now copied.</summary>
+    /// <param name="last">The last transaction that a quorum of the standby has.</param>
+    /// <param name="lastLogged">The last transaction of this leader. A command fails unless its record is still the last transaction.</param>
     public void OnCopied(Zxid last, Zxid lastLogged)
     {
         for (; _uncopied.Count > 0 && _uncopied[0].Zxid <= last; _uncopied.RemoveAt(0))
@@ -53,7 +53,7 @@ internal sealed class PendingCommands
         }
     }
 
-    /// <summary>A quorum has confirmed that this server leads.</summary>
+    /// <summary>Completes the commands for which a quorum has confirmed that this server is the leader.</summary>
     /// <param name="round">The last confirmed round.</param>
     /// <param name="findProblem">Returns why the command about a switch fails; null if it succeeds.</param>
     public void OnConfirmed(long round, Func<long, string?> findProblem)
@@ -66,7 +66,7 @@ internal sealed class PendingCommands
 
     /// <summary>Reports the result of a command.</summary>
     /// <param name="ticket">The command.</param>
-    /// <param name="problem">Why it was not carried out; null if it was.</param>
+    /// <param name="problem">Why the command was not executed; null if it succeeded.</param>
     public void Complete(long ticket, string? problem)
     {
         if (ticket != 0)
@@ -75,8 +75,8 @@ internal sealed class PendingCommands
         }
     }
 
-    /// <summary>The leadership has ended, and with it all commands.</summary>
-    /// <param name="other">Another command that ends; 0 for none.</param>
+    /// <summary>Fails all pending commands, because the leadership has ended.</summary>
+    /// <param name="other">The ticket of an additional command to fail; 0 for none.</param>
     public void End(long other)
     {
         foreach (var ticket in _uncommitted.Select(u => u.Ticket).Concat(_confirming.Select(c => c.Ticket)).Concat(_uncopied.Select(u => u.Ticket)).Append(other))
@@ -89,7 +89,7 @@ internal sealed class PendingCommands
         _confirming.Clear();
     }
 
-    /// <summary>Appends the results.</summary>
+    /// <summary>Appends the results of completed commands to the effects.</summary>
     public void Flush(List<Effect> effects)
     {
         effects.AddRange(_completed);

@@ -2,10 +2,10 @@ using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>A planned switch on a leader: of the root tree until it is decided, of another tree while that is closed.</summary>
-/// <param name="number">Its number.</param>
-/// <param name="ticket">The command that waits for it; 0 for none.</param>
-/// <param name="until">Monotonic ms at which it has failed.</param>
+/// <summary>A leader's state of a planned switch. The root tree's leader keeps it until the switch is decided. Another tree's leader keeps it while that tree is closed.</summary>
+/// <param name="number">The number of the switch.</param>
+/// <param name="ticket">The command that waits for the switch; 0 for none.</param>
+/// <param name="until">Monotonic ms at which the switch times out.</param>
 internal sealed class PlannedSwitch(long number, long ticket, long until)
 {
     public long Number { get; } = number;

@@ -3,8 +3,8 @@ using GrainKeeper.Core.Standby;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// This server's consent to a promotion: first a ticket, which the administrator's tool gets before the statement that the active ensemble is stopped, then the promotion. Both are void when this server permits the other
-/// ensemble to serve, and after a restart or a suspension.
+/// This server's consent to a promotion, in two steps. First the administration tool gets a ticket, before the operator states that the active ensemble is stopped. Then the promotion starts.
+/// The ticket and the promotion become invalid when this server permits the other ensemble to serve, restarts, or is suspended.
 /// </summary>
 internal sealed class PromotionTicket
 {
@@ -15,16 +15,16 @@ internal sealed class PromotionTicket
     private long _givenAt;
     private (int Generation, long Until)? _promotion;
 
-    /// <summary>Returns the generation for which this server may promise an epoch; null if there is none.</summary>
+    /// <summary>Returns the generation for which this server may promise an epoch; null if no promotion is in progress.</summary>
     /// <param name="now">Monotonic ms.</param>
     public int? GetPromotion(long now) => _promotion is { } promotion && now <= promotion.Until ? promotion.Generation : null;
 
-    /// <summary>Gives a ticket.</summary>
+    /// <summary>Issues a ticket.</summary>
     /// <param name="number">The number of the promotion.</param>
     /// <param name="now">Monotonic ms.</param>
     public void Give(long number, long now) => (_number, _givenAt) = (number, now);
 
-    /// <summary>Ends ticket and promotion.</summary>
+    /// <summary>Invalidates the ticket and cancels the promotion.</summary>
     public void Void() => (_number, _promotion) = (0, null);
 
     /// <summary>Returns why this server does not consent to a promotion; null if it does.</summary>
@@ -54,12 +54,12 @@ internal sealed class PromotionTicket
     }
 
     /// <summary>Begins the promotion.</summary>
-    /// <param name="generation">The generation that it begins.</param>
+    /// <param name="generation">The generation that the promotion begins.</param>
     /// <param name="now">Monotonic ms.</param>
     public void Promote(int generation, long now) => _promotion = (generation, now + MaxTime);
 
-    /// <summary>A generation has begun.</summary>
-    /// <returns>Whether it is that of the promotion, which is complete now.</returns>
+    /// <summary>Completes the promotion if the generation that has just begun belongs to it.</summary>
+    /// <returns>Whether the promotion was completed.</returns>
     public bool TryComplete(int generation)
     {
         if (_promotion?.Generation != generation)

@@ -2,11 +2,11 @@ using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>Questions of this replica to the other ensemble of a pair. An answer is passed on once; a question without an answer fails after a while.</summary>
-/// <param name="first">The first ticket. Tickets of earlier cores must be lower, so that their late answers are ignored.</param>
+/// <summary>Tracks this replica's requests to the other ensemble of a pair. Each response is delivered at most once. A request without a response times out.</summary>
+/// <param name="first">The starting value for tickets. Tickets of earlier cores must be lower, so that late responses to their requests are ignored.</param>
 internal sealed class RemoteCalls(long first)
 {
-    /// <summary>Milliseconds. Answers over a slow line may take seconds.</summary>
+    /// <summary>The request timeout in ms. A response over a slow network link may take seconds.</summary>
     private const int Timeout = 10_000;
 
     private readonly Dictionary<long, (long Until, Action<StandbyAnswer?> Answered)> _pending = [];
@@ -31,18 +31,18 @@ internal sealed class RemoteCalls(long first)
     /// <summary>Returns a number that no earlier core or leadership has used.</summary>
     public long NewTicket() => ++_last;
 
-    /// <summary>Asks a server of the other ensemble.</summary>
-    /// <param name="server">Its index in the record of the pair.</param>
-    /// <param name="question">The question.</param>
+    /// <summary>Sends a request to a server of the other ensemble.</summary>
+    /// <param name="server">The server's index in the record of the pair.</param>
+    /// <param name="question">The request.</param>
     /// <param name="now">Monotonic ms.</param>
-    /// <param name="answered">Receives the answer; null if there is none.</param>
+    /// <param name="answered">Receives the response; null if the server is unreachable or the request times out.</param>
     public void Ask(int server, StandbyQuestion question, long now, Action<StandbyAnswer?> answered)
     {
         _pending.Add(++_last, (now + Timeout, answered));
         _effects.Add(new ReplicaEffect.AskRemote(_last, server, question.Encode()));
     }
 
-    /// <summary>Passes on an answer. An empty one reports that the server cannot be reached.</summary>
+    /// <summary>Delivers a response to its callback. An empty response means that the server is unreachable.</summary>
     public void OnAnswered(long ticket, ReadOnlyMemory<byte> answer)
     {
         if (!_pending.Remove(ticket, out var call))
@@ -63,7 +63,7 @@ internal sealed class RemoteCalls(long first)
         call.Answered(decoded);
     }
 
-    /// <summary>Fails the questions that have waited for too long.</summary>
+    /// <summary>Fails the requests that have timed out.</summary>
     public void Tick(long now)
     {
         if (_pending.Count == 0 || NextDeadline > now)
@@ -78,10 +78,10 @@ internal sealed class RemoteCalls(long first)
         }
     }
 
-    /// <summary>Ignores the answers to all questions asked so far.</summary>
+    /// <summary>Discards all pending requests, so that their responses are ignored.</summary>
     public void Forget() => _pending.Clear();
 
-    /// <summary>Appends the questions of this step.</summary>
+    /// <summary>Appends the requests of this step to the effects.</summary>
     public void Flush(List<Effect> effects)
     {
         effects.AddRange(_effects);

@@ -12,19 +12,19 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// This replica's part in a pair of ensembles, of which one is active and the other is its standby. It decides whether the replica may serve clients. Without a pair it does nothing.
+/// Manages this replica's role in a pair of ensembles: an active ensemble and its standby. It decides whether the replica may serve clients. Without a pair it does nothing.
 /// </summary>
-/// <remarks>`docs/inside/standby.md` describes the protocol. Service begins at most once in a leadership, because its leader and learners match outcomes to requests by their order. So a server that must stop serving leaves the
-/// leadership.</remarks>
+/// <remarks>`docs/inside/standby.md` describes the protocol. A replica starts serving at most once per leadership, because the leader and its learners match outcomes to requests by their order. A server that must stop
+/// serving therefore leaves the leadership.</remarks>
 internal sealed class StandbyCoordinator
 {
     /// <summary>Milliseconds for which a server may serve clients after it last received the permission.</summary>
     private const int PermissionLifetime = 10_000;
 
-    /// <summary>Milliseconds between two messages that renew the permission of learners, and between two questions by which an active ensemble detects that the other one has replaced it.</summary>
+    /// <summary>Milliseconds between messages that renew the learners' permission, and between the requests by which an active ensemble detects that the other ensemble has replaced it.</summary>
     private const int PermissionInterval = 2_000;
 
-    /// <summary>Milliseconds between two messages to the learners of a standby with the age of its copy.</summary>
+    /// <summary>Milliseconds between messages that report the age of the copy to the learners of a standby.</summary>
     private const int CopyInterval = 1_000;
 
     /// <summary>Milliseconds between two attempts to get the permission.</summary>
@@ -72,7 +72,7 @@ internal sealed class StandbyCoordinator
     /// <param name="options">The tree.</param>
     /// <param name="state">The replicated state.</param>
     /// <param name="peer">Proposes copied transactions and records.</param>
-    /// <param name="host">What the host knows.</param>
+    /// <param name="host">Information from the host about matters outside this replica.</param>
     /// <param name="firstTicket">Greater than all tickets of earlier cores.</param>
     public StandbyCoordinator(ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ReplicaHostInfo host, long firstTicket)
     {
@@ -88,7 +88,7 @@ internal sealed class StandbyCoordinator
     /// <summary>Whether the leader holds back all proposals except records of the pair, because of a planned switch.</summary>
     public bool IsHolding => _switch is not null || ClosedForSwitch is not null;
 
-    /// <summary>Whether this leader has ignored requests because it did not serve yet. Then it must not begin to serve: the learners expect an outcome for each request.</summary>
+    /// <summary>Whether this leader has ignored requests because it was not serving yet. If so, it must not start serving, because the learners expect an outcome for each request.</summary>
     public bool HasMissedRequests { get; private set; }
 
     /// <summary>Whether the tree belongs to a pair.</summary>
@@ -97,7 +97,7 @@ internal sealed class StandbyCoordinator
     /// <summary>Whether ordinary clients are refused at once, because another ensemble serves them.</summary>
     public bool IsStandby => IsPaired && Mode == StandbyMode.Following;
 
-    /// <summary>In a standby: the age of its copy in ms. The copy has everything that the active ensemble had acknowledged that long ago. −1 if the age is unknown. Null for any other replica.</summary>
+    /// <summary>In a standby: the age of the copy in ms. The copy contains all writes that the active ensemble had acknowledged that long ago. −1 if the age is unknown. Null for any other replica.</summary>
     public long? CopyAge => !IsStandby ? null : _ages.CompleteAt is { } at ? _now.Monotonic - at : -1;
 
     /// <summary>The number of the switch for which the tree is closed, or null.</summary>
@@ -113,7 +113,7 @@ internal sealed class StandbyCoordinator
                 return IsUncertain ? _certainAt : null;
             }
 
-            // The root tree takes steps also without a leader, so that a long pause means a suspension.
+            // The root tree's replica runs periodic steps even without a leader, so a long gap between steps means that the server was suspended.
             var next = Math.Min(_calls.NextDeadline, _isRoot ? _now.Monotonic + PermissionInterval : long.MaxValue);
             if (Mode is StandbyMode.Active or StandbyMode.Closed && _now.Monotonic < ServesUntil)
             {
@@ -154,27 +154,27 @@ internal sealed class StandbyCoordinator
 
     private StandbyRecord? Record => _isRoot ? _state.Standby : _root.Record;
 
-    /// <summary>Whether it is unknown if the ensemble belongs to a pair: this tree has a record, but the root tree's replica here, which may be behind, has none. It ends with time, or when that replica has applied the end of the pair.</summary>
+    /// <summary>Whether it is unknown if the ensemble belongs to a pair: this tree has a record, but the local replica of the root tree, which may be behind, has no record. This state ends after a timeout, or when that replica has applied the end of the pair.</summary>
     private bool IsUncertain => !_isRoot && !IsPaired && _state.Standby is not null && _now.Monotonic < _certainAt;
 
     private int Generation => Math.Max(Record?.Generation ?? 0, Math.Max(_higherGeneration, _isRoot ? 0 : _root.Generation));
 
-    /// <summary>Whether something may be proposed. Nothing follows a reconfiguration before its commit, as in <see cref="ProposalFlowControl.CanPropose"/>.</summary>
+    /// <summary>Whether the leader may propose. It proposes nothing after a reconfiguration until that is committed, as in <see cref="ProposalFlowControl.CanPropose"/>.</summary>
     private bool CanPropose => _peer.CanPropose && !_peer.IsReconfiguring;
 
     private bool HasPermission => _permittedAt is { } at && _now.Monotonic - at < PermissionLifetime;
 
-    /// <summary>The monotonic ms until which the active ensemble's clients may be served here; 0 if they may not.</summary>
+    /// <summary>The monotonic ms until which this replica may serve the active ensemble's clients; 0 if it may not serve them.</summary>
     private long ServesUntil => !HasPermission ? 0
         : Math.Min(_permittedAt!.Value + PermissionLifetime, !_isRoot ? _root.ServesUntil : Record is { Lease: > 0, IsComplete: true, AwaitsReturn: false } ? _lease.End : long.MaxValue);
 
-    /// <summary>The generation of the record that this tree has; 0 if it has none of this pair.</summary>
+    /// <summary>The generation of this tree's own record; 0 if the tree has no record of this pair.</summary>
     private int OwnGeneration => _state.Standby is { } own && own.Pair == Record?.Pair ? own.Generation : 0;
 
-    /// <summary>Whether this tree has written the present record. It is the first transaction of a generation, so the promotions in it separate the histories of both ensembles exactly.</summary>
+    /// <summary>Whether this tree has written the current record. That record is the first transaction of a generation, so the promotions listed in it mark exactly where the histories of the two ensembles diverge.</summary>
     private bool HasPresentRecord => Record is { } record && OwnGeneration >= record.Generation;
 
-    /// <summary>Whether this server asks for a lease. It does so before the first copy is complete, so that it has one when it needs it.</summary>
+    /// <summary>Whether this server requests a lease. It starts before the first copy is complete, so that it already holds a lease when the lease becomes required.</summary>
     private bool NeedsLease => _isRoot && Record is { Lease: > 0 } && Mode == StandbyMode.Active && _peer.Phase == ZabPhase.Broadcast;
 
     private bool IsLeader => _peer.Role == ReplicaRole.Leading && _peer.Phase == ZabPhase.Broadcast;
@@ -213,7 +213,7 @@ internal sealed class StandbyCoordinator
         _calls.Tick(now.Monotonic);
         if (_isRoot && before != 0 && now.Monotonic - before > PermissionLifetime)
         {
-            // As after a restart: its ticket and the messages in its queue may date from before a promotion of the other ensemble.
+            // Treat a suspension like a restart: this server's ticket and queued messages may predate a promotion of the other ensemble.
             _permittedAt = null;
             _ticket.Void();
             _stepDownReason = Suspended;
@@ -221,7 +221,7 @@ internal sealed class StandbyCoordinator
     }
 
     /// <summary>Whether this replica may serve clients.</summary>
-    /// <param name="isServing">Whether it does now. A tree that is closed for a switch keeps its clients until the switch is decided.</param>
+    /// <param name="isServing">Whether the replica is serving now. A tree that is closed for a switch keeps its clients until the switch is decided.</param>
     public bool MayServe(bool isServing)
     {
         if (!isServing && ((_awaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain))
@@ -240,7 +240,7 @@ internal sealed class StandbyCoordinator
     /// <summary>Leaves the leadership at the end of this step.</summary>
     public void Leave(string reason) => _stepDownReason ??= reason;
 
-    /// <summary>The role or phase has changed.</summary>
+    /// <summary>Handles a change of the role or phase.</summary>
     public void OnRoleChanged(ZabPhase phase)
     {
         EndLeadership();
@@ -255,7 +255,7 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>Handles a message of the leader, if it is for this class.</summary>
+    /// <summary>Handles a message from the leader. Returns false if the message is not meant for this class.</summary>
     public bool TryReceive(ReadOnlyMemory<byte> message)
     {
         switch (message.IsEmpty ? 0 : (ForwardingMessageKind)message.Span[0])
@@ -276,13 +276,13 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>A learner has sent requests, but this leader does not serve.</summary>
+    /// <summary>Records that a learner has sent requests while this leader was not serving.</summary>
     public void OnRequestMissed() => HasMissedRequests = true;
 
-    /// <summary>A learner is synchronized: it needs the permission before it serves clients.</summary>
+    /// <summary>Schedules an immediate message to the learners, because a newly synchronized learner needs permission before it serves clients.</summary>
     public void OnLearnerJoined() => _nextMessage = _now.Monotonic;
 
-    /// <summary>A transaction is applied.</summary>
+    /// <summary>Handles an applied transaction.</summary>
     public void OnApplied(OpCode type)
     {
         if (type == OpCode.StandbyChange)
@@ -292,7 +292,7 @@ internal sealed class StandbyCoordinator
     }
 
     /// <summary>Handles a new record of the pair.</summary>
-    /// <param name="isApplied">Whether this server has applied its transaction while it followed a leader. Otherwise it comes from a leader's state, or from the log at the begin of a leadership.</param>
+    /// <param name="isApplied">Whether this server applied the record's transaction during the broadcast phase. Otherwise the record comes from a leader's state, or from the log at the start of a leadership.</param>
     private void OnRecordChanged(bool isApplied)
     {
         var (before, record) = (_knownRecord, _state.Standby);
@@ -327,7 +327,7 @@ internal sealed class StandbyCoordinator
         _ages.Reset();
     }
 
-    /// <summary>Handles a question of the other ensemble.</summary>
+    /// <summary>Handles a request from the other ensemble.</summary>
     public void OnAsked(long ticket, ReadOnlyMemory<byte> input, bool isServing)
     {
         StandbyQuestion question;
@@ -347,7 +347,7 @@ internal sealed class StandbyCoordinator
         }
         else if (question is StandbyQuestion.Permission permission)
         {
-            // The root tree decides which ensemble is active. Another tree only compares its data.
+            // The root tree decides which ensemble is active. Other trees only check whether the requester lacks transactions.
             AnswerPermission(ticket, _isRoot ? FindObjection(record, permission, isServing) : FindMissing(permission, OwnGeneration));
         }
         else if (_source is null || !IsLeader)
@@ -361,7 +361,7 @@ internal sealed class StandbyCoordinator
         }
         else if (question is StandbyQuestion.Fetch or StandbyQuestion.Copy && (OwnGeneration == 0 || (Mode == StandbyMode.Active && (!HasPresentRecord || _now.Monotonic >= ServesUntil))))
         {
-            // Without the present record, a copy could not be distinguished from the standby's own data, and the standby would not learn that a promotion has replaced some of its transactions. Without the permission, this
+            // Without the current record, the standby could not distinguish a copy from its own data, and would not learn that a promotion has replaced some of its transactions. Without permission, this
             // ensemble may have been restored from a backup that is older than the standby.
             Refuse(ticket, $"tree {_tree} does not serve generation {record.Generation} yet");
         }
@@ -375,7 +375,7 @@ internal sealed class StandbyCoordinator
         }
         else if (question.Generation < Generation || Mode == StandbyMode.Following || _now.Monotonic >= ServesUntil)
         {
-            // Only an active ensemble can confirm that it has acknowledged nothing more. If the asking ensemble was replaced and does not know it yet, it learns that from this answer.
+            // Only an active ensemble can confirm that it has acknowledged no later writes. If the requesting ensemble was replaced and does not know it yet, it learns that from this response.
             Refuse(ticket, "this ensemble is not active");
         }
         else
@@ -384,17 +384,17 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>Handles an answer of the other ensemble.</summary>
+    /// <summary>Handles a response from the other ensemble.</summary>
     public void OnAnswered(long ticket, ReadOnlyMemory<byte> answer)
     {
         DropUnusedCopier();
         _calls.OnAnswered(ticket, answer);
     }
 
-    /// <summary>The log was read for the other ensemble.</summary>
+    /// <summary>Handles the result of a log read for the other ensemble.</summary>
     public void OnLogRead(ZabInput.LogRead read) => _source?.OnLogRead(read, _now.Monotonic);
 
-    /// <summary>Other trees have the records on which the next copied transaction depends.</summary>
+    /// <summary>Handles the end of the wait for other trees' records on which the next copied transaction depends.</summary>
     public void OnTransactionsReached(long ticket, DependencyResult result) => _copier?.OnTransactionsReached(ticket, result);
 
     /// <summary>Proposes copied transactions that had to wait. Call it before the proposals are flushed.</summary>
@@ -404,10 +404,10 @@ internal sealed class StandbyCoordinator
         _copier?.ContinueProposing();
     }
 
-    /// <summary>The transactions that only this ensemble has are saved, or could not be saved.</summary>
+    /// <summary>Handles the result of saving the transactions that exist only in this ensemble.</summary>
     public void OnAloneSaved(long ticket, string? problem) => _copier?.OnAloneSaved(ticket, problem);
 
-    /// <summary>The state of the root tree's replica has changed.</summary>
+    /// <summary>Handles a state change of the root tree's replica.</summary>
     public void OnRootChanged(RootStandbyState state)
     {
         var before = _root;
@@ -473,11 +473,11 @@ internal sealed class StandbyCoordinator
         return record.PromotedGenerationOf(next) is { } reserved ? record.ActiveEpoch(reserved) : next;
     }
 
-    /// <summary>Whether this server may promise an epoch: those for a promotion only with a valid ticket.</summary>
+    /// <summary>Whether this server may promise an epoch. An epoch that is reserved for a promotion requires a valid ticket.</summary>
     public bool MayPromise(Epoch epoch) =>
         !_isRoot || Record?.PromotedGenerationOf(epoch) is not { } generation || generation <= Record.Generation || CurrentPromotion == generation;
 
-    /// <summary>Continues what is in progress. Call it at the end of each step, when all proposals are in the log.</summary>
+    /// <summary>Advances the operations in progress. Call it at the end of each step, when all proposals are in the log.</summary>
     /// <param name="isServing">Whether this replica serves clients.</param>
     /// <param name="effects">Receives the effects.</param>
     public void Finish(bool isServing, List<Effect> effects)
@@ -513,7 +513,7 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>Returns once why this leader must step down; null if it need not.</summary>
+    /// <summary>Returns and clears the reason why this server must step down; null if it need not.</summary>
     public string? TakeStepDownReason()
     {
         var reason = _stepDownReason;
@@ -601,7 +601,7 @@ internal sealed class StandbyCoordinator
     {
         if (_commands.HasProposals || _stepDownReason is not null)
         {
-            // A record of this ensemble ends the pair, or the next leader copies.
+            // Do not copy: either this ensemble has proposed a record that ends the pair, or this leader is stepping down and the next leader will copy.
             return;
         }
 
@@ -629,7 +629,7 @@ internal sealed class StandbyCoordinator
 
         if (!HasPermission && isPromoted)
         {
-            // Whatever the other ensemble has, the promotion has replaced it.
+            // No permission is needed, because the promotion has replaced the other ensemble's data.
             Permit();
         }
         else if (!HasPermission)
@@ -647,12 +647,12 @@ internal sealed class StandbyCoordinator
         {
             if (!HasPresentRecord || isNewEpoch || _state.Standby!.IsComplete != record.IsComplete)
             {
-                // The first transaction of a generation, and of its epochs: the standby then knows that its own earlier transactions are replaced.
+                // The record is the first transaction of a generation, and the first in its active epochs. It shows the standby that its own earlier transactions are replaced.
                 ProposeRecord(RecordOfTree(record), 0);
             }
             else if (_isRoot && (!record.IsComplete || record.AwaitsReturn) && _source!.IsStandbyComplete && (record.Lease == 0 || _now.Monotonic < _lease.End))
             {
-                // From now on this ensemble needs the lease, if there is one.
+                // From now on this ensemble needs a lease, if the pair uses leases.
                 ProposeRecord(record with { IsComplete = true, AwaitsReturn = false }, 0);
             }
         }
@@ -660,7 +660,7 @@ internal sealed class StandbyCoordinator
         ContinueSwitch(record);
     }
 
-    /// <summary>Sends the learners the permission to serve clients, and renews it. In a standby, sends them the age of the copy, so that the next leader knows it.</summary>
+    /// <summary>Grants and renews the learners' permission to serve clients. In a standby, sends the learners the age of the copy, so that the next leader knows it.</summary>
     private void InformLearners(bool isServing)
     {
         _nextMessage = isServing && !_wasServing ? _now.Monotonic : _nextMessage;
@@ -677,7 +677,7 @@ internal sealed class StandbyCoordinator
             Permit();
             if (_isRoot && Record is { IsComplete: true, Remote.Servers.Count: > 0 and var count } record)
             {
-                // If the operator has promoted the other ensemble although this one was not stopped, this question reveals it.
+                // This request detects whether the operator has promoted the other ensemble without stopping this ensemble.
                 _calls.Ask((int)(_asks++ % count), new StandbyQuestion.Position(record.Pair, record.Generation), _now.Monotonic, OnProbed);
             }
         }
@@ -704,7 +704,7 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>The record for this tree: that of the root tree, with the promotions of this one.</summary>
+    /// <summary>Returns the record for this tree: the root tree's record, with this tree's own promotions.</summary>
     private StandbyRecord RecordOfTree(StandbyRecord record)
     {
         if (_isRoot)
@@ -712,7 +712,7 @@ internal sealed class StandbyCoordinator
             return record;
         }
 
-        // All servers must accept the passwords of the pair before any server issues them.
+        // All servers must accept the pair's session passwords before any server issues them.
         var before = _state.Standby?.Pair == record.Pair ? _state.Standby : null;
         var own = record with { Forks = before?.Forks ?? [], IsComplete = record.IsComplete && before is not null };
         return record.LastPromotion > OwnGeneration ? own.Promote(record.LastPromotion, _peer.LastProposed) with { Generation = record.Generation } : own;
@@ -749,7 +749,7 @@ internal sealed class StandbyCoordinator
         // A tree that was just created here does not exist in the other ensemble yet.
         var isPermitted = answer is StandbyAnswer.Permitted || (answer is null && !_isRoot && _peer.LastLogged == Zxid.Zero);
 
-        // Late answers to earlier questions count too, because a server that has given its permission keeps to it. A new leadership ignores answers to questions of earlier ones.
+        // Late responses to earlier requests count too, because a server never withdraws a permission that it has granted. A new leadership ignores responses to the requests of earlier leaderships.
         if (isPermitted && Record?.Generation == record.Generation && Generation == record.Generation
             && _permittedBy.Add(server) && _permittedBy.Count > record.Remote.Servers.Count / 2 && !HasPermission)
         {
@@ -758,7 +758,7 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>Returns why this server does not permit the other ensemble to serve clients, or null if it does. Granting it revokes this server's own permission, and cancels any promotion in progress.</summary>
+    /// <summary>Returns why this server does not permit the other ensemble to serve clients, or null if it does. Granting permission revokes this server's own permission, and cancels any promotion in progress.</summary>
     private string? FindObjection(StandbyRecord record, StandbyQuestion.Permission question, bool isServing)
     {
         var known = Math.Max(Generation, StandbyTranslation.LastGenerationOf(_peer.GetUnappliedTransactions()));
@@ -771,7 +771,7 @@ internal sealed class StandbyCoordinator
         {
             if (isServing && IsLeader && question.Generation > known && !_commands.HasProposals && CanPropose)
             {
-                // Both were promoted without contact. The one that serves stays active.
+                // Both ensembles were promoted while they had no contact. The ensemble that is serving stays active.
                 ProposeRecord(record.Promote(record.NextOwnGeneration(question.Generation), _peer.LastProposed), 0);
                 Leave("a new generation begins, which needs a later epoch");
             }
@@ -800,8 +800,8 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>Returns a description of the transactions that the other ensemble lacks; null if it lacks none, or only those that a promotion has replaced.</summary>
-    /// <param name="question">Its question.</param>
+    /// <summary>Returns a description of the transactions that the other ensemble lacks; null if it lacks nothing, or only transactions that a promotion has replaced.</summary>
+    /// <param name="question">The other ensemble's request.</param>
     /// <param name="generation">The generation of this tree's last transactions; 0 if they do not belong to the pair.</param>
     private string? FindMissing(StandbyQuestion.Permission question, int generation) => generation == 0 || question.Promotion > generation || _peer.LastLogged <= question.Last ? null
         : $"tree {_tree} of the other ensemble ends with {question.Last}, but had been written up to {_peer.LastLogged}: its data is older, so stop its servers and promote this ensemble";
@@ -976,7 +976,7 @@ internal sealed class StandbyCoordinator
         return zxid;
     }
 
-    /// <summary>This server has received the permission to serve clients. That voids the operator's earlier statement that the other ensemble is stopped, because that ensemble has answered since.</summary>
+    /// <summary>Handles a received permission to serve clients. The permission invalidates the operator's earlier statement that the other ensemble is stopped, because that ensemble has responded since.</summary>
     private void OnPermitted()
     {
         _ticket.Void();
@@ -988,7 +988,7 @@ internal sealed class StandbyCoordinator
     private void Refuse(long ticket, string reason) =>
         _effects.Add(new ReplicaEffect.AnswerRemote(ticket, new StandbyAnswer.Refused(Generation, _peer.Leader is { } leader && leader != _self ? leader : null, reason).Encode()));
 
-    /// <summary>Discards the state of the last leadership, with its questions. So a late permission is not valid for the next leadership. A suspension also ends the role that a queued message has just begun.</summary>
+    /// <summary>Discards the state and pending requests of the last leadership, so that a late permission is not valid for the next leadership. A step-down due to a suspension stays pending, so it also ends a role that a queued message has just started.</summary>
     private void EndLeadership()
     {
         _commands.End(_switch is { IsDecided: false } change ? change.Ticket : 0);

@@ -10,30 +10,30 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// Copies the history of this tree from the other ensemble, on the leader of the standby. It proposes the transactions with their zxids, so one copy crosses the line, and ZAB brings it to the other servers. A new one is
-/// created for each leadership.
+/// Copies the history of this tree from the other ensemble. It runs on the standby's leader and proposes the transactions with their original zxids, so each transaction crosses the link between the ensembles once,
+/// and ZAB replicates it to the other servers. Each leadership creates a new instance.
 /// </summary>
 internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState state, ZabPeer peer, RemoteCalls calls)
 {
     /// <summary>Milliseconds between two attempts after a refusal.</summary>
     private const int RetryDelay = 100;
 
-    /// <summary>Milliseconds until it asks again while nothing can be proposed.</summary>
+    /// <summary>Milliseconds before the copier tries to fetch again while the leader cannot propose.</summary>
     private const int ProposalDelay = 5;
 
     /// <summary>Milliseconds between two attempts to save transactions.</summary>
     private const int SaveDelay = 5_000;
 
-    /// <summary>Milliseconds between two questions for the position of the active ensemble.</summary>
+    /// <summary>Milliseconds between requests for the position of the active ensemble.</summary>
     private const int PositionInterval = 250;
 
-    /// <summary>Positions that are not reached yet. With more, the standby is so far behind that newer ones say nothing.</summary>
+    /// <summary>The maximum number of tracked positions that the standby has not reached yet. Beyond that, the standby is so far behind that newer positions add no information.</summary>
     private const int MaxPositions = 1_000;
 
-    /// <summary>Lost answers after which a copy of the state is abandoned.</summary>
+    /// <summary>The number of lost responses after which a copy of the state is abandoned.</summary>
     private const int MaxLostSlices = 100;
 
-    /// <summary>Slices of a state in transit: 4 MiB.</summary>
+    /// <summary>The maximum number of state slices in flight, 4 MiB in total.</summary>
     private const int SliceWindow = 16;
 
     private readonly Queue<(Zxid Zxid, Now AskedAt)> _positions = new();
@@ -58,37 +58,37 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     private int _lostSlices;
     private bool _isConnected;
 
-    /// <summary>The last moment, in monotonic ms, before which everything acknowledged by the active ensemble has arrived; null if it is unknown.</summary>
+    /// <summary>The latest time, in monotonic ms, such that the standby has all writes that the active ensemble acknowledged before it; null if unknown.</summary>
     public long? CompleteAt { get; private set; }
 
-    /// <summary>The time in ms until everything that had been acknowledged at a question was here, as last measured; −1 if it is unknown.</summary>
+    /// <summary>The last measured replication lag: the time in ms from a position request until the standby had all writes acknowledged before that request; −1 if unknown.</summary>
     public long Delay { get; private set; } = -1;
 
-    /// <summary>Monotonic ms of the last answer; null if there was none.</summary>
+    /// <summary>Monotonic ms of the last response; null before the first.</summary>
     public long? ContactAt { get; private set; }
 
     /// <summary>The last transaction that the active ensemble has reported as committed.</summary>
     public Zxid RemoteCommitted { get; private set; }
 
-    /// <summary>Why nothing is copied at the moment; empty if all is well.</summary>
+    /// <summary>Why copying has stopped for now; empty if no problem exists.</summary>
     public string Problem { get; private set; } = string.Empty;
 
     /// <summary>Why this server must step down; null if it need not.</summary>
     public string? MustStepDown { get; private set; }
 
-    /// <summary>See <see cref="CopyAges.CopiedAt"/>. After trees have waited for each other, they also count as copied.</summary>
+    /// <summary>See <see cref="CopyAges.CopiedAt"/>. A wait that is abandoned because trees waited for each other also counts as a full copy.</summary>
     public long? CopiedAt { get; private set; }
 
     /// <summary>See <see cref="CopyAges.PassedAt"/>.</summary>
     public long? PassedAt { get; private set; }
 
-    /// <summary>A generation of the other ensemble that is above the known one, or 0.</summary>
+    /// <summary>A generation reported by the other ensemble that is higher than the known generation; otherwise 0.</summary>
     public int HigherGeneration { get; private set; }
 
-    /// <summary>An epoch of the other ensemble. This server needs a later one to log its transactions.</summary>
+    /// <summary>An epoch of the other ensemble. This server needs a later epoch to log that ensemble's transactions.</summary>
     public Epoch RemoteEpoch { get; private set; }
 
-    /// <summary>Whether all transactions that were committed at the last answer are here.</summary>
+    /// <summary>Whether this leader has logged all transactions that were committed at the time of the last response.</summary>
     public bool IsCaughtUp => _committedAtAnswer > Zxid.Zero && _received.Count == 0 && peer.LastLogged >= _committedAtAnswer;
 
     /// <summary>Monotonic ms at which <see cref="Continue"/> is due.</summary>
@@ -100,7 +100,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
 
     private Zxid LastReceived => _received.Count > 0 ? _lastReceived : peer.LastLogged;
 
-    /// <summary>Asks for what is missing. Call it at the end of each step.</summary>
+    /// <summary>Requests the missing transactions or state. Call it at the end of each step.</summary>
     /// <param name="record">The pair.</param>
     /// <param name="generation">The highest known generation.</param>
     /// <param name="isComplete">Whether all trees have a complete copy.</param>
@@ -117,11 +117,11 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         _server %= record.Remote.Servers.Count;
         if (record.NeedsCopy || (peer.LastLogged > Zxid.Zero && state.Standby?.Pair != record.Pair))
         {
-            // What this tree has is not part of the other ensemble's history.
+            // This tree's data is not part of the other ensemble's history.
             _nextPosition = now.Monotonic + PositionInterval;
             if (now.Monotonic >= _notBefore && peer.CanPropose)
             {
-                // Another tree may have its copy already, before the root tree has.
+                // A non-root tree may have received its copy before the root tree.
                 var isCopy = state.Standby is { NeedsCopy: false } copied && copied.Pair == record.Pair;
                 Replace(isCopy || !state.HasNodes ? peer.LastLogged : Zxid.Zero);
             }
@@ -148,7 +148,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         }
     }
 
-    /// <summary>Asks for transactions. Without an answer it asks again over another connection, then another server; the first answer counts.</summary>
+    /// <summary>Requests transactions. A request without a response is retried over another connection, then on another server. The first response is used.</summary>
     private void Fetch(StandbyRecord record, bool isComplete)
     {
         foreach (var range in _fetcher.Plan(LastReceived, RemoteCommitted, _now.Monotonic))
@@ -162,7 +162,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         }
     }
 
-    /// <summary>Sets the time and the list for the effects of answers that arrive in this step.</summary>
+    /// <summary>Sets the current time and the effect list for the responses that arrive in this step.</summary>
     public void Begin(Now now, List<Effect> effects) => (_now, _effects) = (now, effects);
 
     /// <summary>Proposes received transactions that had to wait.</summary>
@@ -174,7 +174,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         }
     }
 
-    /// <summary>The wait for records of other trees is over.</summary>
+    /// <summary>Handles the end of the wait for records of other trees.</summary>
     public void OnTransactionsReached(long ticket, DependencyResult result)
     {
         if (ticket == _awaitTicket && _received.TryPeek(out var next))
@@ -186,7 +186,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         }
     }
 
-    /// <summary>The transactions that only this ensemble has are saved, or could not be saved.</summary>
+    /// <summary>Handles the result of saving the transactions that exist only in this ensemble.</summary>
     public void OnAloneSaved(long ticket, string? problem)
     {
         if (ticket != _aloneTicket)
@@ -216,7 +216,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         }
         else if (_awaitTicket != 0 && server == _server)
         {
-            // While a transaction waits for another tree, no further ones may be requested. The wait ends only with contact, so this question must find a new leader.
+            // While a transaction waits for another tree, the copier may be unable to fetch more. The wait ends only if the active ensemble responds, so the position requests must find its new leader.
             ChooseServer(answer);
         }
     }
@@ -225,7 +225,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     {
         if (IsCopyingState || _aloneTicket != 0 || !_fetcher.IsPending(range))
         {
-            // Another answer came first, or the questions were asked again from another point.
+            // Another response arrived first, or fetching has restarted from another zxid.
             return;
         }
 
@@ -243,7 +243,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
                 _committedAtAnswer = Zxid.Zero;
                 _isConnected = false;
 
-                // Without a promotion that explains the difference, everything is saved.
+                // If no promotion explains the divergence, all transactions are saved.
                 var fork = StandbyRecord.FindFork(state.Standby?.Forks ?? [], forks) ?? (isUnknown ? Zxid.Zero : (Zxid?)null);
                 Replace(fork ?? peer.LastLogged);
                 break;
@@ -270,7 +270,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         ChooseServer(answer);
     }
 
-    /// <summary>Directs further questions to the leader that a refusal names, or else to the next server.</summary>
+    /// <summary>Directs further requests to the leader that a refusal names, or else to the next server.</summary>
     private void ChooseServer(StandbyAnswer? answer)
     {
         var servers = _record!.Remote.Servers;
@@ -352,7 +352,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         _notBefore = _now.Monotonic + RetryDelay;
     }
 
-    /// <summary>Discards the transactions that are not proposed, and the wait of the first one for other trees.</summary>
+    /// <summary>Discards the received transactions that are not proposed yet, and cancels the first transaction's wait for other trees.</summary>
     private void DiscardReceived()
     {
         _received.Clear();
@@ -366,8 +366,8 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         MustStepDown = $"the other ensemble is in epoch {epoch}, after {peer.AcceptedEpoch}: a later epoch is needed to log its transactions";
     }
 
-    /// <summary>Replaces this tree by a copy of the other ensemble's, after what only this one has is saved.</summary>
-    /// <param name="last">The last transaction that both have.</param>
+    /// <summary>Saves the transactions that exist only in this ensemble, then replaces this tree with a copy from the other ensemble.</summary>
+    /// <param name="last">The last transaction that both ensembles have.</param>
     private void Replace(Zxid last)
     {
         if (last < peer.LastLogged && _saved < peer.LastLogged)
@@ -481,7 +481,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     }
 }
 
-/// <summary>Changes what belongs to one ensemble when the other one copies its history: the list of servers, and its side of the pair.</summary>
+/// <summary>Translates the ensemble-specific parts of a copied history: the list of servers, and the ensemble's side of the pair.</summary>
 internal static class StandbyTranslation
 {
     /// <summary>Translates a transaction.</summary>
@@ -537,7 +537,7 @@ internal static class StandbyTranslation
 
     /// <summary>Encodes the transaction that replaces the record.</summary>
     /// <param name="record">The record; null ends the pair.</param>
-    /// <param name="time">The wall clock.</param>
+    /// <param name="time">The wall-clock time.</param>
     public static byte[] Encode(StandbyRecord? record, long time)
     {
         var bytes = new ArrayBufferWriter<byte>();
@@ -550,7 +550,7 @@ internal static class StandbyTranslation
         return output.WrittenSpan.ToArray();
     }
 
-    /// <summary>The highest generation in the records among transactions, or 0.</summary>
+    /// <summary>Returns the highest generation of the standby records in the given transactions; 0 if they contain no record.</summary>
     public static int LastGenerationOf(IEnumerable<Txn> txns)
     {
         var generation = 0;
@@ -566,7 +566,7 @@ internal static class StandbyTranslation
         return generation;
     }
 
-    /// <summary>Creates an empty transaction. It replaces one that applies only to the other ensemble.</summary>
+    /// <summary>Creates an empty transaction, which replaces a transaction that applies only to the other ensemble.</summary>
     private static byte[] Nothing(long time)
     {
         var output = new ArrayBufferWriter<byte>(32);

@@ -3,8 +3,8 @@ using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>The lease of one server of the active ensemble: it serves clients for a limited time after a majority of the standby's servers has permitted that.</summary>
-/// <param name="calls">Asks the standby's servers.</param>
+/// <summary>The lease of one server of the active ensemble. The server may serve clients for a limited time after a majority of the standby's servers has granted permission.</summary>
+/// <param name="calls">Sends requests to the standby's servers.</param>
 internal sealed class StandbyLease(RemoteCalls calls)
 {
     private int _grants;
@@ -16,11 +16,11 @@ internal sealed class StandbyLease(RemoteCalls calls)
     /// <summary>Monotonic ms at which <see cref="Renew"/> is due.</summary>
     public long NextRenewal { get; private set; }
 
-    /// <summary>Asks all servers of the standby. The lease counts from this moment, not from the answers.</summary>
+    /// <summary>Requests a renewal from all servers of the standby. The lease period starts when the requests are sent, not when the responses arrive.</summary>
     /// <param name="record">The pair.</param>
     /// <param name="now">Monotonic ms.</param>
-    /// <param name="isCurrent">Whether a generation is still the present one.</param>
-    /// <param name="answered">Receives each answer.</param>
+    /// <param name="isCurrent">Returns whether a generation is still the current one.</param>
+    /// <param name="answered">Receives each response.</param>
     public void Renew(StandbyRecord record, long now, Func<int, bool> isCurrent, Action<StandbyAnswer?> answered)
     {
         var round = ++_round;
@@ -28,7 +28,7 @@ internal sealed class StandbyLease(RemoteCalls calls)
         _grants = 0;
         for (var i = 0; i < record.Remote.Servers.Count; i++)
         {
-            // Only the permission to begin depends on this server's history.
+            // Only the initial permission depends on this server's history, so a renewal sends the maximum zxid.
             calls.Ask(i, new StandbyQuestion.Permission(record.Pair, record.Generation, new Zxid(long.MaxValue), record.LastPromotion), now, answer =>
             {
                 if (answer is StandbyAnswer.Permitted && round == _round && isCurrent(record.Generation) && ++_grants > record.Remote.Servers.Count / 2)

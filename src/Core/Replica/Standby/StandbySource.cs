@@ -7,14 +7,14 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// Gives the other ensemble the history of this tree: committed transactions, copies of the state, and confirmed positions. Only the leader does. A new one is created for each leadership.
+/// Serves the history of this tree to the other ensemble: committed transactions, copies of the state, and confirmed positions. It runs only on the leader. Each leadership creates a new instance.
 /// </summary>
 internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
 {
-    /// <summary>Reads of the log have negative ids below this one. <see cref="Events.WatchResumption"/> uses the others.</summary>
+    /// <summary>The log reads of this class have negative ids below this value. <see cref="Events.WatchResumption"/> uses the other negative ids.</summary>
     private const long FirstRead = long.MinValue / 2;
 
-    /// <summary>Milliseconds for which a question waits for the next transaction.</summary>
+    /// <summary>Milliseconds for which a fetch request waits for the next transaction.</summary>
     private const int Wait = 400;
 
     private const int MaxWaiting = 64;
@@ -24,10 +24,10 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     /// <summary>Milliseconds after which an unfinished copy of the state is abandoned, and the log is no longer kept for the standby.</summary>
     private const int CopyTimeout = 60_000;
 
-    /// <summary>Milliseconds between two changes of the part of the log that is kept for the standby.</summary>
+    /// <summary>Milliseconds between updates of the log range that is retained for the standby.</summary>
     private const int KeepInterval = 10_000;
 
-    /// <summary>Milliseconds for which the log is kept although the standby does not advance.</summary>
+    /// <summary>The maximum time in ms for which the log is retained while the standby makes no progress.</summary>
     private const int MaxStandstill = 3_600_000;
 
     /// <summary>The number of slices that are kept so that they can be requested again.</summary>
@@ -46,10 +46,10 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     private long _keptAt;
     private long _advancedAt;
 
-    /// <summary>The last transaction of this history that a quorum of the standby has, according to its questions.</summary>
+    /// <summary>The last transaction of this history that a quorum of the standby has, as reported in the standby's requests.</summary>
     public Zxid StandbyCommitted { get; private set; }
 
-    /// <summary>Monotonic ms of the standby's last question; null before the first.</summary>
+    /// <summary>Monotonic ms of the standby's last request; null before the first.</summary>
     public long? LastQuestionAt { get; private set; }
 
     /// <summary>Whether the standby has reported a complete copy of all trees.</summary>
@@ -61,10 +61,10 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     /// <summary>Monotonic ms at which <see cref="Flush"/> is due.</summary>
     public long NextDeadline => Math.Min(_waiting.Count == 0 ? long.MaxValue : _waiting[0].Until, _kept is null ? long.MaxValue : LastQuestionAt!.Value + CopyTimeout + 1);
 
-    /// <summary>Whether the log was read for this class.</summary>
+    /// <summary>Whether this class requested the given log read.</summary>
     public static bool IsOwnRead(ZabInput.LogRead read) => read.RequestId < FirstRead;
 
-    /// <summary>Answers a question for transactions.</summary>
+    /// <summary>Handles a request for transactions.</summary>
     public void Fetch(long ticket, StandbyQuestion.Fetch question, long now)
     {
         LastQuestionAt = now;
@@ -78,14 +78,14 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         }
     }
 
-    /// <summary>Answers a question for the last transaction, once a quorum has confirmed that this server leads.</summary>
+    /// <summary>Answers a request for the last transaction, once a quorum has confirmed that this server is the leader.</summary>
     public void Position(long ticket, long now)
     {
         LastQuestionAt = now;
         _positions.Add((ticket, peer.RequestConfirmation(), peer.CommitUpperBound));
     }
 
-    /// <summary>Answers a question for a part of the state.</summary>
+    /// <summary>Answers a request for a slice of the state.</summary>
     public void Copy(long ticket, StandbyQuestion.Copy question, StandbyRecord record, long now)
     {
         LastQuestionAt = _copyUsedAt = now;
@@ -112,14 +112,14 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
                 : new StandbyAnswer.Refused(0, null, "this copy has ended: begin another one"));
     }
 
-    /// <summary>The log has been read.</summary>
+    /// <summary>Handles the result of a log read.</summary>
     /// <param name="read">The result.</param>
     /// <param name="now">Monotonic ms.</param>
     public void OnLogRead(ZabInput.LogRead read, long now)
     {
         if (!_reads.Remove(read.RequestId, out var reading))
         {
-            // It belongs to an earlier leadership.
+            // The read belongs to an earlier leadership.
             return;
         }
 
@@ -139,9 +139,9 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         }
     }
 
-    /// <summary>Answers the questions whose wait is over, and appends the effects of this step.</summary>
+    /// <summary>Answers the requests that no longer need to wait, and appends the effects of this step.</summary>
     /// <param name="now">Monotonic ms.</param>
-    /// <param name="isHolding">Whether clients wait until the standby confirms that it has everything. Its next question does that, so this one is answered at once.</param>
+    /// <param name="isHolding">Whether writes are held until the standby confirms that it has caught up. The standby confirms that in its next request, so the waiting request is answered at once.</param>
     /// <param name="effects">Receives the effects.</param>
     public void Flush(long now, bool isHolding, List<Effect> effects)
     {
@@ -177,7 +177,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         _effects.Clear();
     }
 
-    /// <summary>The log is no longer kept for the standby, because this leadership ends.</summary>
+    /// <summary>Stops retaining the log for the standby, because this leadership ends.</summary>
     public void End(List<Effect> effects)
     {
         if (_kept is not null)
@@ -186,7 +186,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         }
     }
 
-    /// <returns>False if the question must wait for the next transaction.</returns>
+    /// <returns>False if the request must wait for the next transaction.</returns>
     private bool TryAnswer(long ticket, StandbyQuestion.Fetch question, long now)
     {
         var log = peer.History.RecentLog;
@@ -204,7 +204,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
 
         if (question.After < log.Before)
         {
-            // The last transaction that was sent to the standby needs no search.
+            // The last transaction sent to the standby is known to be in this history, so the log need not be searched for it.
             var isKnown = question.After == _lastSent;
             if (isKnown)
             {
@@ -246,7 +246,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         return true;
     }
 
-    /// <summary>The standby's last transaction is in this log, so the standby's log is a part of this history. Only then do its positions mean anything here.</summary>
+    /// <summary>Records the standby's progress after its last transaction was found in this log. Only then is the standby's log known to be part of this history, so that its zxids are comparable with the local zxids.</summary>
     private void OnFound(StandbyQuestion.Fetch question, long now)
     {
         IsStandbyComplete = question.IsComplete;
@@ -310,7 +310,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
 
     private void Answer(long ticket, StandbyAnswer answer) => _effects.Add(new ReplicaEffect.AnswerRemote(ticket, answer.Encode()));
 
-    /// <summary>A copy of the state in progress, with the last slices.</summary>
+    /// <summary>A copy of the state in progress, with its most recent slices.</summary>
     private sealed class StateCopy(long id, IStateReader reader)
     {
         private readonly Queue<StandbyAnswer.Slice> _slices = new();
@@ -322,7 +322,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
 
         public bool IsDone { get; private set; }
 
-        /// <summary>Returns a slice, or the last one if the copy ends before it; null if it is no longer kept, or far ahead.</summary>
+        /// <summary>Returns the requested slice, or the final slice if the copy ends before the index; null if the slice is no longer kept, or is too far ahead.</summary>
         public StandbyAnswer.Slice? Read(int index)
         {
             while (_next <= index && !IsDone && index - _next < KeptSlices)

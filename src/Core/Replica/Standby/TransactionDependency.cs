@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>A record of another tree that a standby must have before it copies a transaction.</summary>
 /// <param name="Tree">The other tree.</param>
-/// <param name="Role">The role with the record.</param>
+/// <param name="Role">The transaction role that writes the record.</param>
 /// <param name="MustBeDecided">Whether the role must know the decision, or have forgotten the transaction. Otherwise any record is enough.</param>
 public readonly record struct TransactionDependency(string Tree, TransactionRoleKey Role, bool MustBeDecided);
 
@@ -19,7 +19,7 @@ public enum DependencyResult
     /// <summary>The record exists, or existed and was removed.</summary>
     Reached,
 
-    /// <summary>The record is missing, but the trees are not yet consistent with each other anyway.</summary>
+    /// <summary>The record is missing, but the transaction does not wait, because the trees are not yet consistent with each other anyway.</summary>
     Passed,
 
     /// <summary>The record is missing, because the trees waited for each other.</summary>
@@ -27,7 +27,7 @@ public enum DependencyResult
 }
 
 /// <summary>Decides how long a copied transaction waits for one record of another tree.</summary>
-/// <param name="maxStandstill">Milliseconds without progress of the other tree, although it has contact with the active ensemble, after which the transaction no longer waits. Then both trees wait for each other.</param>
+/// <param name="maxStandstill">The maximum time in ms that the transaction waits while the other tree has contact with the active ensemble but makes no progress. After that time the two trees are assumed to be waiting for each other.</param>
 /// <param name="receivedAt">Monotonic ms at which the transaction was received.</param>
 public sealed class DependencyWait(int maxStandstill, long receivedAt)
 {
@@ -35,11 +35,11 @@ public sealed class DependencyWait(int maxStandstill, long receivedAt)
     private Zxid _last;
     private long _movedAt = receivedAt;
 
-    /// <summary>The result when the wait is over.</summary>
+    /// <summary>The result of the wait. Valid once <see cref="IsOver"/> has returned true.</summary>
     public DependencyResult Result { get; private set; }
 
     /// <summary>
-    /// Whether all trees have everything from before the last copy of a whole tree. Until then that tree is newer than the others: it may have forgotten records that they need, so transactions do not wait.
+    /// Whether all trees have caught up to the time of the last full copy of any tree. Until then the copied tree is newer than the others, and may have removed records that they need, so transactions do not wait.
     /// </summary>
     /// <param name="trees">The states of all trees; null for one that does not run yet.</param>
     public static bool AreConsistent(IEnumerable<StandbyStatus?> trees)
@@ -49,7 +49,7 @@ public sealed class DependencyWait(int maxStandstill, long receivedAt)
         {
             if (tree is { Mode: not StandbyMode.Following })
             {
-                // This ensemble becomes active, and no longer copies.
+                // This ensemble is becoming active, and no longer copies.
                 return true;
             }
 
@@ -72,7 +72,7 @@ public sealed class DependencyWait(int maxStandstill, long receivedAt)
     /// <param name="now">Monotonic ms.</param>
     public bool IsOver(bool hasRecord, bool areConsistent, StandbyStatus? other, Zxid lastApplied, long now)
     {
-        // The record was committed before the transaction. A tree that has everything from before it was received has had the record, and has forgotten it.
+        // The record was committed before the transaction. If the other tree has caught up to the time when the transaction was received, it had the record and has since removed it.
         if (hasRecord || other?.CompleteAt >= _receivedAt)
         {
             Result = DependencyResult.Reached;
@@ -90,7 +90,7 @@ public sealed class DependencyWait(int maxStandstill, long receivedAt)
             (_last, _movedAt) = (lastApplied, now);
         }
 
-        // Without contact, the record may arrive at any later time, or never: then a promotion begins without this transaction.
+        // Without contact with the active ensemble, the record may arrive at any later time. If it never arrives, a promotion begins without this transaction.
         Result = DependencyResult.Abandoned;
         return other?.ContactAt - _movedAt > maxStandstill;
     }
@@ -98,7 +98,7 @@ public sealed class DependencyWait(int maxStandstill, long receivedAt)
 
 /// <summary>
 /// Keeps the copies of several trees consistent although each is copied at its own speed: a two-phase commit over several trees is either complete in the standby, or can be completed there. A decision is copied after
-/// everything that was prepared for it, and it is carried out and forgotten in the order of the active ensemble.
+/// all records that were prepared for it. It is applied and forgotten in the same order as in the active ensemble.
 /// </summary>
 internal static class TransactionDependencies
 {
@@ -109,7 +109,7 @@ internal static class TransactionDependencies
     public static bool IsCommitRecord(Txn txn) =>
         txn.Kind == TxnKind.Application && new TxnReader(txn.Payload.Span).Header.Type is OpCode.CommitRecord or OpCode.CommitForget or OpCode.CommitFinish;
 
-    /// <summary>Applies such a transaction to a copy of the records.</summary>
+    /// <summary>Applies a transaction that satisfies <see cref="IsCommitRecord"/> to a copy of the records.</summary>
     /// <exception cref="FormatException">The transaction is malformed.</exception>
     public static void Apply(Txn txn, TransactionRecordTable records)
     {
@@ -120,10 +120,10 @@ internal static class TransactionDependencies
         }
     }
 
-    /// <summary>Returns what must precede such a transaction; empty for most.</summary>
+    /// <summary>Returns the records that other trees must have before a transaction that satisfies <see cref="IsCommitRecord"/> is copied; empty for most transactions.</summary>
     /// <param name="tree">The tree of the transaction.</param>
     /// <param name="txn">The transaction.</param>
-    /// <param name="records">The records that the tree has after the transactions before it.</param>
+    /// <param name="records">The tree's records after all preceding transactions.</param>
     /// <exception cref="FormatException">The transaction is malformed.</exception>
     public static IReadOnlyList<TransactionDependency> Of(string tree, Txn txn, TransactionRecordTable records)
     {
@@ -145,7 +145,7 @@ internal static class TransactionDependencies
         if (record is not TransactionRecord.Decided { Decision: Decision.Commit, ByHand: false } decided
             || records.Find(new TransactionRoleKey(id, role))?.Records().Any(r => r is TransactionRecord.Decided) == true)
         {
-            // A repeated decision needs nothing: the other trees may have forgotten the transaction since the first one.
+            // A repeated decision has no dependencies, because the other trees may have forgotten the transaction since the first decision.
             return [];
         }
 
@@ -158,7 +158,7 @@ internal static class TransactionDependencies
         return id.Home != tree && prepared?.Descriptor.Protocol == CommitProtocol.TwoPhase ? [new TransactionDependency(id.Home, new TransactionRoleKey(id, TransactionRole.Coordinator), false)] : [];
     }
 
-    /// <summary>Whether a tree has what a transaction of another tree needs.</summary>
+    /// <summary>Whether a tree's records satisfy the dependency of a transaction in another tree.</summary>
     public static bool IsMet(TransactionDependency dependency, TransactionRecordTable records) => records.Find(dependency.Role) is { } known
         ? !dependency.MustBeDecided || known.Records().Any(r => r is TransactionRecord.Decided)
         : dependency.MustBeDecided;

@@ -4,15 +4,15 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// Plans the questions for transactions of the other ensemble. A standby that is far behind asks for several consecutive ranges at once, because one connection over a long line that loses packets is slow.
+/// Plans the requests for transactions of the other ensemble. A standby that is far behind requests several consecutive ranges in parallel, because a single connection is slow on a long-distance link with packet loss.
 /// </summary>
-/// <param name="rangeBytes">The approximate size of a range.</param>
+/// <param name="rangeBytes">The approximate size of a range in bytes.</param>
 internal sealed class TransactionFetcher(int rangeBytes)
 {
-    /// <summary>The maximum number of questions in progress.</summary>
+    /// <summary>The maximum number of requests in flight.</summary>
     private const int Window = 8;
 
-    /// <summary>The limits of the time in ms after which a question is repeated, because the server or its connection may be lost.</summary>
+    /// <summary>The bounds of the timeout, in ms, after which a request is retried because the server or the connection may have failed.</summary>
     private const int MinRetryTimeout = 1_000;
     private const int MaxRetryTimeout = 8_000;
 
@@ -23,7 +23,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
     private long _bytesOfTxn = 1_000;
     private long _answerTime;
 
-    /// <summary>Monotonic ms at which a question must be repeated; null if none is in progress.</summary>
+    /// <summary>Monotonic ms at which a request must be retried; null if no request is in flight.</summary>
     public long? NextDeadline
     {
         get
@@ -45,9 +45,9 @@ internal sealed class TransactionFetcher(int rangeBytes)
 
     private long RetryTimeout => Math.Clamp(_answerTime * 4, MinRetryTimeout, MaxRetryTimeout);
 
-    /// <summary>Returns the ranges to ask for now, in order.</summary>
+    /// <summary>Returns the ranges to request now, in order.</summary>
     /// <param name="last">The last transaction that has arrived.</param>
-    /// <param name="committed">The last one that the other ensemble has reported as committed.</param>
+    /// <param name="committed">The last transaction that the other ensemble has reported as committed.</param>
     /// <param name="now">Monotonic ms.</param>
     public IReadOnlyList<Range> Plan(Zxid last, Zxid committed, long now)
     {
@@ -64,7 +64,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
         var ofRange = (int)Math.Clamp(rangeBytes / _bytesOfTxn, 1, 100_000);
         while (_pending.Count < Window && _buffered < (long)Window * rangeBytes)
         {
-            // Zxids of one epoch have no gaps, so the beginnings of further ranges are known.
+            // Zxids within an epoch have no gaps, so the start of each further range is known.
             var isFirst = _pending.Count == 0 && _early.Count == 0;
             if ((isFirst ? last : _next) is not { } begin || (!isFirst && (begin.Epoch != committed.Epoch || begin >= committed)))
             {
@@ -81,12 +81,12 @@ internal sealed class TransactionFetcher(int rangeBytes)
         return wanted ?? (IReadOnlyList<Range>)[];
     }
 
-    /// <summary>Whether the answer to this question is still needed.</summary>
+    /// <summary>Whether the response to this request is still needed.</summary>
     public bool IsPending(Range range) => _pending.Contains(range);
 
-    /// <summary>Takes an answer.</summary>
-    /// <param name="range">Its question.</param>
-    /// <param name="txns">The transactions. If some are missing, they are asked for later.</param>
+    /// <summary>Processes a response.</summary>
+    /// <param name="range">The range that was requested.</param>
+    /// <param name="txns">The received transactions. The rest of an incomplete range is requested later.</param>
     /// <param name="last">The last transaction that has arrived in order.</param>
     /// <param name="now">Monotonic ms.</param>
     /// <returns>The transactions that can be used now, in order.</returns>
@@ -110,7 +110,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
 
         if (range.MaxTxns > txns.Count)
         {
-            // The answer was limited by its size.
+            // The response was truncated by the size limit.
             _pending.Insert(index, new Range(txns.Count > 0 ? txns[^1].Zxid : range.After, range.MaxTxns - txns.Count) { AskedAt = now - MaxRetryTimeout });
         }
 
@@ -124,10 +124,10 @@ internal sealed class TransactionFetcher(int rangeBytes)
         return found;
     }
 
-    /// <summary>A transaction is proposed, and needs no memory here.</summary>
+    /// <summary>Subtracts a proposed transaction from the buffered bytes.</summary>
     public void Release(Txn txn) => _buffered = Math.Max(0, _buffered - RecentTxnLog.CostOf(txn));
 
-    /// <summary>Forgets all questions, and the answers that are not in order yet.</summary>
+    /// <summary>Discards all pending requests, and the buffered responses that arrived out of order.</summary>
     public void Reset()
     {
         foreach (var txns in _early.Values)
@@ -139,16 +139,16 @@ internal sealed class TransactionFetcher(int rangeBytes)
         _pending.Clear();
     }
 
-    /// <summary>Forgets everything, also the transactions that it has returned and that are not proposed: they are discarded, and must be asked for again.</summary>
+    /// <summary>Like <see cref="Reset"/>, but also stops counting the transactions that were returned and not yet proposed. The caller discards them, so they must be requested again.</summary>
     public void Restart()
     {
         Reset();
         _buffered = 0;
     }
 
-    /// <summary>A question for consecutive transactions.</summary>
-    /// <param name="after">The transaction before the first.</param>
-    /// <param name="maxTxns">Their number; 0 for all that follow.</param>
+    /// <summary>A request for consecutive transactions.</summary>
+    /// <param name="after">The transaction that precedes the range.</param>
+    /// <param name="maxTxns">The number of transactions; 0 for all that follow.</param>
     internal sealed class Range(Zxid after, int maxTxns)
     {
         public Zxid After => after;
