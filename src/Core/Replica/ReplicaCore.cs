@@ -29,8 +29,8 @@ namespace GrainKeeper.Core.Replica;
 /// <item>All frames for one client become one effect.</item>
 /// </list>
 /// <para>
-/// On a follower a write takes three steps. The first sends the request to the leader. The second receives the outcome and logs the proposal. The third applies the commit.
-/// The leader receives forwarded requests within a step of ZAB, so it queues them until the third phase.
+/// On a follower a write takes three steps. The first sends the request to the leader. The second receives the outcome (the request's zxid, or an error) and logs the proposal. The third applies
+/// the commit. Forwarded requests reach the leader while <see cref="ZabPeer"/> handles an input, so the leader queues them until item 3 of the list above.
 /// </para>
 /// <para>
 /// The role follows from ZAB. Clients are served in <see cref="ZabPhase.Broadcast"/>. <see cref="LeaderLink"/> and, on the leader, <see cref="LeaderRequestProcessor"/> are created when that phase begins, and discarded
@@ -39,7 +39,7 @@ namespace GrainKeeper.Core.Replica;
 /// </remarks>
 public sealed class ReplicaCore : IZabApplication
 {
-    // Each channel number reserves eight session ids. The host reserves 8,192 channel numbers for each millisecond between two starts, so a server has 65,536 session ids per millisecond.
+    // Session ids start at firstChannel * 8. The host increases firstChannel by 8,192 for each millisecond between two starts, so a server has 65,536 session ids per millisecond.
     private const int SessionBits = 3;
 
     private readonly ServerId _self;
@@ -176,7 +176,7 @@ public sealed class ReplicaCore : IZabApplication
     /// <summary>The atomic commit records in the applied state. Between steps only.</summary>
     public IReadOnlyList<TransactionRecordSet> StoredTransactionRecords => _state.TransactionRecordTable.ToArray();
 
-    /// <summary>The number of unfinished transaction roles in the applied state: they have voted Yes and know no decision, or must still send their decision to other roles. Between steps only.</summary>
+    /// <summary>The number of unfinished atomic commit roles in the applied state: those that may have voted Yes and know no decision, and those that must still send their decision to other roles. Between steps only.</summary>
     public int UnfinishedTransactionCount => _state.TransactionRecordTable.UnfinishedCount;
 
     /// <summary>How much more data is accepted while this server leads: see <see cref="ReplicaInput.DataCapacityChanged"/>.</summary>
@@ -197,13 +197,13 @@ public sealed class ReplicaCore : IZabApplication
     /// <summary>For tests that simulate a faulty server.</summary>
     internal ZabPeer Peer => _peer;
 
-    /// <summary>Whether a quorum has the records on which a transaction of another tree depends. A standby copies that transaction only then. Between steps only.</summary>
+    /// <summary>Whether this tree has committed the atomic commit record on which a transaction of another tree depends. A standby ensemble waits for this before it copies that transaction. Between steps only.</summary>
     public bool Has(TransactionDependency dependency) => _peer.Phase == ZabPhase.Broadcast && TransactionDependencies.IsMet(dependency, _state.TransactionRecordTable);
 
     /// <summary>Whether clients have created nodes. Between steps only.</summary>
     public bool HasNodes => _state.HasNodes;
 
-    /// <summary>The number of the switch to another ensemble for which the tree is closed; null if it is open. Between steps only.</summary>
+    /// <summary>If the tree accepts no writes because of a planned switch to the standby ensemble, the number of that switch; otherwise null. Between steps only.</summary>
     public long? ClosedForSwitch => _standby.ClosedForSwitch;
 
     /// <summary>Begins a fuzzy copy of the state, as for a snapshot. The copy is read between steps only.</summary>
@@ -217,14 +217,14 @@ public sealed class ReplicaCore : IZabApplication
 
     bool IZabApplication.MayPromise(Epoch epoch) => _standby.MayPromise(epoch);
 
-    /// <summary>Lists for administrators. Between steps only.</summary>
+    /// <summary>Builds the requested lists for administrators. Between steps only.</summary>
     /// <param name="parts">The lists.</param>
     /// <param name="limit">The maximum number of entries in all lists together. Clients wait while they are built.</param>
     public ReplicaReport Report(ReplicaReportParts parts, int limit) =>
         _reports.Build(parts, limit, _leader?.Report(), _isServing ? [] : _peer.GetUnappliedTransactions());
 
-    /// <summary>The tree while this leader pauses its writes; null when that pause is over. Between steps only.</summary>
-    /// <param name="pause">The pause.</param>
+    /// <summary>Returns the tree's epoch, last change and atomic commit transactions while this leader pauses writes; null after the pause. Between steps only.</summary>
+    /// <param name="pause">The number of the pause.</param>
     /// <param name="asked">Atomic commit transactions to include.</param>
     public PausedTree? GetPausedTree(long pause, IReadOnlyCollection<TransactionId> asked) => _leader?.GetPausedTree(pause, asked);
 
@@ -249,7 +249,7 @@ public sealed class ReplicaCore : IZabApplication
         Begin(now, moreFollows, effects);
         if (_standby.IsPaired)
         {
-            // The lease may have ended: then this input must not be answered.
+            // This ensemble's lease from the other ensemble of a pair may have expired. If so, stop serving before this input is handled.
             UpdateService(effects);
         }
 
@@ -564,7 +564,7 @@ public sealed class ReplicaCore : IZabApplication
         {
             if (_isServing)
             {
-                // Requests and outcomes may be in transit. Learners would mistake them for later ones if this leadership served clients again.
+                // Step down, because requests and outcomes may be in transit. Learners match them by order, and would confuse them with later ones if this leader resumed serving.
                 StopServing("another ensemble serves clients now; connect to it", _now, effects);
                 _standby.Leave("another ensemble serves clients now");
             }

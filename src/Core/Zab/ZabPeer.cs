@@ -91,7 +91,7 @@ public sealed class ZabPeer
     /// <summary>Whether this server has lost transactions that it acknowledged. Then it takes no part in elections, and waits for <see cref="ZabInput.EstablishedLeaderFound"/>.</summary>
     public bool IsHistoryLost => History.IsLost;
 
-    /// <summary>The last zxid that was passed to the log. It becomes durable before every later disk effect. Votes contain this zxid.</summary>
+    /// <summary>The last zxid that was passed to the log. It may not be durable yet, but will be before any later disk effect completes. Votes contain this zxid.</summary>
     public Zxid LastLogged => History.LastLogged;
 
     /// <summary>
@@ -121,10 +121,10 @@ public sealed class ZabPeer
     /// <summary>The positions of the learners; empty unless this server leads.</summary>
     public IReadOnlyList<LearnerPosition> Learners => _role is LeaderRole leader ? leader.Learners.Positions : [];
 
-    /// <summary>On a leader: whether its loss would stop the ensemble even if all other servers ran, because they lack transactions that the witness no longer has.</summary>
+    /// <summary>On a leader: whether no other server could take over, because all others lack transactions that the witness can no longer supply.</summary>
     public bool IsIrreplaceable => _role is LeaderRole leader && leader.Learners.IsLeaderIrreplaceable;
 
-    /// <summary>Why this server cannot lead with the witness, with the remedy; null if nothing is known to prevent it.</summary>
+    /// <summary>The reason why this server cannot use the witness for its quorum as a leader, and the remedy; null if nothing is known to prevent it.</summary>
     public string? LeadershipObstacle { get; internal set; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
@@ -227,8 +227,8 @@ public sealed class ZabPeer
     }
 
     /// <summary>
-    /// Queues a transaction that another ensemble has committed, with its zxid. The caller ensures that nothing but such transactions follows the log while this server leads, so the logs of all servers stay parts of one
-    /// history.
+    /// Queues a transaction that another ensemble has committed, with its zxid. While this server leads, the caller must append only such transactions,
+    /// so that the logs of all servers remain parts of one history.
     /// </summary>
     /// <param name="txn">The transaction: directly after the last one, and of an epoch that this server has accepted.</param>
     /// <exception cref="InvariantViolationException"><see cref="CanPropose"/> is false, or the transaction does not fit.</exception>
@@ -302,8 +302,8 @@ public sealed class ZabPeer
     }
 
     /// <summary>
-    /// Requests a confirmation by a quorum that this server still leads. The confirmation proves that nothing after the present <see
-    /// cref="CommitUpperBound"/> had been committed anywhere before this call. Nothing is logged. Several calls before the round begins share it.
+    /// Requests a confirmation by a quorum that this server still leads. The confirmation proves that, at the time of this call, no server had committed a zxid above
+    /// <see cref="CommitUpperBound"/>. Nothing is logged. Calls share one confirmation round until that round begins.
     /// </summary>
     /// <returns>The number of the round. It is confirmed when <see cref="ConfirmedRound"/> reaches it, and never if this leadership ends before.</returns>
     /// <exception cref="InvariantViolationException">This server does not lead in <see cref="ZabPhase.Broadcast"/>.</exception>
@@ -431,7 +431,7 @@ public sealed class ZabPeer
         switch (input)
         {
             case ZabInput.Elected elected:
-                // The election has relied on the history that this server has lost.
+                // If this server has lost its history, ignore the result: the election relied on that history.
                 if (!History.IsLost)
                 {
                     HandleElected(elected.Leader, now, effects);
@@ -489,7 +489,7 @@ public sealed class ZabPeer
     {
         if (_role is not LookingRole looking)
         {
-            // The election was decided before this server took its present role. The next one begins with the next RoleChanged.
+            // Ignore a result that was decided before this server took its present role. The next RoleChanged starts a new election.
             return;
         }
 
@@ -514,7 +514,7 @@ public sealed class ZabPeer
 
     private void HandleEstablished(ZabInput.EstablishedLeaderFound establishedLeaderFound, Now now, List<Effect> effects)
     {
-        // The leader's epoch may be below the one that this server has promised. Then the leader starts a later epoch, with a quorum of other servers.
+        // Join even if the leader's epoch is below this server's acceptedEpoch. The leader then steps down, and a quorum of other servers establishes a later epoch.
         if (_role is LookingRole looking && History.IsLost && establishedLeaderFound.Leader != Self)
         {
             Become(

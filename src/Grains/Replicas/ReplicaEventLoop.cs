@@ -29,9 +29,9 @@ namespace GrainKeeper.Grains.Replicas;
 /// say so.
 /// </para>
 /// <para>
-/// <b>Order of effects.</b> A step appends to the log, adds messages to peers and writes replies to clients in the order of the core's effects. The loop sends messages and replies at the end of the round at the
-/// latest, messages first. An inline step carries out only these effects and those that control a connection. It leaves the first effect of another kind, and all effects after it, to the loop's next round, which
-/// begins with them (<see cref="ReplicaEffectExecutor"/>). It sends its messages to peers after it has released the loop.
+/// <b>Order of effects.</b> A step appends to the log, and buffers peer messages and client replies, in the order of the core's effects. The loop sends messages and replies at the end of the round at the
+/// latest, messages first. An inline step carries out only appends, messages, replies and effects that control a connection. It leaves the first effect of another kind, and all effects after it, to the loop's next round, which
+/// begins with them (<see cref="ReplicaEffectExecutor"/>). The thread of an inline step sends its peer messages after it has released ownership of the replica.
 /// </para>
 /// <para>
 /// <b>Generations.</b> When the core requests a restart, the loop closes the replica with all its connections, and loads it from disk again. Each load begins a new generation, and inputs for an earlier one no
@@ -44,7 +44,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     private const int MaxInlineBytes = 64 * 1024;
 
     /// <summary>
-    /// The maximum number of replies of one step that are written before they are sent. The first of thousands of watchers thus receives its event while those of the last ones are still being written, and a
+    /// The maximum number of replies that a step buffers before it sends them. With thousands of watchers, the first one thus receives its event while later events are still being buffered, and a
     /// client's data is still in the processor's caches when its reply is sent.
     /// </summary>
     private const int MaxUnsentReplies = 64;
@@ -139,7 +139,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         });
         if (!isSent)
         {
-            // The loop sends the output at the end of its current round, or of another one if this round has already sent its output.
+            // The loop sends the output at the end of its current round. Wake it for one more round, in case this one has already sent its output.
             Wake();
         }
     }
@@ -308,7 +308,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     /// <param name="moreFollows">Whether another input follows immediately.</param>
     private void Step(ReplicaInput input, bool isInline, bool moreFollows)
     {
-        // Progress of the disk counts as a following input: it is reported at the end of the round.
+        // Pending disk progress also sets moreFollows, because the loop passes it to the core at the end of the round.
         _core!.Step(input, new Now(MonotonicClock.Milliseconds, _context.Clock.Now), _stepEffects, moreFollows || _storageListener!.HasProgress);
         var replies = 0;
         foreach (var effect in _stepEffects)
@@ -376,7 +376,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         }
     }
 
-    /// <summary>Appends to the log. If the disk is fast and the thread that has brought the transactions may wait for it, this thread writes them to disk itself, after it has sent everything.</summary>
+    /// <summary>Appends to the log. If the disk is fast and the calling thread is allowed to block, that thread writes the transactions itself, after it has sent its messages and replies.</summary>
     private void Append(ZabEffect.Append append, LoadedReplica loaded)
     {
         Metrics.Appended(append.Token, append.Txns.Count, _effects!.Leads);
@@ -402,9 +402,9 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private void StepMessages(PeerMessageBatch batch, bool isInline, bool moreFollows)
     {
-        // The core is not informed when the sender uses a new link. Channels number their messages, so the core detects a message that the old link has lost.
-        // A report of the loss would end a channel that has only just begun over the new link.
-        // After a request to restart, the remaining messages belong to a channel of the core that has ended.
+        // A change of the sender's transport link is deliberately not reported as a lost peer, because that would close a channel that was just opened over the new link.
+        // The core detects lost messages by their numbers.
+        // The loop ends when the core requests a restart: the remaining messages belong to a channel of the old core.
         for (var i = 0; i < batch.Messages.Count && _effects!.RestartReason is null; i++)
         {
             Step(Read(batch, i), isInline, moreFollows || i < batch.Messages.Count - 1);
@@ -489,7 +489,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private bool TryStepStorageProgressInline()
     {
-        // If this thread itself must still write more, one later step covers all writes.
+        // If more disk writes are pending, skip this step: a later step confirms all writes together.
         if (_loaded!.Storage is { HasPendingWritesOnCallingThread: true } or { IsBusy: true })
         {
             return false;
@@ -506,7 +506,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private bool TryStepTickInline()
     {
-        // The deadline is checked after the inputs.
+        // Queued inputs are handled before the deadline, so that messages that arrived during a stall count as on time.
         if (!Queue.IsEmpty || _loaded!.Storage.IsBusy)
         {
             return false;
@@ -532,7 +532,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         UpdateMetrics();
     }
 
-    /// <summary>Sends messages and replies. In an inline step, the messages are sent after the loop is released.</summary>
+    /// <summary>Sends messages and replies. In an inline step, the messages are sent after ownership of the replica is released.</summary>
     private void Flush(bool isInline)
     {
         if (isInline)
