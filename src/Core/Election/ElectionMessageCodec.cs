@@ -9,8 +9,8 @@ namespace GrainKeeper.Core.Election;
 
 /// <summary>
 /// Encodes election messages: a format number, a kind, then fixed fields, big-endian. Every kind has exactly one length in each format, so a
-/// truncated or extended message is always rejected, and each field has a fixed offset. The id of the server voted for takes one byte in format 1 and
-/// two in format 2, which only votes for greater ids use.
+/// truncated or extended message is always rejected, and each field has a fixed offset. The id of the server voted for takes one byte in format 1 and two in
+/// format 2. Format 2 is used only for ids that format 1 cannot encode.
 /// </summary>
 public static class ElectionMessageCodec
 {

@@ -64,7 +64,7 @@ public abstract record ElectionEffect : Effect
     {
     }
 
-    /// <summary>Sends a message to a peer. It may be lost, because the election resends.</summary>
+    /// <summary>Sends a message to a peer. The host need not guarantee delivery, because the election resends its messages.</summary>
     /// <param name="To">The peer.</param>
     /// <param name="Message">The message.</param>
     public sealed record Send(ServerId To, ElectionMessage Message) : ElectionEffect;
@@ -110,8 +110,9 @@ public abstract record ElectionInput
     /// <param name="LastZxid">The last zxid in the server's log.</param>
     /// <param name="CurrentEpoch">The server's current epoch.</param>
     /// <param name="Successor">The successor chosen by a leader that hands over, or null. FastLeaderElection only.</param>
-    /// <param name="FailedToLead">Whether the server was elected last time, but could not bring a quorum to its history. Another server may be able to. FastLeaderElection only.</param>
-    /// <param name="IsAfterLoad">Whether the server has just loaded its data from disk, and has not abandoned a leader. It may then complete the
+    /// <param name="FailedToLead">Whether the server was elected last time, but could not synchronize a quorum with its history. Another server may succeed as
+    /// leader. FastLeaderElection only.</param>
+    /// <param name="IsAfterLoad">Whether the server has just loaded its data from disk, and has not abandoned a leader. It may then count itself toward the
     /// quorum of an existing leader. FastLeaderElection only.</param>
     public sealed record StartLooking(Zxid LastZxid, Epoch CurrentEpoch, ServerId? Successor = null, bool FailedToLead = false, bool IsAfterLoad = false) : ElectionInput;
 

@@ -54,8 +54,8 @@ internal sealed class ActiveConfigurations
     }
 
     /// <summary>
-    /// Replaces the configurations after a snapshot has replaced the log. The snapshot may come from a leader before its epoch was established, so
-    /// its last configuration is in force together with the one before until its commit is known.
+    /// Replaces the configurations after a snapshot has replaced the log. A leader may send the snapshot before its epoch is established. So the snapshot's
+    /// last configuration is in force together with the previous configuration until it is known to be committed.
     /// </summary>
     /// <param name="settled">The last configuration that is known to be committed, or null.</param>
     /// <param name="last">The last configuration in the snapshot, or null.</param>
@@ -128,7 +128,8 @@ internal sealed class ActiveConfigurations
     }
 
     /// <summary>
-    /// The last zxid that may be committed. A pending configuration counts from its own transaction on, because earlier ones were proposed without it.
+    /// The last zxid that may be committed. A pending configuration applies only to its own transaction and later transactions, because earlier transactions
+    /// were proposed without it.
     /// </summary>
     /// <param name="positions">The last durable zxid of each server.</param>
     public long CommitTarget(DurablePositions positions)

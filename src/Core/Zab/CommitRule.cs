@@ -145,7 +145,7 @@ internal sealed class CommitRule(ZabPeer peer, LearnerTable learners, ProposalBr
 
     private void CommitUpTo(Zxid target, Now now, List<Effect> effects)
     {
-        // This precedes the application of the transactions, which may lead to further proposals.
+        // Release the capacity before the transactions are applied, because applying them may lead to further proposals.
         broadcast.OnCommitted(target);
         var reconfigured = History.Commit(target, now, effects);
         for (var i = 0; i < learners.Count; i++)
@@ -218,7 +218,7 @@ internal sealed class CommitRule(ZabPeer peer, LearnerTable learners, ProposalBr
         return known.IsQuorum;
     }
 
-    /// <summary>Whether a learner commits up to the target without a COMMIT, as soon as its disk has it.</summary>
+    /// <summary>Whether a learner commits up to the target without a COMMIT, as soon as the target is on the learner's disk.</summary>
     private bool CommitsByItself(LearnerProgress link, Zxid target, Now now)
     {
         if (link.LeaderDurableSent < target)

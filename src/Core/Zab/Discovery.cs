@@ -166,8 +166,8 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
 }
 
 /// <summary>
-/// Counts the servers that have joined and their accepted epochs, and those that have promised the new epoch. A promise is durable, so it counts even if its sender is lost. It is given only once, so two leaders never get
-/// a quorum for the same epoch.
+/// Counts the servers that have joined and their accepted epochs, and those that have promised the new epoch. A promise is durable, so it counts even if its
+/// sender has disconnected. A server promises an epoch only once, so two leaders never get a quorum for the same epoch.
 /// </summary>
 internal sealed class EpochNegotiation(ActiveConfigurations configurations, ServerId self, Epoch accepted)
 {

@@ -6,8 +6,8 @@ namespace GrainKeeper.Core.Zab;
 /// <summary>The replicated state machine above ZAB.</summary>
 /// <remarks>
 /// <see cref="ZabPeer"/> calls it within its own step, on the thread that called <see cref="ZabPeer.Step"/>. An implementation needs no locks and must not block. On a leader it may call <see cref="ZabPeer.Propose"/> and
-/// <see cref="ZabPeer.RequestConfirmation"/> from <see cref="Deliver"/> and <see cref="RoleChanged"/>; every other method that changes ZAB must wait until the step has returned. It appends its effects to the list that it
-/// gets. An exception other than the documented ones ends the server.
+/// <see cref="ZabPeer.RequestConfirmation"/> from <see cref="Deliver"/> and <see cref="RoleChanged"/>; every other method that changes ZAB must wait until the
+/// step has returned. An implementation appends its effects to the list that is passed in. An exception other than the documented ones ends the server.
 /// </remarks>
 public interface IZabApplication
 {
@@ -22,7 +22,7 @@ public interface IZabApplication
 
     /// <summary>
     /// The last configuration in the state that is known to be committed. Null if none exists or the application does not know. In that case <see
-    /// cref="Configuration"/> may or may not be committed, and is in force together with the one known before.
+    /// cref="Configuration"/> may or may not be committed, and is in force together with the last configuration that ZAB knows to be committed.
     /// </summary>
     QuorumConfiguration? CommittedConfiguration => null;
 

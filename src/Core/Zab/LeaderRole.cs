@@ -3,12 +3,13 @@ using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;
 
-/// <summary>The elected leader, for one leadership. It passes each message of a learner to the part that it concerns.</summary>
+/// <summary>The elected leader, for one leadership. It dispatches each message from a learner to the component that handles the message.</summary>
 /// <remarks>
 /// <para>A learner joins with FOLLOWERINFO, in any phase, and then passes the stages of <see cref="LearnerProgress"/>:</para>
 /// <list type="number">
 /// <item><see cref="ZabPhase.Discovery"/> (<see cref="Zab.Discovery"/>): when a quorum has joined, the leader chooses the epoch, makes it durable and sends LEADERINFO. A learner promises it by ACKEPOCH, which also describes its
-/// history. If a voter has more history than the leader, the leader steps down, or takes it from the witness (<see cref="WitnessHistory"/>).</item>
+/// history. If a voter has more history than the leader, the leader steps down. If that voter is the witness, the leader fetches the missing transactions
+/// instead (<see cref="WitnessHistory"/>).</item>
 /// <item><see cref="ZabPhase.Synchronization"/> (<see cref="Synchronizer"/>): each learner is sent what it lacks (DIFF, TRUNC or SNAP), then NEWLEADER. It acknowledges when history and epoch are durable.
 /// With acknowledgements of a quorum, <see cref="CommitRule"/> commits the history and establishes the epoch. The learners get UPTODATE and serve.</item>
 /// <item><see cref="ZabPhase.Broadcast"/> (<see cref="ProposalBroadcast"/>, <see cref="CommitRule"/>): proposals go to the log and to the learners. Those that a quorum has on disk are committed.</item>
@@ -57,7 +58,7 @@ internal sealed class LeaderRole : PeerRole
 
     public LeadershipConfirmation Confirmation { get; }
 
-    /// <summary>Whether this server takes more transactions from the witness than it can keep in memory until they are applied.</summary>
+    /// <summary>Whether this server is fetching transactions from the witness, and they are too large to stay in memory until they are applied.</summary>
     public bool IsTakingLongHistory => _witness.IsPending && History.RecentLog.Bytes > Options.MaxDiffBytes;
 
     public override void Enter(Now now, List<Effect> effects)
@@ -224,7 +225,7 @@ internal sealed class LeaderRole : PeerRole
                 OnAckEpoch(link, m, now, effects);
                 break;
             case ZabMessage.AckEpoch m when link.State == LearnerProgress.Stage.EpochSent && m.Promised < History.AcceptedEpoch:
-                // This is a late reply to this server's previous leadership, as is the beginning of the channel. The learner is not at fault.
+                // This late reply, like the message that opened the channel, was meant for this server's previous leadership. The learner is not at fault.
                 Learners.Drop(link, $"epoch {m.Promised} is promised, but {History.AcceptedEpoch} was proposed", now, effects);
                 break;
             case ZabMessage.SnapshotChunkReceived when link.Chunks is { IsAwaited: true }:

@@ -90,8 +90,9 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
     }
 
     /// <summary>
-    /// Whether a message is progress towards a quorum. Learners that leave and rejoin repeatedly must not keep the leader waiting forever. So in discovery only joins and promises count, which happen once, and later only a
-    /// learner's first channels.
+    /// Whether a message is progress towards a quorum. Learners that leave and rejoin repeatedly must not keep the leader waiting forever. So in discovery only
+    /// a learner's first join and its promise count, because each happens only once. In later phases only messages on a learner's first
+    /// <see cref="AttemptsThatCount"/> channels count.
     /// </summary>
     private bool IsProgress(LearnerProgress link, ZabMessage message) =>
         peer.Phase != ZabPhase.Discovery
@@ -123,8 +124,8 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
     }
 
     /// <summary>
-    /// Whether a learner is far behind and lacks even transactions that were sent more than a sync timeout ago. A learner with a shorter delay keeps
-    /// its clients: under load, a short delay amounts to many transactions.
+    /// Whether a learner is far behind and lacks even transactions that were sent more than a sync timeout ago. A learner with a shorter delay is not dropped
+    /// and keeps its clients, because under load even a short delay amounts to many transactions.
     /// </summary>
     private bool IsLeftBehind(LearnerProgress link, Now now)
     {
@@ -164,7 +165,7 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
         }
 
         // Joining needs only messages. Once a quorum has joined, progress depends on disks, which may be slow. A learner that has disconnected looks
-        // for a leader, and does not accept one without a quorum.
+        // for a leader, and does not accept a leader that has no quorum.
         var isQuorumConnected = learners.IsQuorumInTouch(acknowledged: false);
         if (now.Monotonic - _progressAt > (choice.Chosen is not null && isQuorumConnected ? Options.InitTimeout : Options.JoinTimeout))
         {

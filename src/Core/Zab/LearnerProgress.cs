@@ -93,7 +93,7 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>Caches whether the learner and the leader form a quorum, with the committed configuration for which this was computed.</summary>
     public (QuorumConfiguration Of, bool IsQuorum)? QuorumWithLeader { get; set; }
 
-    /// <summary>The last zxid of the history that the learner acknowledges with the epoch.</summary>
+    /// <summary>The last zxid of the history sent before NEWLEADER. The learner's ACK of NEWLEADER must cover this zxid.</summary>
     public Zxid HistoryEnd { get; set; }
 
     /// <summary>

@@ -202,7 +202,10 @@ internal sealed class LearnerRole : PeerRole
 
     private bool IsWaitingForDisk => _stage is Stage.MakingPromiseDurable or Stage.MakingHistoryDurable or Stage.MakingEpochDurable;
 
-    /// <summary>Whether the leader may first have to take a long history from the witness. A leader without progress ends its leadership itself.</summary>
+    /// <summary>
+    /// Whether the leader may have to fetch a long history from the witness before it synchronizes this learner. Heartbeats then count as progress, because a
+    /// leader that makes no progress steps down by itself.
+    /// </summary>
     private bool IsWaitingForWitness => _stage == Stage.AwaitingSync && Peer.Configuration.Participants.Any(Peer.Configuration.IsWitness);
 
     private ReplicaRole LabelNow() => History.Configurations.IsParticipant(Peer.Self) ? ReplicaRole.Following : ReplicaRole.Observing;
@@ -517,8 +520,8 @@ internal sealed class LearnerRole : PeerRole
     }
 
     /// <summary>
-    /// Commits the transactions that are durable both here and on the leader. The leader sends its acknowledgements only to a learner that forms a
-    /// quorum with it, so they are committed even if the leader has not counted them yet.
+    /// Commits the transactions that are durable both here and on the leader. The leader sends its acknowledgements only to a learner that forms a quorum with
+    /// the leader, so these transactions are committed even if the leader has not counted them yet.
     /// </summary>
     private void CountWithLeader(Now now, List<Effect> effects)
     {

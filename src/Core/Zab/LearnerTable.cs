@@ -16,7 +16,9 @@ internal sealed class LearnerTable(ZabPeer peer)
     /// <summary>Called when a learner is lost in <see cref="ZabPhase.Broadcast"/>.</summary>
     public Action<List<Effect>>? Removed { private get; set; }
 
-    /// <summary>Called when the witness is lost while this leader takes its history, with whether the servers left are a quorum.</summary>
+    /// <summary>
+    /// Called when the witness is lost while this leader fetches the witness's history. The argument is whether the remaining servers form a quorum.
+    /// </summary>
     public Action<bool>? HistorySourceLost { private get; set; }
 
     /// <summary>The last durable zxid of each server, including the leader.</summary>
@@ -46,7 +48,8 @@ internal sealed class LearnerTable(ZabPeer peer)
     ];
 
     /// <summary>
-    /// Whether the loss of this leader would stop the ensemble even if all other servers ran: each of them that can lead lacks transactions that the witness no longer has.
+    /// Whether the loss of this leader would stop the ensemble even if all other servers were running. This is the case if every other server that can lead
+    /// lacks transactions that the witness no longer has.
     /// </summary>
     public bool IsLeaderIrreplaceable
     {
@@ -172,7 +175,7 @@ internal sealed class LearnerTable(ZabPeer peer)
         }
     }
 
-    /// <summary>The last transaction that a server is known to have. One that has not joined in this epoch has none of it.</summary>
+    /// <summary>The last transaction that a server is known to have. A server that has not joined in this epoch has no transaction of this epoch.</summary>
     private Zxid LastKnown(ServerId server) =>
         _links.TryGetValue(server, out var link) ? LastKnown(link) : _lastOfRemoved.GetValueOrDefault(server, Zxid.Of(peer.AcceptedEpoch, 0));
 

@@ -3,17 +3,18 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>
-/// Finds the last transaction of an epoch that this server's log has in common with another one, by binary search on disk. That is possible because a log has every counter of an epoch up to its last one.
+/// Finds the last transaction of an epoch that this server's log has in common with another server's log, by binary search on disk. That is possible because a
+/// log has every counter of an epoch up to its last one.
 /// </summary>
 /// <param name="last">The last zxid of the other log.</param>
-/// <param name="known">A zxid that this log has, from which on it can be read.</param>
+/// <param name="known">A zxid that this log is known to have. The log can be read after this zxid.</param>
 internal sealed class LogSearch(Zxid last, Zxid known = default)
 {
     private uint _present = known.Epoch == last.Epoch ? known.Counter : 0;
     private uint _absent = last.Counter + 1;
     private uint _asked = last.Counter;
 
-    /// <summary>Creates the next read: of one transaction.</summary>
+    /// <summary>Creates the next log read, which requests one transaction.</summary>
     public ZabEffect.ReadLog Next(long requestId)
     {
         var asked = Zxid.Of(last.Epoch, _asked);

@@ -6,10 +6,10 @@ namespace GrainKeeper.Core.Zab;
 /// <remarks>
 /// <para>Proposals are queued until <see cref="Flush"/>, which makes them one disk effect and one message to each learner. The number and the size of uncommitted proposals are limited.</para>
 /// <para>
-/// <b>Deferred replication.</b> A server without clients does not need each write immediately. So the leader sends a small number of transactions
-/// immediately only to a quorum, and to the other learners later in one message, which saves them work. It sends that message after <see
-/// cref="ZabOptions.ThriftyDelay"/>, after half of that if the transactions are committed, or before any other message that may refer to them. If the
-/// quorum does not commit in time, all learners get everything immediately for a while.
+/// <b>Deferred replication.</b> A server without clients does not need each write immediately. So while only a few transactions are waiting, the leader sends
+/// them immediately only to a quorum and to learners with clients. The other learners get them later in one message, which saves work on those learners. The
+/// leader sends that message after <see cref="ZabOptions.ThriftyDelay"/>, after half of that if the transactions are committed, or before any other
+/// message that may refer to them. If the quorum does not commit in time, all learners get everything immediately for a while.
 /// </para>
 /// </remarks>
 internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
@@ -135,7 +135,8 @@ internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
 
     /// <summary>Sends a live learner the transactions that it lacks, or defers them.</summary>
     /// <param name="link">The learner.</param>
-    /// <param name="isCommitted">Whether a commit must be sent. A learner that receives it with the transactions needs no separate message.</param>
+    /// <param name="isCommitted">Whether the learner must be notified of a commit. The message with the transactions carries the commit, so no separate COMMIT
+    /// is needed.</param>
     /// <param name="now">The time.</param>
     /// <param name="effects">Receives the effects.</param>
     public void Advance(LearnerProgress link, bool isCommitted, Now now, List<Effect> effects)
@@ -209,7 +210,10 @@ internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
         SendDeferred(effects);
     }
 
-    /// <summary>Handles a commit that the acknowledgement of a learner has caused. If the quorum was late and the learner does not belong to it, deferred replication is suspended.</summary>
+    /// <summary>
+    /// Handles a commit caused by a learner's acknowledgement. If the chosen quorum did not commit in time and the learner is outside that quorum, deferred
+    /// replication is suspended.
+    /// </summary>
     /// <param name="by">The learner.</param>
     /// <param name="after">The last committed zxid before this commit.</param>
     /// <param name="now">The time.</param>
@@ -222,7 +226,7 @@ internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
         }
     }
 
-    /// <summary>Releases the cached messages, which learners that lack the same transactions share.</summary>
+    /// <summary>Releases the cached messages. Learners that lack the same transactions share these messages.</summary>
     public void ClearMessages() => _messages.Clear();
 
     private bool TryAppend(List<Effect> effects)
@@ -265,7 +269,7 @@ internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
                 txns[i] = log[start + i];
             }
 
-            // A message must not commit more than it brings the learner, because the range may take several messages.
+            // The committed zxid in a message must not exceed the message's last transaction, because the range may take several messages.
             var last = txns[^1].Zxid;
             _messages.Add(new ZabMessage.Proposals(txns, committed < last ? committed : last));
             start = next;

@@ -16,7 +16,7 @@ internal sealed class RecentTxnLog
 
     public RecentTxnLog(Zxid before) => Before = before;
 
-    /// <summary>The zxid, in the log or in the snapshot under it, that directly precedes the first transaction in memory.</summary>
+    /// <summary>The zxid that directly precedes the first transaction in memory. It is in the log, or in the snapshot that precedes the log.</summary>
     public Zxid Before { get; private set; }
 
     public int Count { get; private set; }

@@ -7,8 +7,8 @@ namespace GrainKeeper.Core.Zab;
 /// <summary>
 /// Phase 2 on the leader: brings each learner to the leader's history. If the leader has the last transaction of the learner's log, the learner gets the
 /// missing ones (DIFF). If the leader has only earlier transactions of the same epoch, the learner first truncates its log after them (TRUNC). If the
-/// leader has none of that epoch, the last common transaction is unknown, and the learner gets the whole state (SNAP). It also gets the state if the
-/// leader's log does not reach back far enough, if it cannot truncate its own log that far, or if the missing transactions are too large.
+/// leader has none of that epoch, the last common transaction is unknown, and the learner gets the whole state (SNAP). The learner also gets the state if the
+/// leader's log does not reach back far enough, if the learner cannot truncate its log far enough, or if the missing transactions are too large.
 /// </summary>
 internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, ProposalBroadcast broadcast)
 {
@@ -145,7 +145,10 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         }
     }
 
-    /// <summary>Sends a learner the transactions after <paramref name="from"/>. Up to there its log equals the leader's, after the truncation that the header may request.</summary>
+    /// <summary>
+    /// Sends a learner the transactions after <paramref name="from"/>. The learner's log equals the leader's up to that zxid. The header may ask the learner to
+    /// truncate its log there first.
+    /// </summary>
     private void Continue(LearnerProgress link, Zxid from, ZabMessage header, Now now, List<Effect> effects)
     {
         if (!broadcast.ReceivesUncommitted(link) && from > History.LastCommitted)
@@ -237,7 +240,7 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
     }
 
     /// <summary>
-    /// Sends the whole state. It replaces the learner's log immediately, before the transactions after it have arrived. So it must contain everything
+    /// Sends the whole state. The state replaces the learner's log immediately, before the later transactions have arrived. So the state must contain everything
     /// that the learner may have acknowledged: all of the learner's log, or all of the history with which this leader was elected. If the leader has
     /// not applied that yet, the learner waits until the epoch is established.
     /// </summary>
@@ -293,7 +296,7 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
 
 /// <summary>
 /// Limits the snapshot chunks in transit to a learner. A few are enough when receipts return within milliseconds. For a distant server the window
-/// grows to twice the number of chunks that arrive within a round trip, until further chunks only wait longer.
+/// grows to twice the number of chunks that arrive within a round trip. It stops growing when additional chunks would only wait in queues.
 /// </summary>
 /// <param name="min">The number of chunks that may always be in transit.</param>
 internal sealed class SnapshotChunkWindow(int min)
@@ -304,7 +307,10 @@ internal sealed class SnapshotChunkWindow(int min)
     /// <summary>Milliseconds. With a shorter round trip the smallest window does not delay the transfer.</summary>
     private const int ShortRoundTrip = 5;
 
-    /// <summary>The number of chunks sent for each receipt. The window doubles in a round trip, and no step has to prepare it all at once.</summary>
+    /// <summary>
+    /// The number of chunks sent for each receipt. So the chunks in transit can double in one round trip, and no single step has to prepare a whole window of
+    /// chunks.
+    /// </summary>
     private const int ChunksPerReceipt = 2;
 
     private int _size;

@@ -6,6 +6,8 @@ public enum TxnKind
     /// <summary>A change of the application's state.</summary>
     Application = 0,
 
-    /// <summary>A change of the state that also activates a new configuration. The payload begins with it (<c>QuorumConfigurationCodec</c>).</summary>
+    /// <summary>
+    /// A change of the state that also activates a new configuration. The payload begins with that configuration (<c>QuorumConfigurationCodec</c>).
+    /// </summary>
     Reconfiguration = 1,
 }

@@ -13,8 +13,8 @@ namespace GrainKeeper.Core.Zab;
 /// <para>
 /// The witness's promise counts only when this server has the witness's whole history on disk. This server continues without the witness if the other servers that promise the epoch
 /// form a quorum, because then the log with which it was elected contains all committed transactions. It also continues if the witness no longer has the transactions,
-/// or if the witness disconnects and the remaining servers form a quorum. In all three cases it still needs the witness if it has truncated its log, if it must reload its
-/// state, or if another server that has promised the epoch has a more recent history than this server had at its election.
+/// or if the witness disconnects and the remaining servers form a quorum. In all three cases this server still needs the witness if this server has truncated
+/// its own log, if it must reload its state, or if another server that has promised the epoch has a more recent history than this server had at its election.
 /// </para>
 /// </remarks>
 internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
@@ -31,7 +31,7 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
         Unused,
         Receiving,
 
-        /// <summary>This server searches its own log for the last transaction of an earlier epoch than that of its last entry.</summary>
+        /// <summary>This server searches its own log for the last transaction that precedes the log's last epoch.</summary>
         Scanning,
         Writing,
         Complete,

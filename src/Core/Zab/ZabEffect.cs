@@ -84,7 +84,7 @@ public abstract record ZabEffect : Effect
     /// <param name="CurrentEpoch">The current epoch.</param>
     /// <param name="LastLogged">The last zxid of the log.</param>
     /// <param name="Reason">The reason, for the server's log.</param>
-    /// <param name="FailedToLead">Whether this server was elected, but could not bring a quorum to its history although a quorum was connected.</param>
+    /// <param name="FailedToLead">Whether this server was elected, but could not synchronize a quorum with its history although a quorum was connected.</param>
     public sealed record RoleChanged(
         ReplicaRole Role, ZabPhase Phase, ServerId? Leader, Epoch CurrentEpoch, Zxid LastLogged, string Reason, bool FailedToLead = false) : ZabEffect;
 }

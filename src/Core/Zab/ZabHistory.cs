@@ -134,7 +134,7 @@ internal sealed class ZabHistory
         return _application.LastApplied > keepUpTo;
     }
 
-    /// <summary>Replaces state and log with a state from the leader that the writer has received completely.</summary>
+    /// <summary>Replaces the state and the log with the leader's snapshot, after <paramref name="state"/> has received all of the snapshot.</summary>
     /// <exception cref="FormatException">The state is incomplete. Nothing has changed.</exception>
     public void Install(Zxid zxid, IStateWriter state, List<Effect> effects)
     {
@@ -184,12 +184,15 @@ internal sealed class ZabHistory
     }
 
     /// <summary>
-    /// On a witness that receives a long history: applies the transactions that are on its disk, so that they can be removed from memory. As after a start, they may turn out not to be committed. A truncation then makes
-    /// the witness restart.
+    /// On a witness that receives a long history: applies the transactions that are on its disk, so that they can be removed from memory. Like the transactions
+    /// that are replayed at startup, they may turn out to be uncommitted. A truncation then makes the witness restart.
     /// </summary>
     public void ApplyUncommitted(Zxid upTo, Now now, List<Effect> effects) => Apply(upTo < LastDurable ? upTo : LastDurable, now, effects);
 
-    /// <summary>Removes old transactions from memory. They must be applied, and durable so that a slow learner can get them from the log.</summary>
+    /// <summary>
+    /// Removes old transactions from memory. Only durable transactions are removed, so that a slow learner can get them from the log. They must also be
+    /// applied, unless <paramref name="unapplied"/> is true.
+    /// </summary>
     /// <param name="generous">Whether a learner is catching up. Then only the size is limited, not the number.</param>
     /// <param name="needed">The last transaction that all serving learners have been sent, if later ones are deferred; else null.</param>
     /// <param name="unapplied">Whether to remove transactions that are not applied, too: see <see cref="IsReloadNeeded"/>.</param>
@@ -244,8 +247,8 @@ internal sealed class ZabHistory
 
     private void Fill(IReadOnlyList<Txn> recent)
     {
-        // The predecessor of the first transaction is known only within its epoch. The first transaction of an epoch is dropped and serves as the
-        // known predecessor of the second one.
+        // The predecessor of a zxid can be computed only within an epoch. So if the list begins with the first transaction of an epoch, that transaction is
+        // dropped and serves as the known predecessor of the next transaction.
         var first = recent[0].Zxid;
         var skip = first.Counter == 1 ? 1 : 0;
         RecentLog.Reset(skip == 1 ? first : new Zxid(first.Value - 1));

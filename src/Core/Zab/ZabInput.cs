@@ -54,9 +54,9 @@ public abstract record ZabInput
     public sealed record StepDown(string Reason) : ZabInput;
 
     /// <summary>
-    /// A peer has reported that a reconfiguration is committed. If this server has it in its log, the configuration before it is no longer in force.
-    /// That applies only before <see cref="ZabPhase.Broadcast"/>; from then on ZAB itself reports commits. A leader that does not have it in its log
-    /// is out of date and steps down.
+    /// A peer has reported that a reconfiguration is committed. If the reconfiguration is in this server's log, the previous configuration is no longer in force.
+    /// That applies only before <see cref="ZabPhase.Broadcast"/>; from then on ZAB itself reports commits. A leader that does not have the reconfiguration in
+    /// its log is out of date and steps down.
     /// </summary>
     /// <param name="Version">The zxid of the reconfiguration.</param>
     public sealed record ConfigurationCommitted(Zxid Version) : ZabInput;

@@ -28,10 +28,10 @@ public abstract record ZabMessage
     /// <param name="CurrentEpoch">Its current epoch.</param>
     /// <param name="LastZxid">The last zxid in its log, durable.</param>
     /// <param name="OldestZxid">The lowest zxid to which it can truncate its log. Below it, the learner needs a snapshot.</param>
-    /// <param name="NewlyAccepted">False if it had accepted the same epoch before. The quorum then excludes the answer.</param>
+    /// <param name="NewlyAccepted">False if it had accepted the same epoch before. The answer then does not count toward the quorum.</param>
     /// <param name="Promised">
-    /// The promised epoch, so that a late answer to an earlier leadership does not count for another epoch. <see cref="Epoch.None"/>, which no leader
-    /// accepts, if the sender does not state it.
+    /// The promised epoch, so that a late answer to an earlier leadership does not count for another epoch. If the sender does not state the epoch, the value
+    /// is <see cref="Epoch.None"/>, which no leader accepts.
     /// </param>
     public sealed record AckEpoch(Epoch CurrentEpoch, Zxid LastZxid, Zxid OldestZxid, bool NewlyAccepted, Epoch Promised = default) : ZabMessage;
 
@@ -40,7 +40,8 @@ public abstract record ZabMessage
     public sealed record HistoryRequest(Zxid After) : ZabMessage;
 
     /// <summary>Phase 1: the answer of the witness.</summary>
-    /// <param name="Common">The last zxid up to the requested one that its log has. Its counter is 0 if the log has nothing of that epoch.</param>
+    /// <param name="Common">The last zxid in the witness's log that does not exceed the requested zxid. The counter is 0 if the log has nothing of that
+    /// epoch.</param>
     /// <param name="Txns">If <paramref name="Common"/> is the requested zxid, the transactions after it, as many as fit into a message; empty if the log begins later.</param>
     public sealed record HistoryPart(Zxid Common, IReadOnlyList<Txn> Txns) : ZabMessage;
 

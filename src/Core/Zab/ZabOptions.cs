@@ -24,9 +24,9 @@ public sealed record ZabOptions
     public int InitTimeout { get; init; } = 10_000;
 
     /// <summary>
-    /// The maximum time for which an elected leader waits for a quorum to join, and a learner waits for the elected server to lead. Joining needs
-    /// only messages, no disk. It equals the sync timeout, but is at least 1,000, because an election may end later on some servers, and at most the
-    /// init timeout.
+    /// The maximum time for which an elected leader waits for a quorum to join, and for which a learner waits for the elected server to lead. Joining needs
+    /// only messages, no disk. The value is the sync timeout, but at least 1,000, because an election may end later on some servers. It never exceeds the init
+    /// timeout.
     /// </summary>
     public int JoinTimeout => Math.Min(InitTimeout, Math.Max(SyncTimeout, 1_000));
 

@@ -12,7 +12,7 @@ internal sealed class NotificationSigner(ReadOnlyMemory<byte> secret)
     private const byte ChallengePurpose = 2;
     private const byte NoncePurpose = 3;
 
-    // A notification has the longest signed text. Its encoded form is longer.
+    // The buffer size for the bytes to sign. A notification has the most bytes to sign, and they are fewer than the bytes of its encoded message.
     private const int MaxText = ElectionMessageCodec.MaxLength;
 
     private readonly byte[] _secret = secret.ToArray();
@@ -106,10 +106,13 @@ internal sealed class NotificationSigner(ReadOnlyMemory<byte> secret)
     }
 }
 
-/// <summary>The answer to a <see cref="SignedNotification"/> without the receiver's present challenge. The sender must sign with this challenge.</summary>
+/// <summary>
+/// The answer to a <see cref="SignedNotification"/> that did not contain its receiver's current challenge. The sender of that notification must sign with this
+/// challenge.
+/// </summary>
 /// <param name="Value">The challenge; <see cref="SignedNotification.NonceLength"/> bytes.</param>
 /// <param name="Nonce">The nonce of the notification that it answers; <see cref="SignedNotification.NonceLength"/> bytes.</param>
-/// <param name="Mac">HMAC-SHA256 over both, sender and receiver; <see cref="SignedNotification.MacLength"/> bytes.</param>
+/// <param name="Mac">HMAC-SHA256 over the challenge, the nonce, the sender and the receiver; <see cref="SignedNotification.MacLength"/> bytes.</param>
 public sealed record ElectionChallenge(ReadOnlyMemory<byte> Value, ReadOnlyMemory<byte> Nonce, ReadOnlyMemory<byte> Mac) : ElectionMessage;
 
 /// <summary>

@@ -56,7 +56,7 @@ internal sealed class PeerAuthenticationState(byte[] expected)
         var sameLife = _nonce is not null && message.Nonce.Span.SequenceEqual(_nonce);
         var current = message.Challenge.Span.SequenceEqual(_ownChallenge);
 
-        // The previous challenge stays valid for the incarnation that has caused the change, because its messages may be in transit.
+        // The previous challenge stays valid for the peer's incarnation that caused the new challenge, because messages of that incarnation may be in transit.
         if (!current && !(sameLife && _previousOwnChallenge is not null && message.Challenge.Span.SequenceEqual(_previousOwnChallenge)))
         {
             return message.Challenge.Span.SequenceEqual(Zeros) ? Freshness.Unchallenged : Freshness.Outdated;

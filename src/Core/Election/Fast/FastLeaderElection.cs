@@ -100,9 +100,9 @@ public sealed class FastLeaderElection : IElection
     }
 
     /// <summary>
-    /// The vote at the beginning of a round. A leader that hands over votes for its successor, as if that server had one more transaction than
-    /// itself. This beats the votes of all its former followers, so they adopt it. If the successor lacks a transaction after all, ZAB's discovery
-    /// detects it, as with every vote.
+    /// The vote at the beginning of a round. During a leadership transfer, the old leader votes for its successor, as if the successor had one more
+    /// transaction than the old leader. This vote beats the votes of all former followers, so they adopt it. If the successor lacks a transaction after
+    /// all, ZAB's discovery detects it, as with every vote.
     /// </summary>
     private Vote InitialVote => _start.Successor is { } successor && _configuration.CanLead(successor) && !_down.Contains(successor) && _start.LastZxid.Counter != Zxid.LastCounter
         ? new Vote(successor, _start.LastZxid.Next(), _start.CurrentEpoch)
@@ -111,8 +111,9 @@ public sealed class FastLeaderElection : IElection
     private bool Looks => _started && State == ReplicaRole.Looking;
 
     /// <summary>
-    /// Abstains for a while, because this server was elected but could not lead. It only asks whether another server leads, by a vote that is not
-    /// counted. If it has the best history, it would otherwise be elected again and again, and no leader would ever serve.
+    /// Abstains for a while, because this server was elected but could not lead. It only asks whether another server leads. To ask, it sends a vote of round 1,
+    /// which servers in later rounds do not count. Without the abstention, a server with the best history would be elected again and again, and no leader would
+    /// ever serve.
     /// </summary>
     private void Abstain(ElectionInput.StartLooking start, Now now, List<Effect> effects)
     {
@@ -295,9 +296,9 @@ public sealed class FastLeaderElection : IElection
 
     /// <summary>
     /// Whether a leader is established. A quorum must name it, and the leader itself must have reported that it leads. If this server is the leader, the
-    /// quorum must have elected it in its present round. Without these conditions, followers that have not noticed the loss of their leader could direct
-    /// a server to it. A server that has just started, and has not abandoned a leader, counts itself in that quorum, because the leader may be waiting
-    /// for only this server.
+    /// quorum must have elected it in its present round. Without these conditions, followers that have not noticed the loss of their leader could direct a
+    /// server to that lost leader. A server that has just started, and has not abandoned a leader, counts itself in that quorum, because the leader may be
+    /// waiting for only this server.
     /// </summary>
     private bool IsEstablished(ReceivedVotes votes, VoteNotification notification)
     {
@@ -307,7 +308,10 @@ public sealed class FastLeaderElection : IElection
         return confirmed && _configuration.IsQuorum(_start.IsAfterLoad && leader != Self ? [.. backers, Self] : backers);
     }
 
-    /// <summary>While this server abstains, it joins only a leader with a later epoch. It has more history, so it would make a leader without an established epoch step down.</summary>
+    /// <summary>
+    /// While this server abstains, it joins only a leader with a later epoch. This server has more history, so joining a leader that has not established its
+    /// epoch would make that leader step down.
+    /// </summary>
     private bool IsToBeJoined(Vote leader) => _abstainsUntil is null || leader.PeerEpoch > _start.CurrentEpoch;
 
     private void Join(ReceivedVotes votes, VoteNotification notification, List<Effect> effects)
@@ -487,7 +491,10 @@ public sealed class FastLeaderElection : IElection
         }
     }
 
-    /// <summary>Sends the vote to a looking server. Does nothing if this server's own vote does not count; otherwise two looking servers could answer each other forever.</summary>
+    /// <summary>
+    /// Sends the vote to a looking server. Does nothing if this server's own vote does not count. Without this rule, two looking servers could answer each
+    /// other forever.
+    /// </summary>
     private void Answer(ServerId peer, List<Effect> effects)
     {
         if (_configuration.Votes(Self))
@@ -521,7 +528,7 @@ public sealed record VoteNotification(Vote Vote, long Round, ReplicaRole State) 
         && (State != ReplicaRole.Observing || !configuration.Votes(from));
 }
 
-/// <summary>The last notification of each server, from which the agreeing ones are counted.</summary>
+/// <summary>Stores the last notification of each server, and finds the servers that back the same leader.</summary>
 internal sealed class ReceivedVotes
 {
     private readonly SortedDictionary<ServerId, VoteNotification> _bySender = [];
@@ -570,7 +577,10 @@ internal sealed class ResendTimer(ElectionOptions options)
 
     internal void Begin(Now now) => (Interval, Due) = (options.ResendMin, now.Monotonic + options.ResendMin);
 
-    /// <summary>Doubles the interval after a repetition that followed <paramref name="interval"/>. Does nothing if the repetition has ended the election.</summary>
+    /// <summary>
+    /// Schedules the next repetition after twice the previous <paramref name="interval"/>, up to the maximum. Schedules nothing if the last repetition has
+    /// ended the election.
+    /// </summary>
     internal void Advance(int interval, Now now)
     {
         Interval = (int)Math.Min(2L * interval, options.ResendMax);
