@@ -72,8 +72,8 @@ internal sealed class AsyncSignal : IDisposable
     }
 
     /// <summary>
-    /// Takes the loop's place if the loop sleeps. It stays asleep until <see cref="ExitInline"/>, which must follow on the same thread. If another thread has the place, waits until that thread returns it,
-    /// because this costs less than to wake the loop, which would wake other threads in turn. From any thread.
+    /// Takes the loop's place if the loop sleeps. The loop stays asleep until <see cref="ExitInline"/>, which must follow on the same thread. If another thread is running inline, waits until it has finished,
+    /// because waiting costs less than waking the loop, which would wake other threads in turn. From any thread.
     /// </summary>
     /// <param name="limit">The maximum wait for another thread.</param>
     public bool TryEnterInline(TimeSpan limit)
@@ -98,7 +98,7 @@ internal sealed class AsyncSignal : IDisposable
         return false;
     }
 
-    /// <summary>Returns the place to the loop, and wakes the loop if the signal has been set since <see cref="TryEnterInline"/>.</summary>
+    /// <summary>Ends the inline work, and wakes the loop if the signal has been set since <see cref="TryEnterInline"/>.</summary>
     /// <param name="milliseconds">How long the loop may sleep from now on; null for no limit.</param>
     public void ExitInline(long? milliseconds)
     {
@@ -119,7 +119,7 @@ internal sealed class AsyncSignal : IDisposable
 
         waiter?.TrySetResult();
 
-        // Last, so that a thread that waits for the lock finds the place free.
+        // Released last, so that a thread that waits for this lock finds _isRunningInline already cleared.
         _inline.Exit();
     }
 

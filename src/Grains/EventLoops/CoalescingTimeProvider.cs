@@ -12,7 +12,7 @@ internal sealed class CoalescingTimeProvider : TimeProvider
     /// <summary>The maximum delay, in milliseconds, of timers that tolerate one.</summary>
     private const int MaxDelay = 250;
 
-    /// <summary>Timers with a shorter time, in milliseconds, tolerate no delay: their callers would notice it.</summary>
+    /// <summary>Timers that are set to fewer milliseconds than this tolerate no delay: their callers would notice it.</summary>
     private const int MinDelayableTime = 500;
 
     private static readonly Comparer<CoalescedTimer> ByTime = Comparer<CoalescedTimer>.Create(static (a, b) => a.Due != b.Due ? a.Due.CompareTo(b.Due) : a.Number.CompareTo(b.Number));
@@ -32,7 +32,7 @@ internal sealed class CoalescingTimeProvider : TimeProvider
     /// <param name="elapsed">Called on the thread that all timers share: it must be short, and must not throw.</param>
     public CoalescedTimer Create(Action elapsed) => new(this, elapsed, Interlocked.Increment(ref _lastNumber));
 
-    /// <summary>Creates a timer that runs its callback on the thread pool. If its time is half a second or more, it may elapse a quarter of a second late.</summary>
+    /// <summary>Creates a timer that runs its callback on the thread pool. If it is set to half a second or more, it may elapse a quarter of a second late.</summary>
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
     {
         ArgumentNullException.ThrowIfNull(callback);

@@ -120,7 +120,7 @@ internal abstract class CoreEventLoop<T> : IAsyncDisposable
     /// <returns>False when the loop must be woken.</returns>
     protected virtual bool TryTickInline() => false;
 
-    /// <summary>Called after inline work, when the loop is released: other threads may run inline at the same time, so this may take longer.</summary>
+    /// <summary>Called after inline work, when the thread has released the loop. Other threads may already run inline, so this method need not be as short as the inline work.</summary>
     protected virtual void OnInlineCompleted()
     {
     }

@@ -39,7 +39,7 @@ public static class DeferredWork
     private static object? _last;
 
     /// <summary>Starts to defer work: until <see cref="End"/>, this thread wakes no other thread. What it does until then must be short.</summary>
-    /// <param name="isBehind">Whether more input had arrived before the thread finished the previous one.</param>
+    /// <param name="isBehind">Whether new input had already arrived before the thread finished the previous input.</param>
     /// <param name="mayWrite">Whether the thread may wait for the disk afterwards: then <see cref="TakeWrite"/> must follow.</param>
     public static void Begin(bool isBehind = false, bool mayWrite = false)
     {
@@ -55,7 +55,7 @@ public static class DeferredWork
     {
         _defers = false;
 
-        // Before the event loops are awake, because then they would have to send the replies.
+        // Flush before waking the event loops: a loop that is awake would have to send the replies itself.
         foreach (var output in _outputs!)
         {
             output.Flush();
@@ -95,7 +95,7 @@ public static class DeferredWork
             return false;
         }
 
-        // An event loop must not wait for the disk of another one either.
+        // This thread also stops writing to disk for a while, because one event loop must not wait for the disk writes of another.
         _noWriteBefore = Environment.TickCount64 + SeveralFor;
         return true;
     }
@@ -132,7 +132,7 @@ public static class DeferredWork
 
     /// <summary>Defers a write to disk until this thread has finished all other work.</summary>
     /// <param name="write">Writes everything that is pending; always the same delegate for the same disk.</param>
-    /// <returns>False when another thread must write, because this thread may not, or has already deferred a write to another disk.</returns>
+    /// <returns>False when another thread must write, because this thread is not allowed to write, or has already deferred a write to another disk.</returns>
     public static bool TryDefer(Action write)
     {
         if (!_mayWrite || Environment.TickCount64 < _noWriteBefore || (_write is not null && !ReferenceEquals(_write, write)))

@@ -3,13 +3,13 @@ using GrainKeeper.Core;
 namespace GrainKeeper.Grains.EventLoops;
 
 /// <summary>
-/// Runs the work of one host on the thread pool, one piece at a time and in the order in which it was posted, so that the host needs no locks. An async method that is called here continues here after each
+/// Runs the work of one host on the thread pool, one piece at a time and in the order in which it was posted, so that the host needs no locks. An async method that is called on this executor continues on it after each
 /// await. Other work may have run in between, so the method must check again what it relied on.
 /// </summary>
 /// <remarks>An exception that the work does not catch stops the executor, and the host is notified: it no longer knows its state, and must end the server.</remarks>
 internal sealed class SerialExecutor
 {
-    /// <summary>After so many pieces of work the thread serves the rest of the thread pool first.</summary>
+    /// <summary>After this many work items, the executor yields its thread to other work in the thread pool.</summary>
     private const int MaxPerTurn = 64;
 
     private readonly TaskFactory _tasks = new(
@@ -30,7 +30,7 @@ internal sealed class SerialExecutor
     {
         (_tick, _fail) = (tick, fail);
 
-        // What arrived while the process stalled waits already, and counts as in time: it runs before the tick.
+        // Posted twice, so that work that arrived while the process was stalled runs before the tick, and counts as on time.
         _timer = CoalescingTimeProvider.Instance.Create(() => Post(() => Post(Tick)));
     }
 
@@ -127,7 +127,7 @@ internal sealed class SerialExecutor
 
     private Task<T> Start<T>(Func<T> work)
     {
-        // The work is the host's, not the caller's: the caller's request context must not travel with the calls that the host makes.
+        // The work belongs to the host, so the caller's request context must not flow into the calls that the host makes.
         using (ExecutionContext.SuppressFlow())
         {
             return _tasks.StartNew(work);

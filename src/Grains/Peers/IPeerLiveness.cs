@@ -15,7 +15,7 @@ public interface IPeerLiveness
     /// <summary>A peer can be called: its silo is known to Orleans under <see cref="PeerLivenessChange.Generation"/> and answers.</summary>
     event Action<PeerLivenessChange>? PeerUp;
 
-    /// <summary>The connection to a peer is gone, or the peer has restarted. The down token of that period is already cancelled.</summary>
+    /// <summary>The connection to a peer is gone, or the peer has restarted. The <see cref="DownToken"/> for the period in which it was up is already cancelled.</summary>
     event Action<PeerLivenessChange>? PeerDown;
 
     /// <summary>The peers that are up and do not know the operations of ClickHouse Keeper, because they run an earlier version.</summary>
@@ -25,8 +25,8 @@ public interface IPeerLiveness
     bool IsUp(ServerId peer);
 
     /// <summary>
-    /// A token that is cancelled when the peer goes down. While the peer is down, and for an unknown server, the token is already cancelled; for this server itself it never is. Get a new token for every call:
-    /// each one belongs to one period of being up.
+    /// A token that is cancelled when the peer goes down. While the peer is down, and for an unknown server, the token is already cancelled; for this server itself it is never cancelled. Get a new token for every call:
+    /// a token is valid only for one period in which the peer is up.
     /// </summary>
     CancellationToken DownToken(ServerId peer);
 
@@ -41,7 +41,7 @@ public interface IPeerLiveness
 
 /// <summary>A peer came up or went down.</summary>
 /// <param name="Peer">The peer.</param>
-/// <param name="Generation">The Orleans generation of its silo in that period of being up: a larger one means that the process has restarted since.</param>
-/// <param name="Period">Counts the periods of being up of all peers since this process started; the same for an Up and the Down that ends it.</param>
+/// <param name="Generation">The Orleans generation of the peer's silo while it was up. A larger generation means that the process has restarted.</param>
+/// <param name="Period">Numbers the periods in which a peer is up, across all peers since this process started. An Up event and the Down event that ends its period have the same number.</param>
 /// <param name="Reason">For the log: why it went down, or how it came up.</param>
 public sealed record PeerLivenessChange(ServerId Peer, int Generation, long Period, string Reason);

@@ -11,17 +11,18 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Peers;
 
 /// <summary>
-/// The connection to one peer. It carries ZAB's messages of all trees, each in a stream of its own (<see cref="StreamMultiplexer"/>), and the frames of the host, such as pings. Up to two sockets join two servers,
-/// one dialled by each side: one of them carries the streams, and when it breaks, the other one does.
+/// The connection to one peer. It carries ZAB's messages of all trees, each in a stream of its own (<see cref="StreamMultiplexer"/>), and the frames of the host (the code that owns the sockets), such as pings.
+/// Up to two sockets join two servers, one dialled by each side: one socket carries the streams, and when it breaks, the other takes over.
 /// </summary>
 /// <remarks>
-/// Any thread can send. The first one becomes the socket's sender, and also sends what other threads add until nothing is left. The thread that reads a socket hands the messages to the replicas.
-/// One lock guards the streams and the state of all sockets. A message is added under it, and the sender finds nothing left and stops under it, so no message is left behind. Replicas are never called under it, because
-/// they send from within these calls while other threads that run a replica wait for the lock. Sockets are flushed and aborted outside it, too.
+/// Any thread can send. The first thread to send becomes the socket's sender, and also sends what other threads add until nothing is left. The thread that reads a socket hands the messages to the replicas.
+/// One lock guards the streams and the state of all sockets. Threads add messages under this lock, and the sender holds it while it finds the queue empty and stops, so no message is left behind.
+/// Replicas are never called under the lock, because
+/// they send from within these calls while other threads that run a replica wait for the lock. Sockets are also flushed and aborted outside the lock.
 /// </remarks>
 internal sealed class PeerConnection : IDisposable
 {
-    /// <summary>Bytes that are written at a time. A message that another tree adds later waits for these and for what the socket holds.</summary>
+    /// <summary>The number of bytes that are written at a time. A message that another tree adds later waits behind these bytes and the data in the socket's send buffer.</summary>
     private const int MaxWrite = 64 * 1024;
 
     /// <summary>The minimum time in ms between two restarts of the timer that detects a silent peer. To restart it for each read takes over 1 % of the processor time of single writes.</summary>
@@ -51,7 +52,8 @@ internal sealed class PeerConnection : IDisposable
     {
         Id = peer;
 
-        // A server that loses its disk and starts twice within a second has the same generation again. The peer would ignore choices that begin at 1 again.
+        // A server that loses its disk and starts twice within a second has the same generation again.
+        // Each choice of the socket for the streams has a number. The numbers start from the clock, because the peer would ignore them if they restarted at 1.
         _streams = new StreamMultiplexer(limits, choosesConnection: self > peer, lastChoice: self > peer ? DateTime.UtcNow.Ticks : 0);
         _logger = logger;
         _expiry = new Timer(static peer => ((PeerConnection)peer!).Expire(), this, Timeout.Infinite, Timeout.Infinite);
@@ -107,7 +109,7 @@ internal sealed class PeerConnection : IDisposable
 
     /// <summary>Adds a socket after its other end has proven its identity.</summary>
     /// <param name="generation">
-    /// The start of the peer's process. The number falls when the peer has lost its disk and its clock was set back, so processes are ordered as they are met.
+    /// The Orleans generation of the peer's process. It decreases if the peer has lost its disk and its clock was set back, so processes are ordered by when their sockets are added, not by generation.
     /// </param>
     /// <param name="output">Writes to the socket; for this class alone from now on.</param>
     /// <param name="abort">Ends the socket; from any thread, more than once.</param>
@@ -121,7 +123,7 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
-    /// <summary>Notes that one of the two servers has announced over a socket that it is active. When both have, the socket can carry the streams.</summary>
+    /// <summary>Records that one of the two servers has announced itself as active over a socket. When both have, the socket can carry the streams.</summary>
     /// <param name="socket">The socket.</param>
     /// <param name="isPeer">Whether it is the peer that has announced this.</param>
     public void SetActive(PeerSocket socket, bool isPeer) => Change(
@@ -160,7 +162,7 @@ internal sealed class PeerConnection : IDisposable
             reason);
         if (!sent.IsCompleted)
         {
-            // The peer will never read what it has not read yet.
+            // Abort the pending send, because the peer will never read the remaining data.
             socket.Abort();
         }
 
@@ -221,7 +223,7 @@ internal sealed class PeerConnection : IDisposable
 
     /// <summary>Sends a frame of the host over a socket, before the streams' messages.</summary>
     /// <param name="socket">The socket.</param>
-    /// <param name="type">The frame's type; none of <see cref="StreamFrameType"/>.</param>
+    /// <param name="type">The frame's type, which must not be a value of <see cref="StreamFrameType"/>.</param>
     /// <param name="body">The frame's body.</param>
     public void Send(PeerSocket socket, byte type, ReadOnlySpan<byte> body)
     {
@@ -236,7 +238,7 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
-    /// <summary>Sends the messages that were added, unless another thread is sending and takes them along.</summary>
+    /// <summary>Sends the messages that were added, unless another thread is already sending: then that thread sends them.</summary>
     public void Flush()
     {
         if (BeginSending() is { } socket)
@@ -256,7 +258,7 @@ internal sealed class PeerConnection : IDisposable
             return;
         }
 
-        // Not in its field while it is in use, because a socket that breaks can make this thread flush other connections.
+        // The list is removed from _batch while it is in use, because a socket that breaks can make this thread flush other connections.
         var batch = _batch ?? [];
         _batch = null;
         foreach (var peer in peers)
@@ -277,7 +279,7 @@ internal sealed class PeerConnection : IDisposable
         _batch = batch;
     }
 
-    /// <summary>Receives frames until the socket ends. Messages go to the replicas, and all frames that are not the streams' to the host.</summary>
+    /// <summary>Receives frames until the socket ends. Passes the messages of the streams to the replicas, and all other frames to the host.</summary>
     /// <param name="socket">The socket.</param>
     /// <param name="input">Reads from it.</param>
     /// <param name="maxFrame">The largest frame.</param>
@@ -285,7 +287,7 @@ internal sealed class PeerConnection : IDisposable
     /// <param name="handle">Processes a frame of the host. A result other than null ends the reading.</param>
     /// <param name="cancellationToken">Ends the reading.</param>
     /// <returns>The result of <paramref name="handle"/>; null when the peer has closed the socket.</returns>
-    /// <exception cref="FormatException">A correct peer does not send this: the socket must end.</exception>
+    /// <exception cref="FormatException">The peer has sent data that violates the protocol: the socket must be closed.</exception>
     /// <exception cref="TimeoutException">The peer has sent nothing for too long.</exception>
     public async Task<string?> ReceiveAsync(
         PeerSocket socket, PipeReader input, int maxFrame, TimeSpan silenceLimit, Func<byte, ReadOnlyMemory<byte>, ValueTask<string?>> handle, CancellationToken cancellationToken)
@@ -348,7 +350,7 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
-    /// <summary>Sends what the sender of a socket has written, and all that is added until then.</summary>
+    /// <summary>Flushes what the sender of a socket has written, and continues to send until no more frames wait.</summary>
     private async void SendAll(PeerSocket socket)
     {
         bool hasMore;
@@ -372,7 +374,7 @@ internal sealed class PeerConnection : IDisposable
 
             if (!isOpen)
             {
-                // The thread that reads it finds the end, and removes it.
+                // The thread that reads the socket then detects that it has ended, and removes it.
                 socket.Abort();
             }
         }
@@ -413,7 +415,7 @@ internal sealed class PeerConnection : IDisposable
             return;
         }
 
-        // Replicas process messages later, when the input's memory is used again. Parts are copied into the whole message.
+        // Copy the body, because replicas process messages later, when the input buffer has been reused. A part needs no copy here, because it is copied into the reassembled message.
         body = type == StreamFrameType.Part ? body : body.ToArray();
         MessageStream? incomplete;
         lock (_lock)
@@ -427,7 +429,7 @@ internal sealed class PeerConnection : IDisposable
             Flush();
         }
 
-        // Otherwise a peer would seem silent while a slow network carries its large message.
+        // Report the partial message: otherwise the peer would seem silent while a slow network carries its large message.
         if (incomplete is not null && Environment.TickCount64 - incomplete.PartialMessageReportedAt >= PartialMessageInterval)
         {
             incomplete.PartialMessageReportedAt = Environment.TickCount64;
@@ -542,7 +544,7 @@ internal sealed class PeerSocket(PeerConnection peer, int process, PipeWriter ou
 {
     public PeerConnection Peer => peer;
 
-    /// <summary>The peer's process at the other end, numbered in the order in which they were met.</summary>
+    /// <summary>The number of the peer's process at the other end. The peer's processes are numbered in the order in which their sockets were added.</summary>
     public int Process => process;
 
     public PipeWriter Output => output;
@@ -592,6 +594,6 @@ internal interface IReplicaStreamHandler
 /// <summary>An output that can be sent together with others by one system call.</summary>
 public interface IBatchableOutput
 {
-    /// <summary>Adds the written bytes to the batch, which the first flush of an output in it sends. The same thread must flush this output immediately afterwards.</summary>
+    /// <summary>Adds the written bytes to this thread's batch. The first flush of any output in the batch sends the whole batch. The same thread must flush this output immediately afterwards.</summary>
     void AddToBatch();
 }

@@ -6,7 +6,7 @@ namespace GrainKeeper.Grains.Peers;
 /// <content>The handling of links that break repeatedly: remedies, and limits for their log lines.</content>
 internal sealed partial class PeerLink
 {
-    // Twice the range of start numbers. If this is not enough, the problem has another cause.
+    // Twice the range of incarnation numbers. If this is not enough, the problem has another cause.
     private const long MaxRaise = 1L << 43;
 
     /// <summary>After this many breaks without a delivered batch in between, a link pauses between attempts, and logs only once a minute.</summary>
@@ -20,8 +20,9 @@ internal sealed partial class PeerLink
     private long _loggedAt;
 
     /// <summary>
-    /// Handles a peer that takes this start for an older one, because it knows a start with a greater number: a clock was ahead then, or the disk with the last number is lost. No other start of this server is
-    /// alive, so this one takes a greater number. The peer does not report which number it knows, so each attempt doubles the increase. No message is lost, because the peer has not accepted any batch of this
+    /// Handles a peer that rejects this incarnation as outdated, because it knows an incarnation with a greater number: a clock was ahead at that time, or the disk with the last number is lost.
+    /// No other incarnation of this server is
+    /// alive, so the link continues with a greater number. The peer does not report which number it knows, so each attempt doubles the increase. No message is lost, because the peer has not accepted any batch of this
     /// link yet.
     /// </summary>
     /// <returns>The first batch of the link with the greater number; null when the problem has another cause.</returns>

@@ -15,7 +15,7 @@ namespace GrainKeeper.Grains.Peers;
 /// </summary>
 /// <remarks>
 /// A probing link (elections) discards messages while it is broken, probes the peer with empty batches, and notifies its owner when the peer answers. Other links (ZAB, on hosts without
-/// <see cref="PeerTransport"/>) try again with the next message, so that its sender is notified if it is lost.
+/// <see cref="PeerTransport"/>) try again with the next message, so that the owner is notified if that message is lost.
 /// </remarks>
 internal sealed partial class PeerLink : IAsyncDisposable
 {
@@ -228,7 +228,7 @@ internal sealed partial class PeerLink : IAsyncDisposable
             }
             else if (_failures > MaxLoggedFailures)
             {
-                // The peer answers probes but accepts no batch, so the problem is not a short one.
+                // The peer answers probes but accepts no batch, so the problem is not transient.
                 _failures = MaxLoggedFailures;
                 await PauseAsync(_options.ProbeInterval);
             }
@@ -476,7 +476,7 @@ internal sealed class OutgoingBatch
     /// <summary>Whether the buffer is small enough to be reused for later batches.</summary>
     public bool Reusable => _bytes.Capacity <= 4 * 1024 * 1024;
 
-    /// <summary>Adds a message after its length.</summary>
+    /// <summary>Adds a message with a length prefix.</summary>
     /// <returns>The number of bytes that were added.</returns>
     public int Add<T>(T message, Action<IBufferWriter<byte>, T> encode)
     {

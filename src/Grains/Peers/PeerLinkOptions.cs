@@ -14,13 +14,13 @@ public sealed record PeerLinkOptions
     /// <summary>How long a link that has something to send waits for a peer that is down before it breaks. 0 to 60,000; default 500.</summary>
     public int ConnectTimeout { get; init; } = 500;
 
-    /// <summary>First pause before a batch is sent again; doubles up to 16 times itself. 1 to 1,000; default 10.</summary>
+    /// <summary>The first pause before a batch is sent again. The pause doubles with each retry, up to 16 times this value. 1 to 1,000; default 10.</summary>
     public int RetryDelay { get; init; } = 10;
 
     /// <summary>How often a broken election link tries a peer that seems to be up. 10 to 60,000; default 250.</summary>
     public int ProbeInterval { get; init; } = 250;
 
-    /// <summary>Bytes in one batch, beyond which messages wait for the next; a single larger message goes alone. 1 KiB to 16 MiB; default 2 MiB.</summary>
+    /// <summary>The size at which a batch is full, so that further messages wait for the next batch. A single message may be larger. 1 KiB to 16 MiB; default 2 MiB.</summary>
     public int MaxBatchBytes { get; init; } = 2 * 1024 * 1024;
 
     /// <summary>Bytes that may wait for one peer; more breaks the link. At least <see cref="MaxBatchBytes"/>; default 256 MiB.</summary>

@@ -6,7 +6,7 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Peers;
 
 /// <summary>
-/// The links of one kind from this server to its peers in one tree: to the other servers of the ensemble, and to every other server that contacts this one (which is about to be added or was removed). The link
+/// The links of one kind from this server to its peers in one tree: to the other servers of the ensemble, and to every other server that contacts this one (a server that is about to be added, or was removed). The link
 /// to a server that was permanently removed stays open, but idle.
 /// </summary>
 /// <typeparam name="T">The type of the messages.</typeparam>

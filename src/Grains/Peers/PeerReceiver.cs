@@ -16,10 +16,10 @@ internal sealed class PeerReceiver<T>
 
     private const long LogInterval = 60_000;
 
-    /// <summary>The number of earlier starts of a peer that are remembered. Only the latest of them can still have a batch in transit.</summary>
+    /// <summary>The number of earlier incarnations of a peer that are remembered. Only the latest of them can still have a batch in transit.</summary>
     private const int MaxReplaced = 16;
 
-    /// <summary>For this many milliseconds after the last batch of a start, another start with a lower number counts as an earlier one.</summary>
+    /// <summary>For this many milliseconds after the last batch of an incarnation, an incarnation with a lower number counts as older.</summary>
     private const long StaleIncarnationWindow = 1_000;
 
     private readonly PeerLinkIdentity _self;
@@ -111,9 +111,9 @@ internal sealed class PeerReceiver<T>
     }
 
     /// <summary>
-    /// Compares a batch's link with the known link of its sender: positive for a newer link, 0 for the same, negative for an older one. A start with a greater number is newer. A start with a lower number that
-    /// is still unknown is newer, too, because the server's clock may have been set back and its disk lost. But while batches of the known start
-    /// are still arriving, the unknown start may be the older one, and its batch was delayed in transit.
+    /// Compares a batch's link with the known link of its sender: positive for a newer link, 0 for the same, negative for an older one. An incarnation with a greater number is newer. An unknown incarnation
+    /// with a lower number is newer, too, because the server's clock may have been set back and its disk lost. The exception: while batches of the known incarnation
+    /// are still arriving, the unknown incarnation counts as older, because its batch may have been delayed in transit.
     /// </summary>
     private int Compare(ServerId sender, PeerBatch batch, LinkProgress linkProgress)
     {
@@ -193,7 +193,7 @@ internal sealed class PeerReceiver<T>
             : Answer(PeerBatchOutcome.NotReady, "the receive queue is full");
     }
 
-    /// <summary>Verifies a proof. The HMAC is computed once for each start of a sender; later batches cost only a comparison. Claims without a valid proof are not remembered.</summary>
+    /// <summary>Verifies a proof. The HMAC is computed once for each incarnation of a sender; later batches cost only a comparison. Claims without a valid proof are not remembered.</summary>
     private bool IsProven(ServerId sender, long incarnation, long treeCreated, byte[] proof)
     {
         if (_proven.TryGetValue(sender, out var known) && (known.Incarnation, known.TreeCreated) == (incarnation, treeCreated))
@@ -267,7 +267,7 @@ internal sealed class PeerReceiver<T>
 /// <typeparam name="T">The messages.</typeparam>
 /// <param name="From">The sender.</param>
 /// <param name="NewLink">Whether the batch is the first one of a link that replaces another: earlier messages of the sender may be lost.</param>
-/// <param name="FirstContact">Whether the sender has started a link, the first one or another.</param>
+/// <param name="FirstContact">Whether the batch is the first one of a link, regardless of whether that link replaces another.</param>
 /// <param name="Messages">The messages, in order.</param>
 /// <param name="Bytes">Their size.</param>
 internal sealed record IncomingBatch<T>(ServerId From, bool NewLink, bool FirstContact, IReadOnlyList<T> Messages, int Bytes);

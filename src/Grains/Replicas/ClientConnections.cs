@@ -52,7 +52,7 @@ internal sealed class ClientConnections(GrainKeeperServerOptions options, Client
     /// <summary>Reports that a client has disconnected. From any thread.</summary>
     public void ConnectionGone(ReplicaConnection connection) => queue.Add(new ReplicaEvent.ClientDisconnected(connection));
 
-    /// <summary>Returns the budget of frames that have left the queue, whether they were handled or not.</summary>
+    /// <summary>Releases the queue budget and the memory reserved for frames that have left the queue, whether they were handled or not.</summary>
     public void Release(ReplicaInput.ClientFrames frames)
     {
         _budget.Return(1);
@@ -110,7 +110,7 @@ internal sealed class ClientConnections(GrainKeeperServerOptions options, Client
     /// <summary>Sends what was written since the last call.</summary>
     public void Flush()
     {
-        // Connections that were closed since then are already flushed, and clients that were removed no longer read.
+        // Skips connections that were closed after the write, which are already flushed, and removed clients, which no longer read.
         for (var first = 0; first < _written.Count; first += FlushBatchSize)
         {
             var end = Math.Min(first + FlushBatchSize, _written.Count);

@@ -51,7 +51,7 @@ internal sealed class EnsembleChangeNotifier : IDisposable
         _context.Liveness.PeerDown -= OnPeersChanged;
     }
 
-    // The root tree's reconfigurations apply to the whole ensemble. Its replica may have one in its log that only a peer knows to be committed.
+    // The root tree's reconfigurations apply to the whole ensemble. The log of its replica may contain a reconfiguration that only a peer knows to be committed.
     private void OnEnsembleChanged() => _queue.Add(new ReplicaInput.Zab(new ZabInput.ConfigurationCommitted(_context.Ensemble.Quorum.Version)));
 
     // The root tree deletes trees, and must know which of them are in use.

@@ -3,7 +3,7 @@ using GrainKeeper.Grains.Hosting;
 namespace GrainKeeper.Grains.Replicas;
 
 /// <summary>
-/// Numbers the starts of a replica, or of another owner of a directory. The numbers always increase: the file ensures this when the clock was set back, and the clock when the disk was lost. Peers use them to
+/// Numbers the starts of a replica, or of another owner of a directory. The numbers always increase: the file ensures this when the clock was set back, and the clock ensures it when the disk was lost. Peers use them to
 /// distinguish messages of different starts; channels, ballots and session ids are derived from them.
 /// </summary>
 internal static class IncarnationFile
@@ -17,7 +17,7 @@ internal static class IncarnationFile
     /// </summary>
     public const long Step = 60_000;
 
-    // This time is in 2074. A clock that shows a later one is wrong, and would use up the numbers: channels have 42 bits for them.
+    // This time is in 2074. A clock that shows a later time is wrong, and would use up the incarnation numbers: a channel number has 42 bits for the incarnation.
     private const long LastPlausible = 3L << 40;
 
     /// <summary>Returns the next number and stores it. Call it while the directory is locked.</summary>

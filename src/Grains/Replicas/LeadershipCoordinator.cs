@@ -15,7 +15,7 @@ namespace GrainKeeper.Grains.Replicas;
 /// </summary>
 /// <param name="context">The tree.</param>
 /// <param name="election">Elects the leader.</param>
-/// <param name="loader">Reports whether the replica's data is damaged. The damage is repaired when the replica has its vote back.</param>
+/// <param name="loader">Reports whether the replica's data is damaged. The damage counts as repaired when the replica may vote again.</param>
 /// <param name="queue">Receives the answers of other servers.</param>
 /// <param name="step">Passes an input to the replica, for example an elected leader.</param>
 /// <param name="logger">The logger.</param>
@@ -75,7 +75,7 @@ internal sealed class LeadershipCoordinator(
     {
         if (context.OutsideLeader is { IsActive: true } outside)
         {
-            // Until that has ended, the replica would refuse all clients under another leader.
+            // While the outside leader (ZooKeeper, during a migration) is active, the replica would refuse all clients if it followed another leader.
             outside.ReportLostHistory();
             return null;
         }

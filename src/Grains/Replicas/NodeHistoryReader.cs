@@ -16,8 +16,8 @@ internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
 
     /// <summary>Returns the history of a node to a user without a session, one part of the log at a time. From any thread.</summary>
     /// <param name="caller">The user's credentials.</param>
-    /// <param name="query">The query. Its end is ignored: the search always covers the log up to its current end.</param>
-    /// <returns>Null when the log cannot be read now. While too many others read, the report is empty and its position unchanged: ask again.</returns>
+    /// <param name="query">The query. Its <c>UpTo</c> is ignored: the search always extends to the last applied transaction.</param>
+    /// <returns>Null when the log cannot be read now. While too many other searches run, the report is empty and its position unchanged: ask again.</returns>
     public async Task<HistoryReport?> ReadAsync(Credentials caller, HistoryQuery query)
     {
         if (await replica.InspectAsync(core => core.Queries.BeginHistory(query.Path, caller)) is not { } begun || replica.Storage is not { } storage)
@@ -37,7 +37,7 @@ internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
         }
         catch (Exception error) when (error is IOException or ObjectDisposedException)
         {
-            // The replica's own work shows whether it can continue.
+            // A failed search does not stop the replica: its own disk operations show whether it can continue.
             logger.LogWarning("Tree {Tree}: the log could not be read for its history: {Reason}", replica.Tree, error.Message);
             return null;
         }
@@ -47,7 +47,7 @@ internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
         }
     }
 
-    /// <summary>Searches as much of a log as one answer may take.</summary>
+    /// <summary>Searches the log until the page is full, or the limit of reads for one answer is reached.</summary>
     public static async Task<HistoryPageBuilder> SearchLogAsync(ReplicaStorage storage, HistoryQuery query)
     {
         var page = new HistoryPageBuilder(query, storage.Oldest);

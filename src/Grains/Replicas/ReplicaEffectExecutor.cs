@@ -25,7 +25,7 @@ namespace GrainKeeper.Grains.Replicas;
 /// <param name="queue">Receives the results of concurrent operations.</param>
 /// <param name="clients">The client connections.</param>
 /// <param name="roles">Passes results to the hosts of atomic commit.</param>
-/// <param name="standby">Receives answers about the pair of ensembles.</param>
+/// <param name="standby">Receives answers about the pair of active and standby ensembles.</param>
 /// <param name="leadership">Is notified of the replica's role.</param>
 /// <param name="replicaMetrics">The replica's metrics.</param>
 /// <param name="treesListed">See <see cref="ReplicaHost"/>.</param>

@@ -22,7 +22,7 @@ internal abstract record ReplicaEvent
     /// <summary>A client has disconnected.</summary>
     public sealed record ClientDisconnected(ReplicaConnection Connection) : ReplicaEvent;
 
-    /// <summary>An input for the <see cref="LeadershipCoordinator"/>: reports a leader, or requests another one.</summary>
+    /// <summary>An input for the <see cref="LeadershipCoordinator"/>: reports a leader, or requests a transfer of the leadership.</summary>
     public sealed record LeadershipInput(QuorumPeerInput Input) : ReplicaEvent;
 
     /// <summary>An input for the core of one generation: the link to a peer is lost, or a disk operation has completed.</summary>
@@ -50,7 +50,7 @@ internal abstract record ReplicaEvent
     /// <summary>A server has joined, possibly with a new address or version, or has left.</summary>
     public sealed record PeersChanged : ReplicaEvent;
 
-    /// <summary>The root tree's replica on this server has reported another state of the pair of ensembles.</summary>
+    /// <summary>The root tree's replica on this server has reported a new state of the pair of active and standby ensembles.</summary>
     public sealed record RootStandbyChanged : ReplicaEvent;
 
     /// <summary>The server shuts down.</summary>

@@ -30,7 +30,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
     /// <param name="context">The tree.</param>
     /// <param name="election">Elects the leader.</param>
     /// <param name="treesListed">Receives the list of trees, which only the root tree's replica has.</param>
-    /// <param name="loading">A load that has already started, which the first start uses; null to load the replica at the start.</param>
+    /// <param name="loading">A load from disk that is already in progress, and that the replica uses when it starts; null to begin loading only then.</param>
     public ReplicaHost(TreeContext context, IReplicaElection election, Action<TreeListing> treesListed, ReplicaLoadTask? loading)
     {
         var logger = context.Loggers.CreateLogger<ReplicaHost>();
@@ -46,16 +46,16 @@ internal sealed class ReplicaHost : IAsyncDisposable
     /// <summary>Access to the tree's log for atomic commit.</summary>
     public TransactionLogClient TransactionLogClient => _loop.TransactionLogClient;
 
-    /// <summary>Commands and questions about the pair of ensembles.</summary>
+    /// <summary>Commands and queries about the pair of active and standby ensembles.</summary>
     public StandbyCalls Standby => _loop.Standby;
 
     /// <summary>The history of nodes.</summary>
     public NodeHistoryReader History { get; }
 
-    /// <summary>Counts since the process started.</summary>
+    /// <summary>The replica's counters since the process started.</summary>
     public ReplicaCounters Counters => _loop.Counters;
 
-    /// <summary>The number of this start; 0 while loading.</summary>
+    /// <summary>The incarnation number of this start of the replica; 0 while loading.</summary>
     public long Incarnation => _loop.Loaded?.Incarnation ?? 0;
 
     /// <summary>The replica's storage; null while loading.</summary>

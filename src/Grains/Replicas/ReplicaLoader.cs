@@ -9,16 +9,16 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Replicas;
 
 /// <summary>
-/// Loads a replica from its disk. If its data is damaged, the replica is unavailable, while the server's other trees continue to work. As soon as other servers serve the tree without it, its files are set aside
+/// Loads a replica from its disk. If its data is damaged, the replica is unavailable, while the server's other trees continue to work. As soon as other servers serve the tree without this replica, its files are set aside
 /// and it receives all data from their leader. Until then it has no vote and promises no epoch, because it no longer knows what it has acknowledged.
 /// </summary>
 /// <param name="context">The tree.</param>
-/// <param name="begun">A load that has already started, which the first call uses; null to start it with that call.</param>
+/// <param name="begun">A load that is already in progress, and that the first call of <see cref="LoadAsync"/> uses; null to begin loading in that call.</param>
 /// <param name="turnAway">Rejects everything that waits for the replica, which may be unavailable for days.</param>
 /// <param name="logger">The logger.</param>
 internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun, Action turnAway, ILogger logger) : IAsyncDisposable
 {
-    /// <summary>Milliseconds between two checks of a state that sends no notification.</summary>
+    /// <summary>The polling interval in milliseconds, for conditions that raise no event when they change.</summary>
     public const int RetryInterval = 500;
 
     private ReplicaLoadTask? _begun = begun;
@@ -78,7 +78,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     /// <summary>Called when the replica has its whole history again.</summary>
     public void OnRepaired() => _damage = null;
 
-    /// <summary>Releases a load that no start has used.</summary>
+    /// <summary>Releases the load that was passed to the constructor, if <see cref="LoadAsync"/> has not used it.</summary>
     public ValueTask DisposeAsync()
     {
         var begun = _begun;
@@ -126,7 +126,8 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
 /// <param name="Incarnation">The number of this start.</param>
 internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State, long Incarnation) : IAsyncDisposable
 {
-    // Milliseconds of the clock have 41 bits until 2039 and 42 until 2109; ZAB allows 55 for the first channel.
+    // The first channel number is the incarnation, shifted left by this many bits. An incarnation is a Unix time in ms, which needs 41 bits until 2039 and 42 until 2109;
+    // ZAB allows 55 bits for the first channel number.
     private const int ChannelBits = 13;
 
     /// <summary>Writes pending data to disk on the calling thread.</summary>
@@ -186,7 +187,7 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     }
 }
 
-/// <summary>A replica that is being loaded from disk. The user of the result must dispose of its storage; without a user, dispose of this object.</summary>
+/// <summary>A replica that is being loaded from disk. The caller that takes the result must dispose of its storage. If the result is never taken, dispose of this object instead.</summary>
 internal sealed class ReplicaLoadTask : IAsyncDisposable
 {
     /// <summary>Starts to load.</summary>

@@ -11,7 +11,7 @@ using GrainKeeper.Storage;
 
 namespace GrainKeeper.Grains.Replicas;
 
-/// <summary>Collects the metrics of one replica. Used by the event loop only, except for the values that observers read.</summary>
+/// <summary>Collects the metrics of one replica. Used by the event loop only, except for <see cref="Outstanding"/> and <see cref="Latest"/>, which any thread may read.</summary>
 internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, DataCapacity.Tree capacity)
 {
     private const int MaxSamples = 1024;
@@ -23,7 +23,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
     // In ms.
     private const int UsualDuration = 1_000;
 
-    // In ms. The records of committed scopes remain for 15 s. Under load there are thousands, which need not be decoded.
+    // In ms. The record of a committed TransactionScope remains for 15 s. Under load there are thousands, which need not be decoded.
     private const int ScopeDuration = 20_000;
 
     private static readonly byte[] EnlistedParent = Encoding.UTF8.GetBytes(EnlistedTransactionRecord.Parent);
@@ -92,7 +92,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
         }
     }
 
-    /// <summary>Discards the last sample, which is outdated, and takes the next one as soon as possible: a replica without a leader may take no step for a long time.</summary>
+    /// <summary>Marks the last sample as outdated, so that the next call of <see cref="Sample"/> replaces it: a replica without a leader may take no step for a long time.</summary>
     public void Invalidate() => _nextSample = 0;
 
     /// <summary>Samples the replica, at most once a second.</summary>
@@ -133,7 +133,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
         Interlocked.Exchange(ref _outstanding, status.Outstanding + status.Proposals);
         if (!_began)
         {
-            // Transactions that were logged before this start may be committed only now, but were already counted then.
+            // Transactions that were logged before this start may be committed only now, but were already counted before the restart.
             _committed = status.LastLogged;
             _began = true;
         }
@@ -162,7 +162,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
             EnlistedParent, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - age, limit, data => EnlistedTransactionRecord.Decode(data)?.Unfinished.Any() != false);
     }
 
-    // The counts of the storage restart with each load, but those of the process must not.
+    // The storage's counters restart with each load, but the metrics of the process must not.
     private void CountFlushes(ReadOnlySpan<long> latencies, TimeSpan total)
     {
         var increments = latencies.ToArray();

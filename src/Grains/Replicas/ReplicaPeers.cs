@@ -27,7 +27,7 @@ internal sealed class ReplicaPeers : IAsyncDisposable
     /// <param name="tree">The tree.</param>
     /// <param name="created">The zxid of the tree's creation.</param>
     /// <param name="handler">Receives the peers' messages.</param>
-    /// <param name="grainCalls">Sends instead of <paramref name="transport"/> where that is null.</param>
+    /// <param name="grainCalls">Sends the messages if <paramref name="transport"/> is null.</param>
     public ReplicaPeers(PeerTransport? transport, string tree, Zxid created, IReplicaStreamHandler handler, GrainCallTransport? grainCalls = null)
     {
         _transport = transport;
@@ -48,7 +48,7 @@ internal sealed class ReplicaPeers : IAsyncDisposable
     public void Open(PeerConnection peer) =>
         _streams = new Dictionary<ServerId, (PeerConnection, MessageStream)>(_streams) { [peer.Id] = (peer, peer.Open(_tree, _created, _handler)) };
 
-    /// <summary>Adds a message to a peer; <see cref="Flush"/> sends it.</summary>
+    /// <summary>Buffers a message for a peer; <see cref="Flush"/> sends it.</summary>
     public void Send(ServerId to, ZabEnvelope message)
     {
         if (message.Message is ZabMessage.SyncSnapshot)
@@ -90,8 +90,8 @@ internal sealed class ReplicaPeers : IAsyncDisposable
     }
 
     /// <summary>
-    /// Defers sending the messages that were added until this thread calls <see cref="FlushDeferred"/>. A thread that a message wakes may take this thread's processor, and by then no other thread must be
-    /// waiting for the replica.
+    /// Defers sending the messages that were added until this thread calls <see cref="FlushDeferred"/>. Sending may wake a thread that preempts this one, so this thread must release the replica first:
+    /// otherwise other threads would have to wait for the replica.
     /// </summary>
     public void DeferFlush()
     {

@@ -14,13 +14,13 @@ internal static class ReplicaStateCopier
     private const int BytesOfSlice = 256 * 1024;
     private const int BytesOfLog = 4 * 1024 * 1024;
 
-    /// <summary>The maximum wait for the disk, in milliseconds. A server that serves clients has on its disk what a quorum has, or will have it soon.</summary>
+    /// <summary>The maximum wait for the disk, in milliseconds. If a server serves clients, the transactions that a quorum has are on its disk too, or will be soon.</summary>
     private const int DiskTimeout = 10_000;
 
-    /// <summary>Copies the state as of one transaction: in slices between requests, which are then brought up to that transaction from the log. From any thread.</summary>
+    /// <summary>Copies the state as of one transaction. Reads it in slices between client requests, and then replays the log on the copy up to that transaction. From any thread.</summary>
     /// <param name="replica">The replica.</param>
     /// <param name="cancellationToken">Cancels the copy.</param>
-    /// <param name="needsClients">Whether the replica must serve clients. Otherwise a leader is enough.</param>
+    /// <param name="needsClients">Whether the replica must serve clients. If false, it is enough that the replica has an established leader.</param>
     /// <returns>Null when clients are not served, or the data is replaced during the copy.</returns>
     public static async Task<ReplicaState?> CopyAsync(ReplicaHost replica, CancellationToken cancellationToken, bool needsClients = true)
     {

@@ -6,13 +6,13 @@ namespace GrainKeeper.Grains.Replicas;
 
 /// <summary>Writes the chunks of the replica's own snapshot, one at a time, concurrently with the event loop.</summary>
 /// <param name="storage">The replica's storage.</param>
-/// <param name="done">Called when a chunk is written, the last one durably, and another one may follow. Receives whether the snapshot is abandoned.</param>
+/// <param name="done">Called when a chunk is written and the next chunk may follow; for the last chunk, only when the snapshot is durable or abandoned. The argument is true if the snapshot is abandoned.</param>
 /// <param name="failed">Receives a failure.</param>
-/// <param name="isDiskShort">Whether the disk is nearly full. Then the snapshot does not pause, because the log would take its space.</param>
+/// <param name="isDiskShort">Whether the disk is nearly full. Then the writer does not pause between chunks, because the growing log would take the space that the snapshot needs.</param>
 /// <param name="time">Measures the chunks and the pauses between them.</param>
 internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action<bool> done, Action<Exception> failed, Func<bool> isDiskShort, TimeProvider time)
 {
-    /// <summary>A pause is this many times as long as copying and writing its chunk, so a snapshot works for 3 % of the time.</summary>
+    /// <summary>The pause after a chunk is this many times as long as it took to copy and write the chunk, so the writer is busy for 3 % of the time.</summary>
     private const int PauseFactor = 32;
 
     /// <summary>Limits the pause after a chunk that was delayed by something else.</summary>
@@ -39,7 +39,7 @@ internal sealed class SnapshotChunkWriter(ReplicaStorage storage, Action<bool> d
     {
         try
         {
-            // Storage may abandon a snapshot, because the log was truncated or a leader's state has arrived. It is still read to its end, because the core would otherwise wait forever.
+            // Storage may abandon a snapshot, because the log was truncated or a leader's state has arrived. The remaining chunks are still taken from the core, because the core would otherwise wait forever.
             _abandoned = _abandoned || !await writer.AppendAsync(chunk.Data);
             if (!chunk.Last)
             {

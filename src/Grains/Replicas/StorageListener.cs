@@ -27,7 +27,7 @@ internal sealed class StorageListener : IStorageListener
             failure = _failure;
         }
 
-        // A full fence separates this write from the read of the token. Persisted has one between the same accesses in the opposite order, so at least one of the two threads sees the other's write.
+        // A full fence separates this write from the read of the token. Persisted writes the token and reads _wake, also with a full fence in between, so at least one of the two threads sees the other's write.
         Interlocked.Exchange(ref _wake, wake);
         wake();
         if (failure is not null)

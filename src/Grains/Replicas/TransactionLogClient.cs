@@ -9,7 +9,8 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Replicas;
 
 /// <summary>
-/// A tree as the log of transaction roles, and as a participant that locks its paths. Passes requests to the tree's replica on this server, which carries out only those of its current leadership: the
+/// Lets atomic commit use a tree as the log of transaction roles, and as a participant that locks paths.
+/// Passes requests to the tree's replica on this server, which carries out only requests that belong to its current leadership: the
 /// incarnation of a host is the epoch of a leader. Requests may come from any thread; those of one caller are carried out in order. Each request is answered, at the latest when the leadership ends.
 /// </summary>
 /// <param name="tree">The tree's name.</param>
@@ -223,6 +224,6 @@ internal sealed record TransactionLogResponse(TransactionLogResult Answer, strin
     /// <summary>The vote of a successful preparation.</summary>
     public TransactionVote? Vote { get; init; }
 
-    /// <summary>The redo data for the prepared record, with the vote Yes.</summary>
+    /// <summary>The redo data for the prepared record, if the vote is Yes.</summary>
     public ReadOnlyMemory<byte> Redo { get; init; }
 }

@@ -5,12 +5,12 @@ using Microsoft.Win32.SafeHandles;
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// Switches a busy thread to batch scheduling: when another thread wakes it, it then waits until that thread has finished or sleeps. By
+/// Switches a busy thread to batch scheduling: after it is woken, it waits until the waking thread has finished or sleeps. By
 /// default, the kernel immediately preempts the waking thread. A client on the same machine that is about to send more requests would then
 /// send them only after the first response, which costs a wake-up and two context switches per request.
 /// </summary>
 /// <remarks>
-/// Next to a process that never sleeps, such a thread would wait for that process's whole time slice, which is milliseconds for each
+/// On a processor that it shares with a process that never sleeps, such a thread would wait for that process's whole time slice, which is milliseconds for each
 /// request. The policy therefore measures the waiting time, and suspends batch scheduling for a while when it is long. Threads inherit the
 /// scheduling policy of the thread that starts them.
 /// </remarks>
@@ -22,7 +22,7 @@ internal sealed class BatchSchedulingPolicy(IThreadScheduling thread)
 
     /// <summary>
     /// The time in ms for which batch scheduling is suspended after long waits. It doubles each time that long waits recur soon, up to
-    /// <see cref="LongestBreak"/>. The first suspension is short, because a compiler or a garbage collection soon ends.
+    /// <see cref="LongestBreak"/>. The first suspension is short, because causes such as a compiler run or a garbage collection end soon.
     /// </summary>
     public const int ShortestBreak = 100;
 
@@ -32,7 +32,7 @@ internal sealed class BatchSchedulingPolicy(IThreadScheduling thread)
     /// <summary>The time in ms after which batch scheduling counts as successful.</summary>
     private const int SuccessTime = 4 * Interval;
 
-    /// <summary>A thread is busy if it runs for at least this fraction of the time. With less load it should respond immediately.</summary>
+    /// <summary>A thread is busy if it runs for more than 1/<see cref="BusyPart"/> of the time. With less load it should respond immediately.</summary>
     private const int BusyPart = 20;
 
     private static readonly long LongWait = (long)TimeSpan.FromMilliseconds(1).TotalNanoseconds;

@@ -12,7 +12,10 @@ internal sealed class BusyPollingPolicy
     /// <summary>The number of short waits in a row after which polling begins.</summary>
     public const int MinShortWaits = 8;
 
-    /// <summary>The number of short waits after a long one. A polling thread yields its processor, and a busy process may then keep it for milliseconds. This must remain rare.</summary>
+    /// <summary>
+    /// After a long wait, the number of short waits in a row that are needed before polling begins again. A polling thread yields its processor, and a busy process may then keep it for milliseconds.
+    /// This must remain rare.
+    /// </summary>
     public const int ShortWaitsAfterLongWait = 1_000;
 
     /// <summary>The maximum duration of a short wait, and of polling: 30 µs.</summary>

@@ -13,8 +13,8 @@ namespace GrainKeeper.Silo.Transport;
 /// the data between threads, which for small messages costs more than everything else.
 /// </summary>
 /// <remarks>
-/// The end of a peer is detected only by reading or writing. The connection can be aborted at any time and repeatedly, even after it has
-/// been disposed. The framework's own context would then cancel a disposed source on the thread pool, and the exception would terminate the
+/// A disconnected peer is detected only by reading or writing. The connection can be aborted at any time and repeatedly, even after it has
+/// been disposed. In that case the framework's own connection context would cancel a disposed token source on the thread pool, and the exception would terminate the
 /// process.
 /// </remarks>
 internal sealed class DirectConnection : ConnectionContext
@@ -110,7 +110,7 @@ internal sealed class DirectConnection : ConnectionContext
             return;
         }
 
-        // This is done first, so that pending reads and writes report the correct reason. It runs on another thread, because the callbacks
+        // Cancel the token first, so that pending reads and writes report the correct reason. Its callbacks run on another thread, because they
         // may take long.
         _ = _closed.CancelAsync();
         _input.Close();

@@ -72,7 +72,7 @@ internal sealed class DirectListenerFactory(
 
     /// <summary>
     /// Limits the data that the kernel buffers beyond the data in flight. By default it holds up to 4 MB for each client that does not
-    /// read. This memory counts for a container, but the server cannot account for it.
+    /// read. This memory counts against a container's limit, but the server cannot track it.
     /// </summary>
     /// <exception cref="SocketException">The connection has already ended.</exception>
     internal static void LimitUnsentBytes(Socket socket)
@@ -84,7 +84,7 @@ internal sealed class DirectListenerFactory(
     }
 
     /// <summary>
-    /// Closes a connection to another server that has acknowledged nothing for <see cref="AcknowledgementTimeout"/>. On systems without this
+    /// Makes the kernel close a connection to another server if that server has acknowledged nothing for <see cref="AcknowledgementTimeout"/>. On systems without this
     /// option, the kernel's default remains.
     /// </summary>
     /// <exception cref="SocketException">The connection has already ended.</exception>

@@ -37,8 +37,8 @@ internal sealed partial class ListeningSocket : IDisposable
         Socket = new Socket(endPoint.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
         try
         {
-            // ReuseAddress is not set, because it allows two processes to listen at the same port here. Right after its last owner has
-            // terminated, a port is free anyway.
+            // ReuseAddress is not set, because on Unix it allows two processes to listen at the same port. Even without it, a port is
+            // free as soon as its last owner has terminated.
             if (endPoint is IPEndPoint ip && ip.Address.Equals(IPAddress.IPv6Any))
             {
                 Socket.DualMode = true;

@@ -14,7 +14,7 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
     /// <summary>The maximum number of connections to accept before existing connections are served again.</summary>
     private const int AcceptBatchSize = 16;
 
-    /// <summary>With more waiting work items in the thread pool, the server is behind with the connections that it already has.</summary>
+    /// <summary>If more work items than this wait in the thread pool, the server is behind with the connections that it already has.</summary>
     private const int MaxPendingWork = 256;
 
     /// <summary>The pause after <see cref="AcceptBatchSize"/> connections while the server is behind.</summary>
@@ -108,7 +108,7 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
         }
         catch (SocketException)
         {
-            // The client disconnected before the connection was accepted. The poller reports any others again.
+            // The client disconnected before the connection was accepted. If more connections are pending, the poller calls this method again.
         }
     }
 

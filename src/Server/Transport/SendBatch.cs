@@ -73,7 +73,7 @@ internal sealed class SendBatch
         return _first + _count++;
     }
 
-    /// <summary>Sends the batch at the first call.</summary>
+    /// <summary>Sends the batch unless it has already been sent, and returns the result for one socket.</summary>
     /// <param name="place">The index that <see cref="TryAdd"/> returned.</param>
     /// <returns>The number of bytes that the socket has accepted. Errors of the socket are reported by the next attempt to send.</returns>
     public int EnsureSent(int place)

@@ -97,7 +97,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         }
     }
 
-    /// <summary>Whether available data will be reported.</summary>
+    /// <summary>Whether the poller or the framework is watching the socket, and will report available data.</summary>
     public bool IsWatched
     {
         get
@@ -438,7 +438,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         }
         catch (ObjectDisposedException)
         {
-            // Disposed by its owner, which is notified of the end before this input.
+            // The socket's owner has disposed it: the owner learns that the connection has ended before this input does.
             return (0, SocketError.OperationAborted);
         }
     }

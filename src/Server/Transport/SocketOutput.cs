@@ -37,7 +37,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
     private bool _completed;
     private volatile bool _broken;
 
-    /// <summary>The number of bytes that the socket has accepted in flushes that it could not accept all at once.</summary>
+    /// <summary>The number of bytes sent so far. Flushes that the socket accepts all at once are not counted.</summary>
     public long Sent => Interlocked.Read(ref _sent);
 
     public override bool CanGetUnflushedBytes => true;
@@ -375,7 +375,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
 }
 
 /// <summary>
-/// Waits until a full socket accepts data again. After such a wait, the framework would permanently keep the socket in its own poller,
+/// Waits until a full socket accepts data again. If the framework did the waiting, it would permanently keep the socket in its own poller,
 /// which would then wake up for all data that arrives on it.
 /// </summary>
 /// <param name="socket">A connected, non-blocking socket.</param>

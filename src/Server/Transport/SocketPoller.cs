@@ -15,7 +15,7 @@ internal sealed class SocketPoller
     private const int MaxEvents = 256;
     private const int ReceiveBatchSize = AioContext.MaxBatchSize;
 
-    // Reads are answered in place by few threads, because more threads hinder each other.
+    // These threads answer read requests inline. Their number is small, because more threads would hinder each other.
     private static readonly Lazy<SocketPoller[]> All = new(() => [.. Enumerable.Range(0, Math.Clamp(Environment.ProcessorCount / 4, 1, 4)).Select(static _ => new SocketPoller("GK Sockets"))]);
 
     private static readonly Lazy<SocketPoller> PeerPoller = new(static () => new SocketPoller("GK Peers", isForPeers: true));
@@ -74,7 +74,7 @@ internal sealed class SocketPoller
     /// <exception cref="IOException">The kernel's limit of watched descriptors is reached.</exception>
     public void Watch(nint descriptor, long key) => _epoll.Watch(descriptor, key, _forWriting);
 
-    /// <summary>Stops watching a descriptor. A call that is in progress may still occur.</summary>
+    /// <summary>Stops watching a descriptor. The handler may still be called for an event that was already reported.</summary>
     public void Unwatch(nint descriptor) => _epoll.Unwatch(descriptor);
 
     /// <summary>Removes a handler.</summary>
@@ -85,7 +85,7 @@ internal sealed class SocketPoller
     {
         var keys = new long[MaxEvents];
 
-        // The threads for peers are excluded, because writes wait for their messages.
+        // The Peers and Senders threads use neither batch scheduling nor busy polling, because clients' writes wait for the messages of peers.
         var batchSchedulingPolicy = _isForPeers || _forWriting ? null : _batchSchedulingPolicy ??= new BatchSchedulingPolicy(new LinuxThreadScheduling());
         var busyPollingPolicy = batchSchedulingPolicy is null ? null : new BusyPollingPolicy();
         while (true)
@@ -116,7 +116,7 @@ internal sealed class SocketPoller
         }
     }
 
-    /// <summary>Waits until a socket is ready, without sleeping before a <see cref="Stopwatch"/> timestamp; 0 for none.</summary>
+    /// <summary>Waits until a socket is ready. Polls until the <see cref="Stopwatch"/> timestamp <paramref name="pollUntil"/>, and sleeps only afterwards; 0 disables polling.</summary>
     private int Wait(Span<long> keys, long pollUntil)
     {
         while (pollUntil != 0 && Stopwatch.GetTimestamp() < pollUntil)

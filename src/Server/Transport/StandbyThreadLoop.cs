@@ -12,7 +12,7 @@ internal sealed class StandbyThreadLoop(string name, Action job)
     /// <summary>The interval in ms at which the standby thread checks. An operation that spans a whole interval takes too long.</summary>
     private const int CheckInterval = 5;
 
-    /// <summary>After this number of checks without any operation, the standby thread sleeps until the next one.</summary>
+    /// <summary>After this number of checks without any operation, the standby thread sleeps until the next operation starts.</summary>
     private const int MaxIdleChecks = 20;
 
     private readonly object _gate = new();
