@@ -17,8 +17,7 @@ namespace GrainKeeper.Grains.Peers;
 /// <remarks>
 /// Any thread can send. The first thread to send becomes the socket's sender, and also sends what other threads add until nothing is left. The thread that reads a socket hands the messages to the replicas.
 /// One lock guards the streams and the state of all sockets. Threads add messages under this lock, and the sender holds it while it finds the queue empty and stops, so no message is left behind.
-/// Replicas are never called under the lock, because
-/// they send from within these calls while other threads that run a replica wait for the lock. Sockets are also flushed and aborted outside the lock.
+/// Replicas are never called under the lock, because they send from within these calls while other threads that run a replica wait for the lock. Sockets are also flushed and aborted outside the lock.
 /// </remarks>
 internal sealed class PeerConnection : IDisposable
 {

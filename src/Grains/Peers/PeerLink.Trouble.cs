@@ -21,9 +21,8 @@ internal sealed partial class PeerLink
 
     /// <summary>
     /// Handles a peer that rejects this incarnation as outdated, because it knows an incarnation with a greater number: a clock was ahead at that time, or the disk with the last number is lost.
-    /// No other incarnation of this server is
-    /// alive, so the link continues with a greater number. The peer does not report which number it knows, so each attempt doubles the increase. No message is lost, because the peer has not accepted any batch of this
-    /// link yet.
+    /// No other incarnation of this server is alive, so the link continues with a greater number. The peer does not report which number it knows, so each attempt doubles the increase.
+    /// No message is lost, because the peer has not accepted any batch of this link yet.
     /// </summary>
     /// <returns>The first batch of the link with the greater number; null when the problem has another cause.</returns>
     private PeerBatch? Raise(PeerBatch first)
