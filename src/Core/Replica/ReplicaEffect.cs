@@ -44,8 +44,8 @@ public abstract record ReplicaEffect : Effect
     public sealed record TreesListed(IReadOnlyList<ListedTree> Trees) : ReplicaEffect;
 
     /// <summary>
-    /// Another reconfiguration is known to be committed. The host must use it for the election, the connections and the addresses, and store it for the next start. Only the root tree's replica reports it, in its first step if
-    /// the disk had a newer one than the host.
+    /// Another reconfiguration is known to be committed. The host must use it for the election, the connections and the addresses, and store it for the next start. Only
+    /// the root tree's replica reports it. The replica also does so in its first step if the disk had a newer configuration than the host.
     /// </summary>
     /// <param name="Membership">The membership in force.</param>
     public sealed record Reconfigured(Membership Membership) : ReplicaEffect;
@@ -99,13 +99,18 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Answer">The answer.</param>
     public sealed record AnswerRemote(long Ticket, ReadOnlyMemory<byte> Answer) : ReplicaEffect;
 
-    /// <summary>Write transactions of this server's log to a file that people can read, because the other ensemble replaced this one and lacks them. Answer <see cref="ReplicaInput.AloneSaved"/> when the file is durable.</summary>
+    /// <summary>
+    /// Write transactions of this server's log to a human-readable file, because the other ensemble has replaced this ensemble and
+    /// lacks these transactions. Answer <see cref="ReplicaInput.AloneSaved"/> when the file is durable.
+    /// </summary>
     /// <param name="Ticket">Identifies the answer.</param>
     /// <param name="After">The transactions after this one …</param>
     /// <param name="UpTo">… up to this one.</param>
     public sealed record SaveAlone(long Ticket, Zxid After, Zxid UpTo) : ReplicaEffect;
 
-    /// <summary>Keep the log after a transaction although snapshots include it, because the other ensemble will read it. Replaces the last such effect; a new core begins without one.</summary>
+    /// <summary>
+    /// Keep the part of the log after a transaction even if snapshots cover that part, because the other ensemble will read it. Replaces the previous such effect; a new core begins with no such request.
+    /// </summary>
     /// <param name="After">The transaction; null to keep nothing.</param>
     public sealed record KeepLog(Zxid? After) : ReplicaEffect;
 

@@ -61,8 +61,8 @@ public abstract record ReplicaInput
     public sealed record TransactionLogCall(TransactionLogRequest Request) : ReplicaInput;
 
     /// <summary>
-    /// For the root tree: the trees with unfinished atomic commit transactions that this server knows of. While it leads, it refuses to delete them (NotEmpty), unless their node has data. The list is empty before the first such
-    /// input.
+    /// For the root tree: the trees with unfinished atomic commit transactions that this server knows of. While this server leads, it refuses to delete such a
+    /// tree (NotEmpty), unless the tree's node has data, which forces the deletion. The list is empty before the first such input.
     /// </summary>
     /// <param name="Names">The trees' names.</param>
     public sealed record TreesInUse(IReadOnlyCollection<string> Names) : ReplicaInput
@@ -91,8 +91,8 @@ public abstract record ReplicaInput
     public sealed record DataCapacityChanged(AvailableCapacity Capacity) : ReplicaInput;
 
     /// <summary>
-    /// The memory that one reply to ClickHouse, or the watch events of one transaction, may take. A reply may always have <see cref="ReplicaOptions.MinReplyBytes"/>, and never more than <see
-    /// cref="ReplicaOptions.MaxReplyBytes"/>, the limit before the first such input.
+    /// The memory that one reply to ClickHouse, or the watch events of one transaction, may take. The limit for a reply is always at least
+    /// <see cref="ReplicaOptions.MinReplyBytes"/> and at most <see cref="ReplicaOptions.MaxReplyBytes"/>. Before the first such input it is the maximum.
     /// </summary>
     /// <param name="Bytes">Bytes.</param>
     public sealed record ReplyMemoryChanged(long Bytes) : ReplicaInput;

@@ -38,8 +38,8 @@ public sealed record ReplicaOptions
     public int MaxReplyBytes { get; init; } = 128 * 1024 * 1024;
 
     /// <summary>
-    /// The largest transaction in bytes. Default 32 MiB. It must be at least <see cref="MaxFrame"/> plus 64 KiB, and not more than the storage accepts. A multi fails if its transaction would exceed it. If a
-    /// session's ephemeral nodes do not fit into a quarter of it, the end of the session is split into several transactions.
+    /// The largest transaction in bytes. Default 32 MiB. It must be at least <see cref="MaxFrame"/> plus 64 KiB, and not more than the storage accepts. A multi fails if its transaction
+    /// would exceed it. If a session's ephemeral nodes do not fit into a quarter of this size, the end of the session is split into several transactions.
     /// </summary>
     public int MaxTxnBytes { get; init; } = 32 * 1024 * 1024;
 
@@ -59,7 +59,7 @@ public sealed record ReplicaOptions
     public long MaxOutstandingBytes { get; init; } = 64L * 1024 * 1024;
 
     /// <summary>
-    /// The number of bytes sent to one connection after which none of its requests is processed until the client has received them (<see cref="ReplicaEffect.NotifyWhenDrained"/>). A few bytes of requests may ask
+    /// After this many bytes are sent to one connection, its requests are not processed until the client has received these bytes (<see cref="ReplicaEffect.NotifyWhenDrained"/>). A few bytes of requests may ask
     /// for gigabytes of replies. Default 256 KiB.
     /// </summary>
     public int MaxUntakenBytes { get; init; } = 256 * 1024;
@@ -116,7 +116,7 @@ public sealed record ReplicaOptions
     /// <summary>Whether changes are reported to the host for an audit log (ZooKeeper's audit.enable). Default false.</summary>
     public bool Audit { get; init; }
 
-    /// <summary>The server list in ZooKeeper's notation, without a version. A leader writes it to <c>/zookeeper/config</c> if the node has another one. If it is empty, the node does not change.</summary>
+    /// <summary>The server list in ZooKeeper's notation, without a version. A leader writes it to <c>/zookeeper/config</c> if the node has a different list. If this option is empty, the node does not change.</summary>
     public ReadOnlyMemory<byte> Membership { get; init; }
 
     /// <summary>Whether clients may change the server list (ZooKeeper's reconfigEnabled). Default false.</summary>
@@ -126,14 +126,17 @@ public sealed record ReplicaOptions
     public bool ReadOnlyMode { get; init; }
 
     /// <summary>
-    /// Whether the replica follows a leader outside of this ensemble until <see cref="ReplicaInput.StandbyEnded"/>. Then it refuses sessions at once, so that clients try their next address, but serves new read-only ones. Default false.
+    /// Whether the replica follows a leader outside of this ensemble until <see cref="ReplicaInput.StandbyEnded"/>. Such a replica serves only new
+    /// read-only sessions. It refuses other sessions at once, so that clients try their next address. Default false.
     /// </summary>
     public bool Standby { get; init; }
 
     /// <summary>The maximum number of atomic commit roles with records in the tree. Further ones are refused. Default 1,000,000.</summary>
     public int MaxCommits { get; init; } = 1_000_000;
 
-    /// <summary>The maximum size of these records in bytes, in memory and in snapshots. Roles that already have records may use as much again, so that transactions that have begun can end. Default 1 GiB.</summary>
+    /// <summary>
+    /// The maximum size of these records in bytes, in memory and in snapshots. For roles that already have records the limit is twice as high, so that transactions that have begun can end. Default 1 GiB.
+    /// </summary>
     public long MaxCommitBytes { get; init; } = 1024L * 1024 * 1024;
 
     /// <summary>

@@ -10,7 +10,7 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
-/// Receives the changes of a transaction while it is applied: sends watch events, and writes the body of the reply if a client of this server waits for it or the reply is cached.
+/// Receives the changes of a transaction while it is applied: sends watch events, and writes the body of the reply if a client of this server waits for the reply or the reply is cached.
 /// </summary>
 internal sealed class AppliedChangeHandler(WatchManager watches, bool listsTrees, SoftQuotaMonitor quotas, AuditTrail? audit = null) : ITreeChangeListener
 {
@@ -35,7 +35,7 @@ internal sealed class AppliedChangeHandler(WatchManager watches, bool listsTrees
     /// <summary>Begins a transaction.</summary>
     /// <param name="request">The type of the client's request, or <see cref="OpCode.Notification"/> when no client of this server waits for the reply and it is not cached.</param>
     /// <param name="transaction">The transaction's type. A multi that could not be parsed is a single error, not a list.</param>
-    /// <param name="closing">The session that it closes, when this server leads; else 0.</param>
+    /// <param name="closing">The session that the transaction closes, when this server leads; else 0.</param>
     /// <param name="leaderNow">Monotonic ms, when this server leads; else null.</param>
     public void Begin(OpCode request, OpCode transaction, long closing, long? leaderNow)
     {

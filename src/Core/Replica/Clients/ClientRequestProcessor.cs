@@ -76,7 +76,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     /// <summary>Why new clients are refused; null while they are accepted.</summary>
     public string? Refusal { get; set; }
 
-    /// <summary>Serves clients through a leader, first those that have waited for one.</summary>
+    /// <summary>Begins to serve clients through a leader. First opens the sessions of the clients that have waited for a leader.</summary>
     public void Serve(LeaderLink leader, Now now)
     {
         // Read-only sessions end: their clients reconnect and get a session that can write.
@@ -88,7 +88,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>The leader is lost. Closes the connections that have a session; clients that asked for one wait for the next leader.</summary>
+    /// <summary>The leader is lost. Closes the connections that have a session; clients that are still opening a session wait for the next leader.</summary>
     public void Stop(string reason, Now now)
     {
         Leader = null;
@@ -239,7 +239,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         return client.Phase == ClientPhase.Closed ? null : client;
     }
 
-    /// <summary>Closes the clients that did not get all events of the transaction that was just applied. If one of them requested that transaction, it is still written to the audit log.</summary>
+    /// <summary>Closes the clients that did not get all events of the transaction that was just applied. If one of them requested that transaction, its request is still written to the audit log.</summary>
     public void CloseFlooded(ConnectedClient? waiting, AppliedChangeHandler changes)
     {
         if (_audit is not null && waiting is not null && _connections.IsFlooded(waiting) && waiting.Pipeline[0] is { Type: not OpCode.CloseSession } pending)
@@ -250,7 +250,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         _connections.CloseFlooded();
     }
 
-    /// <summary>After a transaction is applied: answers the request that it carried out, and everything that waited for it.</summary>
+    /// <summary>After a transaction is applied: answers the request that caused the transaction, and all requests that waited for the transaction.</summary>
     /// <param name="zxid">The transaction.</param>
     /// <param name="waiting">The client found by <see cref="FindWaitingClient"/>.</param>
     /// <param name="header">The transaction's header.</param>
@@ -323,7 +323,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Processes the frames that had to wait, until one must wait again.</summary>
+    /// <summary>Processes the frames that had to wait, until the client must wait again.</summary>
     private void ProcessEarlyFrames(ConnectedClient client)
     {
         while (client.EarlyFrames.Count > 0 && !MustWait(client))
@@ -367,7 +367,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Handles a request other than a read that can be answered at once.</summary>
+    /// <summary>Handles a request. Reads that can be answered at once, and linearizable reads, do not come here.</summary>
     private void Dispatch(ConnectedClient client, int xid, OpCode type, ReadOnlyMemory<byte> body)
     {
         if (ReadProcessor.IsRead(type))
@@ -563,7 +563,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Sends a client's pending replies in order, until one must wait, or until the client must first receive the earlier ones.</summary>
+    /// <summary>Sends a client's pending replies in order, until a reply must wait or the client's output is full.</summary>
     private void SendReady(ConnectedClient client)
     {
         var answered = 0;
@@ -642,7 +642,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Repeats the reply to a write that the client has sent again. The leader made the request wait until the first one was applied here.</summary>
+    /// <summary>Repeats the reply to a write that the client has sent again. The leader's outcome has delayed this reply until the original write was applied here.</summary>
     private void SendCachedReply(ConnectedClient client, in PendingReply pending)
     {
         if (_state.ReplyCache.Find(client.SessionId, pending.Xid) is not { } kept)
@@ -697,7 +697,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Answers a client's only pending request, which needs the log, if the log has been read.</summary>
+    /// <summary>Answers a request that needs the log, unless the log must be read first. It is the client's only pending request.</summary>
     private bool TryAnswerFromLog(ConnectedClient client)
     {
         ref var pending = ref client.Pipeline[0];

@@ -11,7 +11,7 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
 {
     public ConnectionId Id { get; } = id;
 
-    /// <summary>The number of replies that its session caches, for writes that are sent again; 0 when the client never does that.</summary>
+    /// <summary>The number of replies that its session caches, for writes that are sent again; 0 when the client never resends writes.</summary>
     public int ReplyCacheSize { get; } = keptResults;
 
     /// <summary>The identities that the client has proven so far.</summary>
@@ -30,16 +30,16 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>The readOnly flag of the ConnectRequest; null when the client is too old to have one.</summary>
     public bool? RequestedReadOnly { get; set; }
 
-    /// <summary>Whether this is a session of this server alone, without a leader: reads only.</summary>
+    /// <summary>Whether the session is read-only. This server serves it without a leader.</summary>
     public bool IsReadOnly { get; set; }
 
-    /// <summary>Whether it is connected through a gateway, as .NET clients are. For them the zxid of an event means that the number of the event follows.</summary>
+    /// <summary>Whether it is connected through a gateway, as .NET clients are. Such a client expects the event's ordinal after every watch event that has a zxid.</summary>
     public bool IsNative { get; init; }
 
     /// <summary>Whether its events include their positions, because it has asked to resume watches from a position.</summary>
     public bool SendsEventPositions { get; set; }
 
-    /// <summary>Whether it is ClickHouse: it has read which of ClickHouse Keeper's features this server has. Its multiReads have other results, and may set watches.</summary>
+    /// <summary>Whether the client is ClickHouse, which is recognized because it has read a node of <see cref="KeeperFeatures"/>. Its multiReads have a different result format, and may set watches.</summary>
     public bool UsesKeeperDialect { get; set; }
 
     /// <summary>Whether it has a read-only session on a standby server, and <see cref="ClickHouseFilter"/> checks its reads.</summary>
@@ -48,10 +48,10 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Whether its last request waits for the host: for the log, or for the evaluation of a SASL token. Later frames wait in <see cref="EarlyFrames"/>.</summary>
     public bool AwaitsHost { get; set; }
 
-    /// <summary>The log read for that request; null before it has asked for one.</summary>
+    /// <summary>The read of the log for a pending request to resume watches; null until that read is requested.</summary>
     public PendingLogRead? PendingLogRead { get; set; }
 
-    /// <summary>The same for a request for history.</summary>
+    /// <summary>The search of the log for a pending history request; null until that search is requested.</summary>
     public PendingHistoryRead? PendingHistoryRead { get; set; }
 
     /// <summary>Pending requests, in order.</summary>
@@ -72,7 +72,7 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Bytes sent in earlier steps that the client has not received yet, as far as the host has reported.</summary>
     public long UndrainedBytes { get; set; }
 
-    /// <summary>Whether the host was asked to report when the client has received them. Until then its frames wait in <see cref="EarlyFrames"/>.</summary>
+    /// <summary>Whether the host was asked to report when the client has received the <see cref="UndrainedBytes"/>. Until then the client's frames wait in <see cref="EarlyFrames"/>.</summary>
     public bool AwaitsDrain { get; set; }
 
     /// <summary>Why it is closed at the end of this step, or null.</summary>
@@ -84,7 +84,7 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>The last zxid that it has seen on another server, while it is <see cref="ClientPhase.AwaitingChanges"/>.</summary>
     public long LastZxidSeen { get; set; }
 
-    /// <summary>The ConnectRequest until the session is open: another leader may have to handle it.</summary>
+    /// <summary>The ConnectRequest. It is kept until the session is open, because another leader may have to handle it.</summary>
     public ReadOnlyMemory<byte> ConnectRequest { get; set; }
 }
 

@@ -88,7 +88,7 @@ internal sealed class ConnectedClients : IWatchSink
         }
     }
 
-    /// <summary>If the events of one step exceed this size in total, clients with more than their share of it are closed. Until they are sent, they take up to three times as much memory.</summary>
+    /// <summary>If the events of one step exceed this size in total, clients with more than their share of it are closed. Until the events are sent, they take up to three times their size in memory.</summary>
     private int EventBytesLimit => (int)Math.Clamp(ReplyLimit.Memory, MinEventBytes, MaxEventBytes);
 
     private bool CanResume => Waiting <= _limits.Requests / 4 * 3 && WaitingBytes <= _limits.Bytes / 4 * 3;
@@ -107,7 +107,7 @@ internal sealed class ConnectedClients : IWatchSink
     /// <summary>The clients that have a session, by session id.</summary>
     public IEnumerable<ConnectedClient> OpenBySession() => _bySession.OrderBy(static s => s.Key).Select(static s => s.Value);
 
-    /// <summary>Registers the connection as that of its session on this server.</summary>
+    /// <summary>Registers the client as its session's connection to this server.</summary>
     public void Bind(ConnectedClient client) => _bySession.Add(client.SessionId, client);
 
     /// <summary>Adds a reply to the client's pending ones, which are sent in this order.</summary>
@@ -204,8 +204,8 @@ internal sealed class ConnectedClients : IWatchSink
     }
 
     /// <summary>
-    /// Closes the clients that did not get all events of a transaction, before they get a reply that shows it. The removal of a large subtree has 14 MB of events for each recursive watch: for hundreds of watches no
-    /// server has the memory, nor the time. Such a client resumes its watches like after any lost connection.
+    /// Closes the clients that did not get all events of a transaction, before they get a reply that shows its changes. The removal of a large subtree causes 14 MB of events for each
+    /// recursive watch. No server has the memory or the time for hundreds of such watches. A closed client resumes its watches as after any lost connection.
     /// </summary>
     public void CloseFlooded()
     {
@@ -273,7 +273,7 @@ internal sealed class ConnectedClients : IWatchSink
     /// <summary>Removes and returns the first client for which <see cref="AwaitChanges"/> is over; null when no client is ready.</summary>
     public ConnectedClient? TakeAwaitingChanges(Zxid applied)
     {
-        // A client waits only for later transactions, so one search for each is enough, however many clients arrive.
+        // A client waits only for transactions that are not applied yet. So one search per applied transaction is enough, however many clients arrive.
         if (applied == _lastChecked)
         {
             return null;
@@ -339,7 +339,7 @@ internal sealed class ConnectedClients : IWatchSink
         }
     }
 
-    /// <summary>Asks the host to stop reading from a client that has too much pending, or when all clients together do.</summary>
+    /// <summary>Asks the host to stop reading from a client if it has too much pending, or if all clients together have too much pending.</summary>
     public void PauseIfNeeded(ConnectedClient client)
     {
         if (client.Phase == ClientPhase.Closed)
@@ -452,7 +452,7 @@ internal sealed class ConnectedClients : IWatchSink
             return;
         }
 
-        // The late events of setWatches are limited by the size of the request. After its reply, the client would not notice that one is missing.
+        // The missed events that setWatches sends are never dropped: the size of the request limits them, and after the reply the client would not notice a missing event.
         if (at.Ordinal != WatchEventPosition.End && _eventBytes > EventBytesLimit && client.Output?.Length > Math.Max(EventBytesLimit / _withOutput.Count, MinEventBytesOfClient))
         {
             _flooded.Add(client);
@@ -496,7 +496,7 @@ internal sealed class ConnectedClients : IWatchSink
         Watches.RemoveWatcher(client.Id.Value);
     }
 
-    /// <summary>Excludes the requests of a client that does not read its replies from the common limit, and includes them again: such a client may never continue, and must not stop the others.</summary>
+    /// <summary>While a client does not read its replies, its requests do not count towards the limit for all clients. Such a client may never continue, and must not block the others.</summary>
     private void SetAwaitsDrain(ConnectedClient client, bool awaits)
     {
         if (client.AwaitsDrain != awaits)
@@ -547,13 +547,15 @@ internal sealed class ClientRequestLimits(ReplicaOptions options)
     /// <summary>Bytes of one connection's requests, beyond which it is paused.</summary>
     public long BytesPerConnection { get; } = Math.Max(4L * 1024 * 1024, options.MaxFrame * 2L);
 
-    /// <summary>Requests of one connection that may wait in front of the replica. Twice the limit, read in two batches before a pause takes effect, must fit.</summary>
+    /// <summary>
+    /// Requests of one connection that may wait in the host's queue. The replica may take two such batches before a pause takes effect, so twice this number must not exceed <see cref="RequestsBeforeClose"/>.
+    /// </summary>
     public int QueuedRequestsPerConnection => RequestsPerConnection * 4;
 
-    /// <summary>Bytes of one connection's requests that may wait in front of the replica.</summary>
+    /// <summary>Bytes of one connection's requests that may wait in the host's queue.</summary>
     public long QueuedBytesPerConnection => BytesPerConnection;
 
-    /// <summary>Requests of one connection, beyond which it is closed. What the host had read before it was asked to pause must fit.</summary>
+    /// <summary>Requests of one connection, beyond which it is closed. The limit leaves room for the requests that the host has read before it was asked to pause.</summary>
     public int RequestsBeforeClose => RequestsPerConnection * 16;
 
     /// <summary>Bytes of one connection's requests, beyond which it is closed.</summary>
@@ -563,8 +565,8 @@ internal sealed class ClientRequestLimits(ReplicaOptions options)
     public int HandshakeTimeout { get; } = Math.Max(10_000, options.TickTime * 5);
 
     /// <summary>
-    /// Milliseconds for which a client that asks for a session waits while there is no leader. An election takes a fraction of it. It is below a client's own limit for one server, a third of 4 s with three
-    /// servers, because the next server of the client's list may be the one that hangs.
+    /// Milliseconds for which a client that asks for a session waits while there is no leader. An election takes a fraction of this time. The time is below the client's own
+    /// timeout for one server (a third of 4 s with three servers), because the next server in the client's list may be the one that hangs.
     /// </summary>
     public int LeaderWaitTimeout { get; } = 1_000;
 

@@ -4,10 +4,10 @@ using GrainKeeper.Core.Replica.State;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
-/// The nodes by which ClickHouse learns which operations of ClickHouse Keeper a server has. They are not in the tree, and no list contains them. A client reads them once for each connection, and all
-/// connections end with a leadership. So it never uses an operation that its leader does not know.
+/// The nodes by which ClickHouse learns which operations of ClickHouse Keeper a server has. They are not in the tree, and no list of children contains them. A client reads them once
+/// for each connection, and all connections are closed when a leadership ends. So a client never uses an operation that the leader does not know.
 /// </summary>
-/// <param name="state">The tree. If it has a node <c>/keeper</c>, that one belongs to the users.</param>
+/// <param name="state">The tree. If it has a node <c>/keeper</c>, that node is user data, and the features are not offered.</param>
 /// <param name="host">The connected servers with an earlier version.</param>
 /// <param name="ttlNodes">Whether TTL nodes can be created.</param>
 internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, bool ttlNodes)
@@ -23,7 +23,7 @@ internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, b
         : state.Tree.TryFind(Top, out _) ? "the tree has a node /keeper, where ClickHouse looks for them; delete it if no program uses it"
         : null;
 
-    /// <summary>The features as bits, the first one in the highest bit of the first byte: 0 to 13, and 12 only with TTL nodes.</summary>
+    /// <summary>The features as bits; feature 0 is the highest bit of the first byte. Features 0 to 13 are set, but feature 12 only if TTL nodes are enabled.</summary>
     private ReadOnlySpan<byte> Flags => ttlNodes ? [0xff, 0xfc] : [0xff, 0xf4];
 
     /// <summary>Whether this is the path of one of the nodes. A client that has read it is ClickHouse, also if users have copied the nodes from ClickHouse Keeper.</summary>
@@ -34,7 +34,7 @@ internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, b
     /// <param name="data">The data.</param>
     public bool TryRead(ReadOnlySpan<byte> path, out ReadOnlySpan<byte> data)
     {
-        // Clients of before 2023 read only the second one: version 3 has the first three features.
+        // Clients from before 2023 read only api_version. Version 3 stands for the first three features.
         data = !IsPath(path) ? default : path.SequenceEqual(FlagsPath) ? Flags : "3"u8;
         return !data.IsEmpty && Obstacle is null;
     }

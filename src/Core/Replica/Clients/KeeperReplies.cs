@@ -4,14 +4,14 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
-/// Replies to writes that ClickHouse Keeper has added to ZooKeeper's protocol, alone or in a multi. Their transactions are ordinary multis, in which each such operation has the creates and deletes
-/// that it caused, and then a check. The reply is derived from the request and from the results of the transaction, which all servers cache alike.
+/// Replies to writes that ClickHouse Keeper has added to ZooKeeper's protocol, alone or in a multi. Their transactions are ordinary multis, in which each such operation is represented by the creates
+/// and deletes that it caused, followed by a check. The reply is derived from the request and from the results of the transaction, which all servers cache alike.
 /// </summary>
 internal static class KeeperReplies
 {
     /// <summary>Whether a request contains such an operation.</summary>
     /// <param name="type">The request's type.</param>
-    /// <param name="body">Its body. Of a malformed one the answer does not matter, because it fails as a whole.</param>
+    /// <param name="body">Its body. If the body is malformed, the return value does not matter, because the request fails as a whole.</param>
     public static bool IsNeeded(OpCode type, ReadOnlySpan<byte> body)
     {
         if (type != OpCode.Multi)
@@ -75,7 +75,7 @@ internal static class KeeperReplies
         return isChanged;
     }
 
-    /// <summary>The error of a transaction with such an operation alone; null if it succeeded. A failed multi has an error for each operation.</summary>
+    /// <summary>The error of a transaction that consists of a single ClickHouse Keeper operation; null if it succeeded. A failed multi has an error for each operation.</summary>
     public static ErrorCode? ErrorOf(ReadOnlySpan<byte> results)
     {
         var reader = new JuteReader(results);

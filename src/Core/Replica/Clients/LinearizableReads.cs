@@ -4,8 +4,8 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
-/// Linearizable reads of this server's clients. Each waits until a quorum has confirmed the leader, and until this server has applied what was committed by then. Reads have growing tickets: a confirmation of one
-/// holds for all before it.
+/// Linearizable reads of this server's clients. Each waits until a quorum has confirmed the leader, and until this server has applied what was committed by
+/// then. Each read gets a ticket, which is an increasing number. The confirmation of a ticket also confirms all earlier tickets.
 /// </summary>
 internal sealed class LinearizableReads
 {
@@ -26,7 +26,7 @@ internal sealed class LinearizableReads
     public bool IsReady(long ticket) => ticket <= _ready;
 
     /// <summary>Records that the leader is confirmed.</summary>
-    /// <param name="ticket">The last read for which it is.</param>
+    /// <param name="ticket">The last read that is confirmed.</param>
     /// <param name="committed">What must be applied before the reads are answered.</param>
     /// <exception cref="FormatException">No such read waits for a confirmation.</exception>
     public void Confirm(long ticket, Zxid committed)

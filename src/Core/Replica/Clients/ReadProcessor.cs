@@ -31,7 +31,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     /// <param name="client">The client that has sent them.</param>
     /// <param name="frames">Requests without their length prefixes.</param>
     /// <param name="first">The index of the next one.</param>
-    /// <param name="isLeader">Whether this server checks writes, which also reads their nodes.</param>
+    /// <param name="isLeader">Whether this server is the leader, which reads the nodes of writes to validate them.</param>
     public void Prefetch(ConnectedClient client, IReadOnlyList<ReadOnlyMemory<byte>> frames, int first, bool isLeader)
     {
         var readsWait = client.Pipeline.Count > 0;
@@ -112,7 +112,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     /// <param name="reader">Its parameters.</param>
     /// <param name="writer">Writes to the output.</param>
     /// <param name="output">The output.</param>
-    /// <param name="end">The length that the output may reach, also by several operations of a multiRead.</param>
+    /// <param name="end">The length that the output may reach. All operations of a multiRead share this limit.</param>
     private ErrorCode Read(ConnectedClient client, OpCode type, ref JuteReader reader, JuteWriter writer, ByteBuffer output, int end)
     {
         switch (type)
@@ -304,7 +304,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         var isClickHouse = client.UsesKeeperDialect;
         while (MultiHeader.Read(ref reader) is { Done: false, Type: var type })
         {
-            // A request with a few bytes for each operation must not cause a reply of gigabytes, which no client accepts, nor occupy the server by reads that return little.
+            // A request with a few bytes for each operation must not cause a reply of gigabytes, which no client accepts. It also must not occupy the server with reads that examine many nodes but return little.
             if (output.Length > end)
             {
                 return connections.ReplyLimit.RefuseLarge(client);

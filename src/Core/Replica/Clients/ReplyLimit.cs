@@ -10,10 +10,10 @@ internal sealed class ReplyLimit(ReplicaOptions options)
     /// <summary>See <see cref="ReplicaInput.ReplyMemoryChanged"/>.</summary>
     public long Memory { get; set; } = options.MaxReplyBytes;
 
-    /// <summary>Bytes of a reply to ClickHouse.</summary>
+    /// <summary>The maximum size of a reply to ClickHouse in bytes.</summary>
     public int Bytes => (int)Math.Clamp(Memory, ReplicaOptions.MinReplyBytes, options.MaxReplyBytes);
 
-    /// <summary>Bytes of a reply to the client.</summary>
+    /// <summary>The maximum size of a reply to the client in bytes.</summary>
     public int GetBytes(ConnectedClient client) => client.UsesKeeperDialect ? Bytes : ReplicaOptions.MinReplyBytes;
 
     /// <summary>Refuses a read with a reply above the limit.</summary>

@@ -22,10 +22,10 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
     /// <summary>Handles a client's ConnectRequest.</summary>
     /// <param name="client">The client.</param>
     /// <param name="frame">The request.</param>
-    /// <param name="leader">The leader; null while the ensemble has none. Then a client gets a read-only session if it accepts one and the server offers them, or waits.</param>
+    /// <param name="leader">The leader; null while the ensemble has none. Without a leader the client gets a read-only session if it accepts one and the server offers such sessions. Otherwise the client waits.</param>
     /// <param name="now">The time.</param>
     /// <param name="isStandby">Whether the replica follows another ensemble.</param>
-    /// <param name="offersReads">Whether it then accepts all clients that need only reads.</param>
+    /// <param name="offersReads">Whether a standby offers read-only sessions even if <see cref="OffersCopy"/> is false.</param>
     /// <returns>Whether the session is open now.</returns>
     public bool Begin(ConnectedClient client, ReadOnlyMemory<byte> frame, LeaderLink? leader, Now now, bool isStandby = false, bool offersReads = false)
     {
@@ -121,14 +121,14 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 
         if (client.ReplyCacheSize == 0 && state.ReplyCache.Contains(sessionId))
         {
-            // Its request numbers would collide with those of the session, and it would get the replies to other writes.
+            // This client's request numbers would collide with the session's write numbers, and the client would get the cached replies to other writes.
             connections.Close(client, "the session belongs to a client that numbers its writes");
             return null;
         }
 
         if (client.Timeout != timeout && renewing is not null)
         {
-            // The log must have the new timeout before the client relies on it: the next leader uses the one in the log.
+            // The log must have the new timeout before the client relies on it: the next leader uses the timeout in the log.
             SubmitTimeout(client, renewing, WriteRequest.Renewal);
             return null;
         }
@@ -213,7 +213,7 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 /// </summary>
 internal sealed class ClickHouseFilter
 {
-    /// <summary>With more addresses, all are forgotten, and recognized again.</summary>
+    /// <summary>The maximum number of remembered addresses. Beyond it the set is cleared, and the clients must be recognized again.</summary>
     private const int MaxAddresses = 10_000;
 
     private readonly HashSet<string> _addresses = [];

@@ -6,17 +6,19 @@ using GrainKeeper.Core.Sessions;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
-/// Decides which session passwords clients get. ZooKeeper accepts only its own, so sessions continue there only if their clients have them. The policy is the data of the node <c>/zookeeper/trees</c>, which only the
+/// Decides which session passwords clients get. ZooKeeper accepts only its own passwords, so a session can continue on ZooKeeper only if its
+/// client has such a password. The policy is the data of the node <c>/zookeeper/trees</c>, which only the
 /// administrator can change: so all servers change it at the same transaction.
 /// </summary>
 /// <remarks>
-/// The administrator first lets all servers accept ZooKeeper's passwords, and only then lets them issue these. Otherwise a client that has just got one could connect to a server that refuses it, and lose its session.
+/// The administrator first lets all servers accept ZooKeeper's passwords, and only then lets the servers issue such passwords. Otherwise a
+/// client that has just received such a password could connect to a server that refuses it, and lose its session.
 /// </remarks>
 internal sealed class SessionPasswordPolicy(ReplicaOptions options, ReplicaState state)
 {
     private readonly bool _hasPolicy = options.Tree == SystemPaths.RootTree;
 
-    /// <summary>Whether a client's password is valid for its session. Sessions that ZooKeeper has created also accept its password.</summary>
+    /// <summary>Whether a client's password is valid for its session. For a session that ZooKeeper has created, ZooKeeper's password is valid too.</summary>
     public bool Accepts(long sessionId, ReadOnlySpan<byte> password) =>
         SessionPassword.Matches(options.Secret.Span, sessionId, password)
         || (!state.PairSessionKey.IsEmpty && SessionPassword.Matches(state.PairSessionKey.Span, sessionId, password))
@@ -74,12 +76,12 @@ public enum ZooKeeperPasswordUse
     /// <summary>Only passwords of this ensemble are valid.</summary>
     Refused = 0,
 
-    /// <summary>Both are valid. Clients get a password of this ensemble.</summary>
+    /// <summary>Passwords of this ensemble and of ZooKeeper are valid. Clients get a password of this ensemble.</summary>
     Accepted = 1,
 
-    /// <summary>Both are valid. Clients get ZooKeeper's. Those that are connected when this begins connect again.</summary>
+    /// <summary>Both kinds of passwords are valid. Clients get ZooKeeper's password. Connected clients must reconnect when this value is set.</summary>
     Issued = 2,
 
-    /// <summary>Both are valid. Clients get a password of this ensemble. Those that are connected when this begins connect again.</summary>
+    /// <summary>Both kinds of passwords are valid. Clients get a password of this ensemble. Connected clients must reconnect when this value is set.</summary>
     Replaced = 3,
 }

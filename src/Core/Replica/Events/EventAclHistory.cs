@@ -7,12 +7,12 @@ using GrainKeeper.Core.Watches;
 namespace GrainKeeper.Core.Replica.Events;
 
 /// <summary>
-/// The ACLs that applied to watch events when the events occurred. They are needed to replay events from the log, which has no ACL of a node that is changed or deleted. Only
+/// The ACLs that applied to watch events when the events occurred. They are needed to replay events from the log, which does not record a node's ACL when the node is changed or deleted. Only
 /// ACLs that restrict reading are kept, each once, up to a limited number and size, so a tree that everyone may read costs nothing. The history is not part of snapshots: it
 /// begins with the first exact state after a start.
 /// </summary>
 /// <param name="since">The ACLs of events of all transactions after this one are known.</param>
-/// <param name="max">The maximum number of events with such an ACL.</param>
+/// <param name="max">The maximum number of events with an ACL that restricts reading.</param>
 /// <param name="maxBytes">The maximum size of the encoded ACLs in bytes. One ACL may have 4,096 entries, and its nodes may have been deleted long ago.</param>
 internal sealed class EventAclHistory(Zxid since, int max = 100_000, int maxBytes = 8 * 1024 * 1024) : ITreeChangeListener
 {
@@ -24,7 +24,9 @@ internal sealed class EventAclHistory(Zxid since, int max = 100_000, int maxByte
     /// <summary>The ACLs of events of all transactions after this one are known.</summary>
     public Zxid Since { get; private set; } = since;
 
-    /// <summary>Creates the history of a tree that was restored or imported. It begins when the tree is exact: the earlier states of a fuzzy copy do not have the ACLs of their time.</summary>
+    /// <summary>
+    /// Creates the history of a tree that was restored or imported. The history begins when the tree is exact. Before that, a fuzzy copy may have later ACLs than those that applied to a replayed transaction.
+    /// </summary>
     public static EventAclHistory Of(DataTree tree) => new(tree.LastApplied > tree.FuzzyUntil ? tree.LastApplied : tree.FuzzyUntil);
 
     /// <summary>Inserts this history before another listener, for one transaction.</summary>

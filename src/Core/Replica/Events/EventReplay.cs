@@ -104,7 +104,7 @@ internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acl
 
     private void Deleted(Zxid zxid, ReadOnlySpan<byte> path)
     {
-        // A client asks for the events of a large removal page by page. To match the earlier ones each time would take a second.
+        // A client asks for the events of a large removal page by page. Events of earlier pages are skipped, because matching them against the watches for each page would take a second.
         var ahead = _ordinals;
         if (IsFull || ahead.Skip(zxid, WatchManager.EventsOfDeletion) <= _after)
         {

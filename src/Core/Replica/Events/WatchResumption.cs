@@ -9,8 +9,8 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Events;
 
 /// <summary>
-/// Resumes persistent watches after a transaction that their client has seen, on any server. It replies with the events since then, a limited number at a time, and registers the watches in the same step in which none
-/// are left: so no event is lost or sent twice. The events come from the transactions in memory, or from the log on disk, which is read asynchronously for a few clients at a time.
+/// Resumes persistent watches after a transaction that their client has seen, on any server. It replies with the events since then, a limited number at a time. It registers the watches in the step that sends the last of
+/// these events, so no event is lost or sent twice. The events come from the transactions in memory, or from the log on disk, which is read asynchronously for a few clients at a time.
 /// </summary>
 internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog, ConnectedClients connections, bool skipAcl)
 {
@@ -24,7 +24,8 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
     private readonly List<Effect> _effects = [];
     private long _lastRead;
 
-    // All watchers of a large removal ask for its events at the same time, page by page. The last client that needs more of them releases the transactions.
+    // All watchers of a large removal ask for its events at the same time, page by page. So the transactions that were read from the log
+    // are kept, until the client that last needed another page has finished with them or disconnected.
     private PendingLogRead? _kept;
     private ConnectedClient? _keptFor;
 
@@ -70,7 +71,7 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
     }
 
     /// <summary>The log has been read.</summary>
-    /// <returns>The client that made the continued request; null when it has disconnected.</returns>
+    /// <returns>The client that waits for this read; null when it has disconnected.</returns>
     public ConnectedClient? OnLogRead(ZabInput.LogRead read)
     {
         var known = _reading.Remove(read.RequestId, out var client);
@@ -116,7 +117,7 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
 
     private bool IsUpToDate(in ResumeWatchesRequest request) => request.Zxid < 0 || PositionOf(request).LastCompleteZxid >= state.LastApplied;
 
-    /// <summary>Whether the ACLs of that time are no longer known, so that the client might get events that it must not see.</summary>
+    /// <summary>Whether the ACLs at the request's position are no longer known, so that the client might get events that it must not see.</summary>
     private bool IsUnknown(ConnectedClient client, in ResumeWatchesRequest request) => !SeesAll(client) && PositionOf(request).LastCompleteZxid < state.EventAclHistory.Since;
 
     private bool SeesAll(ConnectedClient client) => skipAcl || client.Credentials.IsSuper;
@@ -220,7 +221,7 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
         {
             if (++count > MaxTxns || (bytes += RecentTxnLog.CostOf(recentLog[i])) > MaxLogBytes)
             {
-                // The first transaction is always included: it cannot exceed what a step may process.
+                // The first transaction is included even above the limit: a single transaction never exceeds what a step may process.
                 if (count > 1)
                 {
                     return false;
@@ -283,7 +284,7 @@ internal sealed class PendingLogRead(Zxid after, Zxid upTo)
     /// <summary>The transactions; null when the log begins later.</summary>
     public IReadOnlyList<Txn>? Txns { get; private set; }
 
-    /// <summary>Whether it has the transactions that follow this one.</summary>
+    /// <summary>Whether the result of this read has the transactions that directly follow <paramref name="zxid"/>.</summary>
     public bool ContinuesAfter(Zxid zxid) => after <= zxid && Txns is [.., var last] && zxid < last.Zxid;
 
     public void Complete(IReadOnlyList<Txn>? txns) => (IsDone, Txns) = (true, txns);

@@ -32,7 +32,7 @@ internal static class ForwardingMessageCodec
     /// <summary>Reads the next request of a batch. Its body is a slice of the batch.</summary>
     /// <param name="message">The batch.</param>
     /// <param name="position">The position to read from. It is moved to the end of the request.</param>
-    /// <param name="credentials">Finds the object of encoded credentials.</param>
+    /// <param name="credentials">Decodes credentials, and caches the results.</param>
     /// <exception cref="FormatException">The bytes are not a valid request.</exception>
     public static WriteRequest ReadRequest(ReadOnlyMemory<byte> message, ref int position, DecodedCredentialsCache credentials)
     {
@@ -188,7 +188,7 @@ internal static class ForwardingMessageCodec
     }
 }
 
-/// <summary>Finds the object of encoded credentials without decoding them again: requests of one connection carry the same ones each time.</summary>
+/// <summary>Caches decoded credentials by their encoding, because the requests of one connection carry the same credentials each time.</summary>
 /// <param name="seed">Seeds the hash function.</param>
 internal sealed class DecodedCredentialsCache(ulong seed)
 {
@@ -256,6 +256,6 @@ internal enum ForwardingMessageKind : byte
     /// <summary>Leader to learner, in an ensemble with a standby: clients may be served.</summary>
     Permitted = 8,
 
-    /// <summary>Leader to learner, in a standby: the time before which everything acknowledged by the active ensemble is here, and that of its last answer.</summary>
+    /// <summary>Leader to learner, in a standby: the time before which the standby has all writes that the active ensemble acknowledged, and the time of the active ensemble's last answer.</summary>
     Copied = 9,
 }

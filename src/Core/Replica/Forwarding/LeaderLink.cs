@@ -188,10 +188,10 @@ internal sealed class LeaderLink
         }
     }
 
-    /// <summary>Records an outcome: that of the oldest request without one, or of the numbered request that waits for a lock.</summary>
+    /// <summary>Records the outcome of the oldest request without an outcome, or of a numbered request that waits for a lock.</summary>
     /// <param name="outcome">The outcome.</param>
     /// <param name="applied">The last transaction applied.</param>
-    /// <exception cref="FormatException">There is no such request, or its transaction is not a new one.</exception>
+    /// <exception cref="FormatException">There is no such request, or its transaction is already applied or does not follow the last reported transaction.</exception>
     public void SetOutcome(RequestOutcome outcome, Zxid applied)
     {
         var client = TakeWithoutOutcome(outcome.Number);
@@ -232,7 +232,7 @@ internal sealed class LeaderLink
         }
     }
 
-    /// <summary>Removes the next request if it is answered without a transaction of its own and what it waits for is applied.</summary>
+    /// <summary>Removes the next request if it has no transaction of its own, and the zxid in its outcome is applied.</summary>
     public bool TryTakeReady(Zxid applied, out ConnectedClient client, out RequestOutcome outcome)
     {
         if (_withOutcome.Count == 0 || _withOutcome[0].Outcome.IsTxn || _withOutcome[0].Outcome.Zxid > applied)
@@ -281,12 +281,13 @@ internal sealed class LeaderLink
 }
 
 /// <summary>
-/// Receives the leader's answers to the requests of this server's clients. The leader calls it for its own clients, <see cref="LeaderLink.Receive"/> for those of a learner, always within a step of the replica.
+/// Receives the leader's answers to the requests of this server's clients. The leader calls it directly for its own clients. On a
+/// learner, <see cref="LeaderLink.Receive"/> calls it. All calls occur within a step of the replica.
 /// </summary>
 /// <remarks>An implementation may send replies and submit further requests. It throws a <see cref="FormatException"/> when an answer has no request: then the leader is at fault, and a learner disconnects from it.</remarks>
 internal interface ILeaderResponseHandler
 {
-    /// <summary>The outcome of the oldest request without one, or of a numbered one. It precedes the request's transaction.</summary>
+    /// <summary>The outcome of the oldest request without an outcome, or of a numbered request that waits for a lock. It precedes the request's transaction.</summary>
     void OnOutcome(RequestOutcome outcome);
 
     /// <summary>The answer to <see cref="LeaderLink.Attach"/>.</summary>
@@ -310,8 +311,8 @@ internal interface ILeaderResponseHandler
 /// <param name="IsTxn">Whether <paramref name="Zxid"/> is the request's own transaction.</param>
 /// <param name="Error">The result of a request without a transaction of its own.</param>
 /// <param name="Number">
-/// 0 for the oldest request without an outcome. <see cref="WaitsForLock"/> when that request waits for a lock of an atomic commit and later ones pass it: the n-th such request of a leadership gets number n, under
-/// which its outcome is reported.
+/// 0 for the oldest request without an outcome. <see cref="WaitsForLock"/> when that request waits for a lock of an atomic commit and later requests pass it.
+/// The n-th such request of a <see cref="LeaderLink"/> gets number n, and its outcome is later reported with that number.
 /// </param>
 internal readonly record struct RequestOutcome(Zxid Zxid, bool IsTxn, ErrorCode Error, int Number = 0)
 {

@@ -8,7 +8,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.History;
 
 /// <summary>
-/// Collects the changes that match a query from the transactions of a log. The component that reads the log calls it, on another thread than the replica's, until it is full.
+/// Collects the changes that match a query from the transactions of a log. The component that reads the log adds transactions until the page is full. That component does not run on the replica's thread.
 /// </summary>
 /// <param name="query">The query.</param>
 /// <param name="oldest">The log has all transactions after this one.</param>
@@ -122,7 +122,7 @@ public sealed class HistoryPageBuilder(HistoryQuery query, Zxid oldest)
 public sealed record HistoryQuery(long RequestId, ReadOnlyMemory<byte> Path, bool IsRecursive, Zxid After, Zxid UpTo, int MaxChanges);
 
 /// <summary>A change of a node, from the log.</summary>
-/// <param name="At">The position of its event. A change of the ACL has no event: then the position of the event before it.</param>
+/// <param name="At">The position of its event. A change of the ACL has no event, and gets the position of the preceding event.</param>
 /// <param name="Time">The leader's wall clock, in milliseconds since the Unix epoch.</param>
 /// <param name="SessionId">The client's session; 0 for changes by the servers themselves.</param>
 /// <param name="Type">The operation: create, setData, setACL or delete.</param>

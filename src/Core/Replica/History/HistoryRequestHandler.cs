@@ -9,8 +9,8 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Replica.History;
 
 /// <summary>
-/// Answers requests for the history of nodes, page by page, from the server's own log. The host reads and searches the log, for two clients at a time. This class decides which changes a client may see, by the
-/// ACLs of that time, as far back as they are known.
+/// Answers requests for the history of nodes, page by page, from the server's own log. The host reads and searches the log, for two clients at a time. This
+/// class decides which changes a client may see, by the ACLs at the time of each change, as far back as these ACLs are known.
 /// </summary>
 internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients connections, HistoryAccessControl guard)
 {
@@ -60,7 +60,7 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
     }
 
     /// <summary>The host has searched the log.</summary>
-    /// <returns>The client that made the continued request; null when it has disconnected.</returns>
+    /// <returns>The client that waits for this search; null when it has disconnected.</returns>
     public ConnectedClient? OnHistoryRead(HistoryPageBuilder page)
     {
         var known = _reading.Remove(page.RequestId, out var client);
@@ -151,7 +151,7 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
     }
 }
 
-/// <summary>Decides which past changes a user may see, by the ACLs of that time, as far back as they are known.</summary>
+/// <summary>Decides which past changes a user may see, by the ACLs at the time of each change, as far back as these ACLs are known.</summary>
 internal sealed class HistoryAccessControl(ReplicaState state, bool skipAcl)
 {
     /// <summary>Whether a user may see everything.</summary>
@@ -160,7 +160,7 @@ internal sealed class HistoryAccessControl(ReplicaState state, bool skipAcl)
     /// <summary>Whether a user may read a node's history.</summary>
     public bool CanReadHistory(ReadOnlySpan<byte> path, Credentials caller) => !state.Tree.TryFind(path, out var node) || MayRead(node.Acl, caller);
 
-    /// <summary>The changes of a page that a user may see, and the transaction after which none is omitted.</summary>
+    /// <summary>The changes of a page that a user may see, and the transaction after which the list of these changes is complete.</summary>
     public (Zxid Since, IEnumerable<LoggedChange> Changes) Filter(HistoryPageBuilder page, Credentials caller)
     {
         var seesAll = SeesAll(caller);

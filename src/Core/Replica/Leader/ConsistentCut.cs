@@ -4,15 +4,15 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Replica.Leader;
 
 /// <summary>
-/// Decides whether trees with paused writes show one moment: everything that was written before the pause, and each transaction over several trees either completely or not at all. Transactions that have voted
-/// may still be applied during a pause, in one tree after the other.
+/// Decides whether trees with paused writes form a consistent cut: they contain everything that was written before the pause, and each transaction over several trees either
+/// completely or not at all. Transactions for which the trees have voted may still be applied during a pause, in one tree after the other.
 /// </summary>
 public static class ConsistentCut
 {
-    /// <summary>Whether the trees show one moment.</summary>
+    /// <summary>Whether the trees form a consistent cut.</summary>
     /// <param name="trees">All trees, each in its state at some time during a pause that they share.</param>
     /// <param name="asked">The transactions that every tree was asked about.</param>
-    /// <param name="isPatient">Whether to wait for transactions with a decision that may be known only to acceptors, and not be in any tree's log.</param>
+    /// <param name="isPatient">Whether to wait for an open transaction if its decision may be known only to acceptors, and may be missing in every tree's log.</param>
     public static bool IsConsistent(IReadOnlyCollection<PausedTree> trees, IReadOnlySet<TransactionId> asked, bool isPatient)
     {
         var committed = trees.SelectMany(t => t.Transactions).Where(t => t.IsCommitted).Select(t => t.Id).ToHashSet();

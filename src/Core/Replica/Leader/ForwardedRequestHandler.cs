@@ -211,7 +211,7 @@ internal sealed class ForwardedRequestHandler(ServerId self, ZabPeer peer, ILead
 }
 
 /// <summary>
-/// On the leader: the servers with linearizable reads that wait until a quorum confirms that it still leads. There are at most two entries for a server, one for the confirmation in progress and one for the next.
+/// On the leader: the servers with linearizable reads that wait until a quorum confirms the leadership. There are at most two entries for a server, one for the confirmation in progress and one for the next.
 /// </summary>
 internal sealed class PendingReadConfirmations(ZabPeer peer, ForwardedRequestHandler servers)
 {
@@ -250,6 +250,6 @@ internal sealed class PendingReadConfirmations(ZabPeer peer, ForwardedRequestHan
     /// <param name="Server">The server.</param>
     /// <param name="Ticket">The last of its reads.</param>
     /// <param name="Round">The round that confirms them.</param>
-    /// <param name="Committed">What may have been committed when they arrived.</param>
+    /// <param name="Committed">The highest zxid that may have been committed when the reads arrived.</param>
     private readonly record struct Entry(ServerId Server, long Ticket, long Round, Zxid Committed);
 }

@@ -90,8 +90,8 @@ internal sealed class SessionExpiry(SessionTracker sessions, int forgiveness, II
     public void Postpone(long now) => _notBefore = now + forgiveness;
 
     /// <summary>
-    /// Call it after a session was attached. While many clients reconnect after an election, the others may be waiting to be accepted. To
-    /// expire their sessions would release their locks, and cause even more load when they all create new ones.
+    /// Call it after a session was attached. While many clients reconnect after an election, other clients may still be waiting to be accepted.
+    /// Expiring their sessions would release their locks, and cause even more load when they all create new sessions.
     /// </summary>
     public void OnAttached(long now)
     {
@@ -122,7 +122,7 @@ internal sealed class SessionExpiry(SessionTracker sessions, int forgiveness, II
     /// <summary>Ends a session even if its client is active.</summary>
     public void End(long session)
     {
-        // From now on its client's requests fail, although the end itself may have to wait.
+        // From now on the session's requests fail, although the closeSession request may have to wait.
         if (sessions.SetClosing(session))
         {
             requests.Submit(new WriteRequest(session, 0, OpCode.CloseSession, Credentials.Server, default));

@@ -18,12 +18,13 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// <para>A request passes these stages, within one step unless it must wait:</para>
 /// <list type="number">
 /// <item>While nothing can be proposed (<see cref="ProposalFlowControl"/>), it waits in <see cref="LeaderRequestQueue"/>.</item>
-/// <item><see cref="SessionRequestValidator"/> checks that its session is alive and at the client's server.</item>
+/// <item><see cref="SessionRequestValidator"/> checks that its session is alive and attached to the client's server.</item>
 /// <item><see cref="LockWaitQueue"/> keeps it while an atomic commit has locked one of its paths. Requests of other sessions pass it.</item>
 /// <item><see cref="RequestPreparer"/> checks it against the tree and <see cref="OutstandingChanges"/>, and creates the transaction.</item>
 /// <item><see cref="ProposalFlowControl"/> sends the transaction in a batch. Before that, <see cref="ForwardedRequestHandler"/> reports its zxid to the client's server.</item>
 /// </list>
-/// <para>The leader's own requests, which close expired sessions and delete expired nodes, pass the same stages. <see cref="TransactionLogWriter"/> proposes the records of atomic commit before them.</para>
+/// <para>The leader's own requests, which close expired sessions and delete expired nodes, pass the same stages.
+/// <see cref="TransactionLogWriter"/> proposes the records of atomic commit before all waiting requests.</para>
 /// </remarks>
 internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 {
@@ -263,13 +264,13 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         }
     }
 
-    /// <summary>Holds all proposals except those by <see cref="Propose"/>, or continues.</summary>
+    /// <summary>Holds back all proposals except those of <see cref="Propose"/>, or ends the hold.</summary>
     public void Hold(bool isHeld) => _proposals.IsHeld = isHeld;
 
-    /// <summary>Proposes a transaction that is no client's request and changes no node. It does not wait for others.</summary>
+    /// <summary>Proposes a transaction that no client has requested and that changes no node. It does not wait for other proposals to gather.</summary>
     public void Propose(ReadOnlyMemory<byte> payload) => ((ITxnProposer)_proposals).Propose(payload);
 
-    /// <summary>Writes the server list of the configuration files to the tree, if the tree has another one.</summary>
+    /// <summary>Writes the server list of the configuration files to the tree, if the tree has a different list.</summary>
     public void PublishMembership()
     {
         if (_membership.FindListToPublish() is { } list)
@@ -314,7 +315,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         if (!_proposals.IsHeld)
         {
             // Confirm reads before the round begins: after a read is answered, its client's waiting frames may continue with writes, which then belong to the round.
-            // While proposals are held, no read is confirmed, because after a switch the other ensemble may have newer data.
+            // While proposals are held, no read is confirmed, because after a switch to the standby ensemble, that ensemble may have newer data.
             _confirmations.Flush(effects);
         }
 
@@ -430,7 +431,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         return true;
     }
 
-    /// <summary>Ends a session. If its nodes do not fit into one transaction, earlier ones delete some of them. It remains unfinished when nothing more can be proposed.</summary>
+    /// <summary>Ends a session. If its nodes do not fit into one transaction, preceding transactions delete some of the nodes. The request remains unfinished when nothing more can be proposed.</summary>
     private void EndSession(in QueuedRequest held)
     {
         while (_proposals.CanPropose && _preparer.TryTrimSession(held.Request.SessionId, _peer.NextZxid, _proposals.Now.Wall, out var payload))
@@ -473,7 +474,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         SendProposedOutcome(held);
     }
 
-    /// <summary>Refuses a request. The refusal of a write that may be sent again is a transaction: otherwise the repeated write could succeed after later ones.</summary>
+    /// <summary>Refuses a request. If the client may resend the write, the refusal becomes a transaction. Otherwise the resent write could succeed after later writes.</summary>
     private void Refuse(in QueuedRequest held)
     {
         if (held.Request.CachesReply)

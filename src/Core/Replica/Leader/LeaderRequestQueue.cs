@@ -58,9 +58,9 @@ internal readonly record struct QueuedRequest(
     ServerId? Origin, WriteRequest Request, ErrorCode Refusal = ErrorCode.Ok, int Number = 0, long Since = 0, long? Until = null, bool IsEnding = false);
 
 /// <summary>
-/// Checks whether a session may carry out a request now: it must be alive and at the server that sends the request. Some clients number their writes without gaps, and repeat a write without a reply. The next number is a
-/// new write. A lower one is pending or done, and gets the cached reply once everything proposed so far is applied. A higher one comes from a connection that the client has abandoned: an earlier write was lost and is
-/// repeated through another server, so this one must not overtake it.
+/// Checks whether a session may carry out a request now: it must be alive and attached to the server that sends the request. Some clients number their writes without gaps, and resend a write if they get
+/// no reply. A write with the next number is new. A write with a lower number is pending or done, and gets the cached reply once everything proposed so far is applied. A write with a higher number comes
+/// from a connection that the client has abandoned: an earlier write was lost and is resent through another server, so this write must not overtake it.
 /// </summary>
 internal sealed class SessionRequestValidator(SessionTracker sessions)
 {
@@ -93,8 +93,8 @@ internal sealed class SessionRequestValidator(SessionTracker sessions)
     }
 
     /// <summary>
-    /// Checks a request that must wait. Whether its session is at that server is decided now: the session may return there later, after other writes through another server. A refused request keeps its place, so that
-    /// replies stay in order, but not its body.
+    /// Checks a request that must wait. Whether its session is attached to the sending server is decided now, because the session may return to that server later, after other
+    /// writes through another server. A refused request keeps its place in the queue, so that replies stay in order. Its body is discarded.
     /// </summary>
     public QueuedRequest ValidateEarly(in QueuedRequest held)
     {

@@ -25,7 +25,7 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
 
     public int Count => _waiting.Count;
 
-    /// <summary>Monotonic ms at which the first has waited long enough: <see cref="Tick"/> is due.</summary>
+    /// <summary>Monotonic ms at which the first waiting request times out: <see cref="Tick"/> is due.</summary>
     public long NextDeadline { get; private set; } = long.MaxValue;
 
     /// <summary>Whether some requests may continue: locks are released, or a request has waited long enough.</summary>

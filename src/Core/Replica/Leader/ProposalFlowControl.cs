@@ -12,13 +12,15 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// paused.
 /// </para>
 /// <para>
-/// Proposals are prepared when their requests arrive, but sent in <i>rounds</i>: one write of each log, one message to each learner and one acknowledgement from it, however many transactions it has. So proposals that
-/// are prepared during a round begin the next one together, which costs a fraction of the work under load. As soon as they are <see cref="OverlapBatchSize"/>, they begin a second round.
+/// Proposals are prepared when their requests arrive, but sent in <i>rounds</i>: a round costs one write of each log, and one message and one acknowledgement
+/// per learner, however many transactions the round has. So proposals that are prepared during a round are sent together in the next round, which costs a
+/// fraction of the work under load. As soon as <see cref="OverlapBatchSize"/> proposals wait, a second round begins.
 /// When no round is in progress, a proposal never waits.
 /// </para>
 /// <para>
-/// There is one exception. When many clients write one request at a time, the clients of a committed round send their next writes a moment later. So from <see cref="MinGroupSize"/> writes on, the next round waits
-/// for all of them. Otherwise the clients split into ever smaller groups, and each costs a round of its own. The leader does not wait for clients that pause between their writes (<see cref="ThinkTimeEstimator"/>).
+/// There is one exception. When many clients write one request at a time, the clients of a committed round send their next writes a moment later. So if there are at
+/// least <see cref="MinGroupSize"/> writes, the next round waits for all these clients. Otherwise the clients split into ever smaller groups, and each group costs a
+/// round of its own. The leader does not wait for clients that pause between their writes (<see cref="ThinkTimeEstimator"/>).
 /// </para>
 /// </remarks>
 internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
@@ -32,19 +34,19 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// <summary>The maximum time in ms for which proposals gather during a round.</summary>
     public const int MaxRoundWait = 3;
 
-    /// <summary>The writes of the last round and those that wait at its end form a group if they are at least this many. The next round waits for the group.</summary>
+    /// <summary>The minimum size of a group. A group consists of the writes of the last round and the writes that wait at its end. The next round waits for as many writes as the group has.</summary>
     public const int MinGroupSize = 12;
 
-    /// <summary>If this percentage of a group waits when the round ends, the next round does not wait for the others.</summary>
+    /// <summary>If this percentage of a group's writes is already waiting when the round ends, the next round does not wait for the rest.</summary>
     public const int ReadyPercent = 80;
 
-    /// <summary>The minimum part of a group, in thousandths, for which a round waits, however few requests came before.</summary>
+    /// <summary>The minimum part of a group, in thousandths, for which a round waits, however few requests arrived for earlier rounds.</summary>
     public const int MinGroupShare = 700;
 
     /// <summary>The maximum time in ms for which a round waits for a group. Measured: with 5 ms, clients that mostly read are 8 % slower; with 2 ms, 16 clients that write are 6 % slower.</summary>
     public const int MaxGroupWait = 3;
 
-    /// <summary>Rounds in progress while few proposals wait. Measured: with two, 64 sessions that write one request at a time are 10 % slower.</summary>
+    /// <summary>The maximum number of rounds in progress while few proposals wait. Measured: with two, 64 sessions that write one request at a time are 10 % slower.</summary>
     private const int MaxRounds = 1;
 
     private const int Whole = 1000;
@@ -55,7 +57,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// <summary>A server that lacks more transactions than this is far behind.</summary>
     private const int MaxLag = 20_000;
 
-    /// <summary>Milliseconds for which a server that is far behind catches up, and then for which the leader proposes.</summary>
+    /// <summary>While a server is far behind, the leader alternates between waiting for it and proposing. This is the length of each period in ms.</summary>
     private const int CatchUpTime = 20;
 
     private readonly ThinkTimeEstimator _thinkTime = new();
@@ -109,8 +111,8 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     private int Gathered => checked((int)(Count - _countBefore));
 
     /// <summary>
-    /// Under load a slow server falls behind the others, until it is useless to its clients. So while one is far behind, the leader proposes only half of the time. The others then run at the pace of the slow server, but
-    /// never below half of their own. The leader does not wait for a server with a hanging disk.
+    /// Under load a slow server falls behind the others, until it is useless to its clients. So while one is far behind, the leader proposes only half of the time. The others
+    /// then run at the pace of the slow server, but never below half of their own pace. The leader does not wait for a server with a hanging disk.
     /// </summary>
     private bool IsWaitingForSlowest => _isCatchUpPeriod && peer.LargestBacklog(Now) > MaxLag;
 
@@ -230,8 +232,8 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     }
 
     /// <summary>
-    /// Clients that also read have a varying number of writes pending. When it is lower than in the last round, all writes wait already, and waiting longer has no effect. After that has happened, a round waits only
-    /// for a part of the group as large as the one that came then. The part grows again slowly.
+    /// Clients that also read have a varying number of writes pending. When that number is lower than in the last round, all their writes have already arrived, and waiting longer has no
+    /// effect. So after a wait has timed out, later rounds wait only for the share of the group that had arrived by then. The share grows again slowly.
     /// </summary>
     private void AdaptShare(int arrivedCount, bool hasTimedOut)
     {
@@ -247,8 +249,8 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
 }
 
 /// <summary>
-/// A pause of clients' writes, during which an administrator sees several trees as they are at one moment. Requests wait as if nothing could be proposed. Atomic commit transactions that have voted may still change nodes:
-/// the pause reports the last such change.
+/// A pause of clients' writes, during which an administrator sees several trees as they are at one moment. Requests wait as if nothing
+/// could be proposed. Atomic commit transactions for which the tree has voted may still change nodes: the pause reports the last such change.
 /// </summary>
 internal sealed class WritePause
 {

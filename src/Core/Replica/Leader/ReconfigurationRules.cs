@@ -42,7 +42,7 @@ internal sealed class ReconfigurationRules(
                 return null;
             }
 
-            // A super user may have written anything into the node; the list itself is that of the files.
+            // A super user may have written anything into the node; the configuration files have the real list.
             return MembershipListFormat.Parse(Encoding.UTF8.GetString(options.Membership.Span)) with { Version = new Zxid(node.Stat.Mzxid) };
         }
     }
@@ -64,7 +64,7 @@ internal sealed class ReconfigurationRules(
     /// <summary>A change of the server list is proposed.</summary>
     public void ListChanged(Zxid zxid) => _lastListChange = zxid;
 
-    /// <summary>The server list that the leader must write to the tree, because the tree has another one; null if it need not.</summary>
+    /// <summary>The server list that the leader must write to the tree, because the tree has a different list; null if nothing must be written.</summary>
     public ReadOnlyMemory<byte>? FindListToPublish()
     {
         // After the first reconfiguration the files are no longer used. A standby has copied the node of the other ensemble.

@@ -4,14 +4,15 @@ namespace GrainKeeper.Core.Replica.Leader;
 
 /// <summary>
 /// Estimates whether clients write again as soon as they get a reply, or pause first. It follows one request at a time, until its session writes again after the reply, or has not done so for
-/// <see cref="ShortThinkTime"/>. For a request that opens a session, any later one that opens a session counts: a program that opens many sessions has a limited number of such requests pending.
+/// <see cref="ShortThinkTime"/>. If the followed request opens a session, any later request that opens a session counts as the
+/// next write: a program that opens many sessions has a limited number of such requests pending.
 /// </summary>
 internal sealed class ThinkTimeEstimator
 {
     /// <summary>The maximum time in ms between a reply and the next write of a client that does not pause.</summary>
     public const int ShortThinkTime = 5;
 
-    /// <summary>The part of <see cref="Scale"/> of the clients that must not pause.</summary>
+    /// <summary>The minimum share of clients that write again without a pause, for <see cref="IsThinkTimeShort"/>. <see cref="Scale"/> stands for all clients.</summary>
     private const int MinShortShare = Scale * 3 / 4;
 
     private const int Scale = 1 << 14;

@@ -11,7 +11,7 @@ public static class ZabMessageFormatter
     /// <summary>Formats a message between two servers.</summary>
     /// <param name="message">The message.</param>
     /// <param name="fromLeader">
-    /// Whether the leader sends it. An ACK of the leader is not an answer: it informs a follower, which forms a quorum together with the leader, what the leader has on disk.
+    /// Whether the leader sends it. An ACK of the leader is not an answer: it reports what the leader has on disk to a follower that forms a quorum together with the leader.
     /// </param>
     /// <param name="withObserver">
     /// Whether the sender or the receiver is an observer. Observers are informed of committed transactions, and their acknowledgements are excluded from the quorum.

@@ -65,10 +65,12 @@ public sealed class ReplicaState
     /// <summary>The pair of ensembles to which this tree belongs; null if there is none.</summary>
     public StandbyRecord? Standby { get; private set; }
 
-    /// <summary>The key of session passwords that both ensembles accept; empty if there is none. It remains when the pair has ended, because clients have such passwords.</summary>
+    /// <summary>The key of session passwords that both ensembles accept; empty if no such key exists. It remains when the pair has ended, because clients have such passwords.</summary>
     public ReadOnlyMemory<byte> PairSessionKey { get; private set; }
 
-    /// <summary>Whether clients get passwords with that key. Before the first copy is complete, servers only accept them, so that no server refuses one that another has issued.</summary>
+    /// <summary>
+    /// Whether clients get passwords with that key. Before the first copy is complete, servers accept such passwords but do not issue them, so that no server refuses a password that another server has issued.
+    /// </summary>
     public bool IssuesPairPasswords => !PairSessionKey.IsEmpty && Standby is null or { IsComplete: true };
 
     /// <summary>Announces the approximate number of bytes of the transactions that will be replayed, so that memory for their nodes can be reserved.</summary>
@@ -102,7 +104,7 @@ public sealed class ReplicaState
         {
             Apply(zxid, kind, payload, null, null);
 
-            // No request waits for this, and a long log must not need more memory than the tree had when it was written.
+            // Frees all deleted nodes at once. No request waits during a replay, and a long log must not need more memory than the tree had when the log was written.
             Tree.Store.FreeDetached(int.MaxValue);
         }
 

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Core.Replica.State;
 
 /// <summary>
-/// The sessions that can resend their writes, each with the replies to its last writes. It is part of the replicated state, so every server repeats the same first reply. Replies are
+/// The sessions that can resend their writes, each with the replies to its last writes. It is part of the replicated state, so every server answers a resent write with the original reply. Replies are
 /// added when their transaction is applied, and removed with the session.
 /// </summary>
 public sealed class ReplyCache
@@ -101,7 +101,7 @@ public static class WriteSequenceNumber
 
 /// <summary>
 /// The replies to the last writes of one session, by write number. Their number and size are limited. The client keeps its pending writes within the same limits,
-/// so the replies to these are always cached.
+/// so the replies to its pending writes are always cached.
 /// </summary>
 /// <param name="max">The maximum number of replies.</param>
 internal sealed class SessionReplyCache(int max)
@@ -121,7 +121,7 @@ internal sealed class SessionReplyCache(int max)
     /// <summary>The replies, the newest one last.</summary>
     public CachedReply this[int index] => _results[index];
 
-    /// <summary>Adds the reply to the next write. A write up to the last one is ignored: its reply is already known when the log is replayed over a copy that was taken later.</summary>
+    /// <summary>Adds the reply to the next write. A write with a number up to <see cref="LastWrite"/> is ignored. This occurs when the log is replayed over a copy that already has the reply.</summary>
     /// <param name="number">The write's number.</param>
     /// <param name="result">The reply.</param>
     public void Add(int number, in CachedReply result)

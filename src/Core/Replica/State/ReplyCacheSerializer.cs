@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Replica.State;
 
 /// <summary>
 /// Writes and reads the slices of a state that contain cached replies. If no session caches replies, no slices are written, so earlier versions can read such a state. The slices follow the
-/// tree: a reply that is computed again over a fuzzy tree could differ from the first one, so the copy of a session's replies must reach at least as far as any part of the tree.
+/// tree: a reply that is computed again over a fuzzy tree could differ from the original reply, so the copy of a session's replies must be at least as recent as every part of the copied tree.
 /// </summary>
 /// <param name="table">The cache. It is read session by session.</param>
 internal sealed class ReplyCacheSerializer(ReplyCache table)

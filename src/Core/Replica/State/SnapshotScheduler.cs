@@ -6,11 +6,11 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.State;
 
 /// <summary>
-/// Takes snapshots, one slice per step. A snapshot begins only while the server serves clients, because after a start the state may contain uncommitted transactions. It continues across changes of role, because from then on
-/// only committed transactions are applied.
+/// Takes snapshots, one slice per step. A snapshot begins only while the server serves clients, because after a start the state may contain uncommitted transactions.
+/// A snapshot continues across changes of role, because once the server has served clients, it applies only committed transactions.
 /// </summary>
 /// <param name="state">The state to copy.</param>
-/// <param name="every">The number of transactions after which a snapshot is due. If null, the interval grows with the size of the tree, so a write costs the same with any size.</param>
+/// <param name="every">The number of transactions after which a snapshot is due. If null, the interval grows with the size of the tree, so the snapshot cost per write does not depend on that size.</param>
 /// <param name="sliceBytes">The approximate number of bytes that are copied in a step.</param>
 /// <param name="random">Randomizes the interval, so that not all servers write snapshots at the same time.</param>
 internal sealed class SnapshotScheduler(ReplicaState state, int? every, int sliceBytes, Random random)
@@ -21,17 +21,21 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     private const long MinReplayCost = 128 * 1024 * 1024;
 
     /// <summary>
-    /// The minimum time between two snapshots in ms, less a random part of up to half. A log of <see cref="MaxLogOfInterval"/> ends it early. Under full load, small trees would otherwise write snapshots without pause.
+    /// The minimum time between two snapshots in ms, less a random part of up to half. Without this interval, small trees would write snapshots
+    /// continuously under full load. The interval ends early when the log reaches <see cref="MaxLogOfInterval"/>.
     /// Does not apply to witnesses, whose snapshots are tiny and limit the log on their disk.
     /// </summary>
     private const int Interval = 10_000;
 
-    /// <summary>The size of the log in bytes at which a snapshot does not wait for <see cref="Interval"/>. Small transactions do not reach it in that time, and it fits on a small disk.</summary>
+    /// <summary>
+    /// The size of the log in bytes at which a snapshot does not wait for <see cref="Interval"/>. A log of small transactions
+    /// does not reach this size within the interval, and a log of this size fits on a small disk.
+    /// </summary>
     private const long MaxLogOfInterval = MinReplayCost;
 
     /// <summary>
-    /// After this time in ms, less a random part of up to half, a snapshot is due as soon as the log takes as long to replay as the tree to read. Until then the log may grow <see cref="LongLogFactor"/> times as long. So a
-    /// restart is fast under ordinary load, and snapshots cost little under full load.
+    /// After this time in ms, less a random part of up to half, a snapshot is due as soon as replaying the log takes as long as reading
+    /// the tree. Before that time the log may grow <see cref="LongLogFactor"/> times as large. So a restart is fast under ordinary load, and snapshots cost little under full load.
     /// </summary>
     private const int LongInterval = 600_000;
 
@@ -56,7 +60,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     private long MaxReplayCost => Math.Max(MinReplayCost, state.ReadingCost);
 
     /// <summary>
-    /// Whether the snapshot may pause. It must be complete after half of the longest interval between snapshots, which limits the disk
+    /// Whether the snapshot may pause. It must be complete within half of the longest interval between snapshots. This limits the disk
     /// space and the time for a restart under any load.
     /// </summary>
     private bool IsAheadOfLog => (double)_copiedBytes / TreeStateReader.SizeOf(state.Tree) > (every is { } count ? 2.0 * _applied / count : 2.0 * state.ReplayCost / MaxReplayCost);
@@ -78,7 +82,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
         _isUrgent |= isUrgent;
         if (_slice is null)
         {
-            // A server that is restarted more often than a paced snapshot takes would otherwise never complete one.
+            // After a very long log the snapshot does not pause. Otherwise a server that always restarts before a snapshot with pauses ends would never complete a snapshot.
             _isUrgent = isUrgent || _isRepeated || (state.ReplayCost > 1.5 * MaxReplayCost && every is null);
             (_copiedBytes, _isRepeated, _restores) = (0, false, state.Restores);
             _reader = state.OpenState();
@@ -99,7 +103,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     {
         if (_slice is null || _reader is null)
         {
-            // A snapshot with pauses takes so long that elections may truncate the log during each one. It is repeated once, without pauses.
+            // A snapshot with pauses takes so long that an election may truncate the log during every attempt. So an abandoned snapshot is repeated once, without pauses.
             _isRepeated |= isAbandoned && !_isUrgent && _copiedBytes > UnpacedBytes && _restores == state.Restores;
             _slice = null;
             return;

@@ -33,15 +33,14 @@ public abstract record TransactionLogRequest(Epoch Epoch, long Ticket)
     /// <param name="Ticket">Identifies the answer.</param>
     /// <param name="Key">The role in a transaction.</param>
     /// <param name="Barrier">
-    /// Whether a quorum must confirm, after the request, that this leader still led. Then no other leader has written a record that is missing in the answer. Without the barrier this
-    /// is not known. That is enough for a state machine that forces a record before its next message, because a replaced leader cannot commit that record. It is not enough for one that
-    /// answers on the basis that no record exists.
+    /// Whether a quorum must confirm, after the request, that this leader still led. Then no other leader has written a record that is missing in the answer. Without the barrier this is not known. A state machine that
+    /// forces a record before its next message needs no barrier, because a replaced leader cannot commit that record. A state machine that answers on the basis that no record exists needs the barrier.
     /// </param>
     public sealed record Read(Epoch Epoch, long Ticket, TransactionRoleKey Key, bool Barrier) : TransactionLogRequest(Epoch, Ticket);
 
     /// <summary>
-    /// Prepare the tree's own participant: validate the operations, lock their paths, and vote. After a Yes, the locks are held until <see cref="Finish"/>. They outlive this leadership if the prepared
-    /// record, with the redo of the answer, is written within a minute.
+    /// Prepare the tree's own participant: validate the operations, lock their paths, and vote. After a Yes, the locks are held until <see cref="Finish"/>. The locks outlive
+    /// this leadership if the prepared record is written within a minute. That record must contain the redo from the answer to this request.
     /// </summary>
     /// <param name="Epoch">The leadership.</param>
     /// <param name="Ticket">Identifies the answer.</param>
@@ -93,7 +92,7 @@ public abstract record TransactionLogEvent
 
     /// <summary>The answer to <see cref="TransactionLogRequest.Prepare"/>.</summary>
     /// <param name="Ticket">The request's ticket.</param>
-    /// <param name="Vote">The vote. A No states the operation and its error, or both transactions and the path for which one of them has waited.</param>
+    /// <param name="Vote">The vote. A No states the failed operation and its error. After a lock conflict it states this transaction, the transaction that holds the lock, and the path.</param>
     /// <param name="Redo">With Yes, and with ReadOnly for protocols that treat it as Yes: the redo for the prepared record.</param>
     public sealed record Prepared(long Ticket, TransactionVote Vote, ReadOnlyMemory<byte> Redo) : TransactionLogEvent;
 

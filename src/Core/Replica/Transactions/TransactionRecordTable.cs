@@ -23,7 +23,7 @@ public sealed class TransactionRecordTable
     /// <summary>The number of roles that have not finished their transaction, see <see cref="TransactionRecordSet.IsOpen"/>.</summary>
     public int UnfinishedCount { get; private set; }
 
-    /// <summary>All records from a snapshot were written before this time, in milliseconds since the Unix epoch. 0 until another transaction is applied.</summary>
+    /// <summary>A time before which all records restored from a snapshot were written, in milliseconds since the Unix epoch. It is the time of the first transaction applied after the restore, and 0 until then.</summary>
     public long KnownSince { get; private set; }
 
     /// <summary>The records of a role, or null.</summary>
@@ -120,7 +120,7 @@ public sealed class TransactionRecordSet
     private TransactionRecordSet(TransactionRoleKey key, ReadOnlyMemory<byte>[] entries, long since, bool isFinished, bool isOpen) =>
         (Key, Entries, Since, IsFinished, IsOpen) = (key, entries, since, isFinished, isOpen);
 
-    /// <summary>The time of the first record by the leader's clock, in milliseconds since the Unix epoch. 0 when it is unknown, because snapshots do not contain it.</summary>
+    /// <summary>The time of the first record by the leader's clock, in milliseconds since the Unix epoch. 0 for records from a snapshot, because snapshots do not contain this time.</summary>
     public long Since { get; }
 
     /// <summary>For the tree's own participant: whether the transaction is applied or aborted. Then its redo and undo are deleted.</summary>

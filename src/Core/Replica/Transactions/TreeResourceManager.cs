@@ -36,7 +36,7 @@ internal sealed class TreeResourceManager
     /// <param name="state">The state at the beginning of the leadership. It includes everything that was prepared before.</param>
     /// <param name="leader">Proposes the transactions.</param>
     /// <param name="trial">Validates operations by the rules for clients' requests.</param>
-    /// <param name="sure">Applies operations that were validated before. It has no rules, because they may have changed since.</param>
+    /// <param name="sure">Applies operations that were validated before. It enforces no rules, because the rules may have changed since the validation.</param>
     /// <param name="effects">Receives the votes.</param>
     /// <param name="seed">Seeds the hash function.</param>
     public TreeResourceManager(string tree, ReplicaState state, ITxnProposer leader, RequestPreparer trial, RequestPreparer sure, List<Effect> effects, ulong seed)
@@ -113,7 +113,7 @@ internal sealed class TreeResourceManager
     /// <summary>Whether lock requests conflict with the locks of transactions.</summary>
     public bool TryFindConflict(List<LockRequest> needs, out LockConflict<TransactionId> conflict) => _locks.TryFindConflict(needs, null, out conflict);
 
-    /// <summary>Validates operations and locks their paths. The vote follows at once, when conflicting locks are released, or after the maximum waiting time.</summary>
+    /// <summary>Validates operations and locks their paths. Without a conflict the vote follows at once. Otherwise it follows when the conflicting locks are released, or after the maximum waiting time.</summary>
     public void Prepare(TransactionLogRequest.Prepare request)
     {
         TreeOperations operations;
@@ -184,7 +184,7 @@ internal sealed class TreeResourceManager
     /// <param name="key">The encoded key of the tree's own participant.</param>
     /// <param name="zxid">The next zxid.</param>
     /// <param name="payload">The transaction to propose; empty when none is needed, because the request is already carried out or in progress.</param>
-    /// <returns>Why the request is refused; null when it is complete with the commit of the payload.</returns>
+    /// <returns>Why the request is refused; null if it is accepted. The request is complete when the payload is committed.</returns>
     public string? Finish(TransactionId id, bool commit, ReadOnlySpan<byte> key, Zxid zxid, out ReadOnlyMemory<byte> payload)
     {
         payload = default;

@@ -90,7 +90,7 @@ public sealed record InDoubtTransaction(TransactionId Id, TransactionDescriptor 
 /// <param name="Decision">The decision, if the role knows it; null while the transaction is in doubt.</param>
 /// <param name="IsDecidedManually">Whether an administrator has made the decision for this role.</param>
 /// <param name="Since">The time at which it began, in milliseconds since the Unix epoch; 0 when unknown.</param>
-/// <param name="IsOlder">Whether it began at that time or earlier.</param>
+/// <param name="IsOlder">Whether <paramref name="Since"/> is only an upper bound: the role began at that time or earlier.</param>
 /// <param name="Paths">For a tree's own participant: the first paths that it has locked.</param>
 /// <param name="PathCount">The number of all paths that it has locked.</param>
 public sealed record UnfinishedTransaction(
