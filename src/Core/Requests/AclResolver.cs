@@ -14,6 +14,7 @@ internal sealed class AclResolver(ulong seed)
     private const int MaxCachedSize = 512;
     private readonly Dictionary<ReadOnlyMemory<byte>, AclList> _cache = new(new ByteKeyComparer(seed));
     private readonly List<AclEntry> _entries = [];
+    private readonly HashSet<AclEntry> _distinct = [];
 
     /// <summary>Returns the ACL to store, or null when the request's ACL is not valid (InvalidACL).</summary>
     /// <param name="vector">The request's ACL.</param>
@@ -29,6 +30,12 @@ internal sealed class AclResolver(ulong seed)
         if (vector.Count is 0 or > AclList.MaxEntries)
         {
             return null;
+        }
+
+        // Clearing the set would take time in proportion to the largest ACL so far.
+        foreach (var entry in _entries)
+        {
+            _distinct.Remove(entry);
         }
 
         _entries.Clear();
@@ -51,11 +58,11 @@ internal sealed class AclResolver(ulong seed)
             {
                 return null;
             }
-        }
 
-        if (_entries.Count > AclList.MaxEntries)
-        {
-            return null;
+            if (_entries.Count > AclList.MaxEntries)
+            {
+                return null;
+            }
         }
 
         var acl = new AclList(_entries);
@@ -89,7 +96,7 @@ internal sealed class AclResolver(ulong seed)
 
     private void Add(AclEntry entry)
     {
-        if (!_entries.Contains(entry))
+        if (_distinct.Add(entry))
         {
             _entries.Add(entry);
         }

@@ -80,7 +80,9 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
             _scratch.Clear();
             var writer = new TxnWriter(_scratch);
             writer.Begin(new TxnHeader(sessionId, 0, wall, OpCode.Multi));
-            for (var i = 0; _scratch.Length < limit; i++)
+
+            // The estimate is an upper bound, so all paths may fit.
+            for (var i = 0; i < _paths.Count && _scratch.Length < limit; i++)
             {
                 writer.Delete(OpCode.Delete, _paths[i].Span);
                 PutDeleted(_paths[i], zxid);

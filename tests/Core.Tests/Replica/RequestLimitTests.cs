@@ -1,6 +1,8 @@
+using System.Diagnostics;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Leader;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica;
@@ -197,6 +199,60 @@ public class RequestLimitTests
 
         Assert.Equal(60 + 1, clients[0].Children("/").Length);
         Assert.Equal(0, ensemble.Leader.Core.Status.Proposals);
+    }
+
+    // The size of the deletions is estimated. For some of these counts the estimate exceeds the limit of a transaction, but the real size does not.
+    [Fact]
+    public void Session_closes_with_any_number_of_ephemerals_near_the_limit_of_one_transaction()
+    {
+        for (var count = 90; count <= 100; count++)
+        {
+            var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxFrame = 10_000, MaxTxnBytes = 80_000 });
+            var client = new TestClient(ensemble[1]).Connect();
+            for (var i = 0; i < count; i++)
+            {
+                client.Create($"/{new string('x', 200)}{i:000}", flags: 1);
+            }
+
+            Assert.Equal(ErrorCode.Ok, client.Error(OpCode.CloseSession, []));
+            Assert.Equal((0L, 0L), (ensemble[1].Core.Status.Sessions, ensemble[1].Core.Status.Ephemerals));
+        }
+    }
+
+    [Fact]
+    public void New_session_is_refused_while_the_leaders_queue_is_full()
+    {
+        var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxOutstandingRequests = 1, Zab = new ZabOptions { MaxOutstanding = 1 } });
+        var writers = Enumerable.Range(0, 8).Select(_ => new TestClient(ensemble[1]).Connect()).ToList();
+        ensemble[1].ConfirmsWrites = false;
+        writers.ForEach(writer => writer.Send(OpCode.Create, Frames.Create("/n-", flags: 2)));
+        var late = new TestClient(ensemble[1]);
+        late.BeginConnect();
+
+        ensemble[1].ConfirmsWrites = true;
+        ensemble.Run();
+        ensemble.Advance(ProposalFlowControl.MaxGroupWait);
+
+        Assert.Equal(("the leader refused the session: Throttled", 8L), (late.CloseReason, ensemble[1].Core.Status.Sessions));
+        Assert.NotEqual(0, new TestClient(ensemble[1]).Connect().SessionId);
+    }
+
+    [Fact]
+    public void ACL_that_expands_to_too_many_entries_is_rejected_quickly()
+    {
+        var ensemble = new TestEnsemble(1);
+        var client = new TestClient(ensemble[1]).Connect();
+        for (var user = 0; user < 60; user++)
+        {
+            client.SendRaw(Frames.Request(ReservedXid.Auth, OpCode.Auth, Frames.Auth("digest", $"user{user}:password")));
+        }
+
+        client.TakeReceived();
+        var acl = new AclList(Enumerable.Range(1, AclList.MaxEntries).Select(bits => new AclEntry((Permissions)bits, "auth", string.Empty)));
+        var clock = Stopwatch.StartNew();
+
+        Assert.Equal(ErrorCode.InvalidAcl, client.Error(OpCode.Create, Frames.Create("/a", acl: acl)));
+        Assert.InRange(clock.Elapsed.TotalSeconds, 0, 10);
     }
 
     [Fact]

@@ -363,6 +363,13 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         var request = held.Request;
         if (held.Origin is { } server && request.BeginsSession)
         {
+            if (held.Refusal != ErrorCode.Ok)
+            {
+                // The queue was full, and has discarded the body.
+                Refuse(held);
+                return;
+            }
+
             var reader = new JuteReader(request.Body.Span);
             var keepsResults = request.Body.Length > sizeof(int);
             _sessions.Track(request.SessionId, reader.ReadInt(), server, _proposals.Now.Monotonic, keepsResults ? 0 : null);
