@@ -72,6 +72,19 @@ public class AuditTests
         Assert.EndsWith("\toperation=delete\tznode=/a?session=0x0\tresult=failure", Assert.Single(ensemble[1].Audit), StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData(OpCode.Create)]
+    [InlineData(OpCode.Delete)]
+    [InlineData(OpCode.SetData)]
+    [InlineData(OpCode.SetAcl)]
+    public void Malformed_write_is_recorded_as_a_failure(OpCode type)
+    {
+        var ensemble = new TestEnsemble(1, new ReplicaOptions { Audit = true });
+        var client = new TestClient(ensemble[1]).Connect();
+        Assert.Equal(ErrorCode.MarshallingError, client.Error(type, []));
+        Assert.Equal([$"session=0x{client.SessionId:x}{Who}\toperation=malformedRequest\tresult=failure"], ensemble[1].Audit);
+    }
+
     [Fact]
     public void Audit_log_is_empty_unless_it_is_enabled()
     {

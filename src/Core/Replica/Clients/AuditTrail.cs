@@ -33,7 +33,16 @@ internal sealed class AuditTrail
                 return;
             }
 
-            Note(client, request.Type, ref reader, done && request.Type.IsCreate() ? answer.ReadBuffer() : default, done);
+            try
+            {
+                Note(client, request.Type, ref reader, done && request.Type.IsCreate() ? answer.ReadBuffer() : default, done);
+            }
+            catch (JuteFormatException)
+            {
+                // Only the leader parses these requests, and it turns a malformed one into an error transaction.
+                Add(client, "malformedRequest", null, null, null, done: false);
+            }
+
             return;
         }
 
