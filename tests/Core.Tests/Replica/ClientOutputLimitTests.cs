@@ -61,6 +61,28 @@ public sealed class ClientOutputLimitTests
         Assert.Equal(Enumerable.Range(1_000, 21), client.Received.Select(r => r.Xid));
     }
 
+    [Theory]
+    [InlineData(16, 18, false)]
+    [InlineData(200, 18, true)]
+    public void Connection_closes_if_the_reads_between_two_writes_exceed_the_reply_limit(int reads, int replies, bool isClosed)
+    {
+        var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxReplyBytes = ReplicaOptions.MinReplyBytes });
+        var client = new TestClient(ensemble[1]).Connect();
+        client.Create("/large", new string('x', 1_000_000));
+        client.TakeReceived();
+
+        client.SendRaw(
+        [
+            Frames.Request(1_000, OpCode.Create, Frames.Create("/first")),
+            .. Enumerable.Range(1_001, reads).Select(xid => Frames.Request(xid, OpCode.GetData, Frames.PathWatch("/large", false))),
+            Frames.Request(2_000, OpCode.Create, Frames.Create("/second")),
+        ]);
+        ensemble.Run();
+
+        Assert.Equal((replies, isClosed), (client.Received.Count, client.CloseReason is not null));
+        Assert.Equal(ErrorCode.Ok, new TestClient(ensemble[1]).Connect().Exists("/second").Error);
+    }
+
     [Fact]
     public void Session_does_not_expire_while_its_client_reads_large_replies_slowly()
     {

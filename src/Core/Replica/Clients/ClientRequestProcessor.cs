@@ -232,6 +232,13 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             // Linearizable reads before the write need no other confirmation: the leader has committed the write, so a quorum still followed the leader after the reads had arrived.
             while (client.Pipeline.Count > 0 && client.Pipeline[0].Kind != PendingReplyKind.Leader)
             {
+                // These replies cannot wait until the client has read earlier ones, because the write must be applied now.
+                if (client.Output?.Length >= Math.Max(_connections.ReplyLimit.Bytes, 4L * _options.MaxFrame))
+                {
+                    _connections.Close(client, $"the replies to its reads between two writes exceed {client.Output.Length} bytes: await large reads before the next write");
+                    break;
+                }
+
                 AnswerFirst(client);
             }
         }
