@@ -282,12 +282,9 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
             {
                 Refuse(tree.Name, $"use 1 to {TreeName.MaxLength} lower-case letters, digits, '-', '_' or '.', beginning with a letter or digit, and not 'root'");
             }
-            else if (wanted.Count >= _options.MaxTrees - 1)
-            {
-                Refuse(tree.Name, $"{_options.MaxTrees} trees are the maximum on a server: raise MaxTrees on all servers, or delete trees");
-            }
             else
             {
+                // This includes trees beyond MaxTrees. They do not start, but they are not deleted, and their data must stay.
                 wanted.Add(tree.Name, tree.Created);
             }
         }
@@ -310,6 +307,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
     private void StartWanted()
     {
         var shortage = _options.Shortage();
+        var running = _trees.All.Count(t => !t.Context.IsRoot);
         foreach (var (name, created) in _wanted)
         {
             if (_trees.Find(name) is not null)
@@ -317,12 +315,14 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
                 continue;
             }
 
-            if (shortage is not null)
+            var obstacle = running >= _options.MaxTrees - 1 ? $"{_options.MaxTrees} trees are the maximum on a server: raise MaxTrees on all servers, or delete trees" : shortage;
+            if (obstacle is not null)
             {
-                Refuse(name, shortage);
+                Refuse(name, obstacle);
                 continue;
             }
 
+            running++;
             _refused.Remove(name);
             _logger.LogInformation("Tree {Tree}, created at {Created}, is starting", name, created);
             _trees.Add(new TreeHost(Context(name, created) with { IsNew = created > _earlierEnd }, static _ => { }));

@@ -121,6 +121,41 @@ public sealed class TreesTests
         await RunsAsync(cluster, "b");
     }
 
+    [Fact]
+    public async Task Trees_beyond_a_lowered_limit_keep_their_data()
+    {
+        var maxTrees = 3;
+        await using var cluster = new MiniCluster(1, c => WithAdministrator(c) with { MaxTrees = maxTrees }, withGrains: true);
+        await cluster.StartAsync(1);
+        await cluster.WaitForLeaderAsync();
+        await using (var root = await cluster.ConnectAsync(1))
+        {
+            await root.AddAuthAsync("digest", Administrator);
+            await root.MultiAsync([new TreeOperation.Create("/zookeeper/trees/a", default), new TreeOperation.Create("/zookeeper/trees/b", default)]);
+            await RunsAsync(cluster, "b");
+            await using var writer = await cluster.ConnectAsync(1, "b");
+            await writer.CreateAsync("/precious");
+        }
+
+        await RestartAsync(limit: 2);
+        await RunsAsync(cluster, "a");
+        await cluster.WaitForLeaderAsync();
+        await Eventually.Is(() => cluster[1].Log.ToString().Contains("Tree 'b' is listed but cannot run here: 2 trees are the maximum", StringComparison.Ordinal), () => cluster.Describe());
+        Assert.Equal(["a", "root"], cluster[1].Services.GetRequiredService<ITreeStatusSource>().Trees.Order());
+
+        await RestartAsync(limit: 3);
+        await RunsAsync(cluster, "b");
+        await using var reader = await cluster.ConnectAsync(1, "b");
+        Assert.NotNull(await reader.ExistsAsync("/precious"));
+
+        async Task RestartAsync(int limit)
+        {
+            await cluster.StopAsync(1);
+            maxTrees = limit;
+            await cluster.StartAsync(1);
+        }
+    }
+
     private static ServerConfiguration WithAdministrator(ServerConfiguration configuration) => configuration with
     {
         Replica = configuration.Replica with { SuperDigest = "super:b8n9d90aGP2J8rOQe8IcvpL0hBM=" },
