@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Cluster.Tests.Ensembles;
@@ -29,11 +30,23 @@ internal sealed class BankCluster : IAsyncDisposable
         }
 
         silo.Services.AddKeyedSingleton<IGrainStorage>(SharedGrainStorage.Name, Storage);
+        silo.AddIncomingGrainCallFilter(call =>
+        {
+            if (call.MethodName == nameof(IAccountGrain.ApplyTransaction))
+            {
+                ApplyCalls.Enqueue(call.TargetId.Key.ToString()!);
+            }
+
+            return call.Invoke();
+        });
     });
 
     public MiniCluster Cluster { get; }
 
     public SharedGrainStorage Storage { get; } = new();
+
+    /// <summary>The account of each call that applies a transaction, in the order of arrival.</summary>
+    public ConcurrentQueue<string> ApplyCalls { get; } = [];
 
     public static async Task<BankCluster> OpenAsync(BankDatabase? database = null, Func<ServerConfiguration, ServerConfiguration>? change = null)
     {

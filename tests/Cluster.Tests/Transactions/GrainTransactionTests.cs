@@ -45,6 +45,32 @@ public sealed class GrainTransactionTests
         Assert.Equal(70, bankCluster.BalanceOf("alice"));
     }
 
+    [Fact]
+    public async Task Commit_is_stored_if_the_write_fails_while_a_repeated_call_waits()
+    {
+        await using var bankCluster = await BankCluster.OpenAsync();
+        var (writes, failingReads) = (0, 0);
+        bankCluster.Storage.BeforeAccess = async (account, isWrite) =>
+        {
+            if (account == "alice" && isWrite && Interlocked.Increment(ref writes) == 1)
+            {
+                await Eventually.Is(() => bankCluster.ApplyCalls.Count(a => a == "alice") > 1, "the repeated call");
+                Volatile.Write(ref failingReads, 1);
+                throw new IOException("the storage is unreachable");
+            }
+
+            if (account == "alice" && !isWrite && Interlocked.Exchange(ref failingReads, 0) > 0)
+            {
+                throw new IOException("the storage is still unreachable");
+            }
+        };
+
+        var done = await bankCluster.RunAsync(BankCluster.Transfer(await bankCluster.AllotAsync(), CommitProtocol.TwoPhase, ("alice", -10), ("bob", 10)));
+        await bankCluster.SettleAsync();
+
+        Assert.Equal((TransactionStatus.Committed, 90, 110), (done.Status, bankCluster.BalanceOf("alice"), bankCluster.BalanceOf("bob")));
+    }
+
     /// <summary>
     /// The silo that hosts the coordinator, the participants' state machines and an acceptor crashes before each effect of the coordinator in turn. The next leader continues the transaction. A
     /// PostgreSQL database participates.

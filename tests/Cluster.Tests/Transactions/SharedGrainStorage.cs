@@ -16,18 +16,22 @@ internal sealed class SharedGrainStorage : IGrainStorage
 
     public IReadOnlyDictionary<string, int> Balances => _rows.ToDictionary(r => r.Key.Key.ToString()!, r => r.Value.Balance);
 
-    public Task ReadStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
+    /// <summary>Called before each access with the account and whether it is a write. It can delay the access, or make it fail.</summary>
+    public Func<string, bool, Task> BeforeAccess { get; set; } = (_, _) => Task.CompletedTask;
+
+    public async Task ReadStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
     {
+        await BeforeAccess(grainId.Key.ToString()!, false);
         grainState.RecordExists = _rows.TryGetValue(grainId, out var row);
         grainState.ETag = grainState.RecordExists ? row.Version.ToString(CultureInfo.InvariantCulture) : null;
         grainState.State = (T)(object)(grainState.RecordExists
             ? new ParticipantRecord<Account> { State = new Account { Balance = row.Balance }, Finished = [.. row.Finished] }
             : new ParticipantRecord<Account>());
-        return Task.CompletedTask;
     }
 
-    public Task WriteStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
+    public async Task WriteStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
     {
+        await BeforeAccess(grainId.Key.ToString()!, true);
         var record = (ParticipantRecord<Account>)(object)grainState.State!;
         lock (_rows)
         {
@@ -41,8 +45,6 @@ internal sealed class SharedGrainStorage : IGrainStorage
             grainState.ETag = (row.Version + 1).ToString(CultureInfo.InvariantCulture);
             grainState.RecordExists = true;
         }
-
-        return Task.CompletedTask;
     }
 
     public Task ClearStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState) => throw new NotSupportedException("accounts are never cleared");

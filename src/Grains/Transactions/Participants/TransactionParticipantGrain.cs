@@ -36,6 +36,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     private IGrainTimer? _refresh;
     private ParticipantId _participant;
     private bool _claimed;
+    private bool _hasFailedWrite;
 
     /// <summary>The kind under which the host has registered this class. The participant's name is <c>kind.key</c>.</summary>
     protected abstract string Kind { get; }
@@ -153,6 +154,12 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     {
         await _storing.RunAsync(async () =>
         {
+            if (_hasFailedWrite)
+            {
+                // The state in memory may list this transaction as finished although the storage does not have it.
+                throw new InvalidOperationException($"{_participant} could not store its state, and is being deactivated: the call is repeated at its next activation");
+            }
+
             if (storage.State.Finished.Contains(id))
             {
                 return false;
@@ -173,6 +180,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
             catch
             {
                 // The stored state is unknown now, because another activation may have written it. The next activation reads it; the server repeats the call.
+                _hasFailedWrite = true;
                 _claimed = false;
                 DeactivateOnIdle();
                 throw;
