@@ -60,6 +60,16 @@ internal sealed class HostIncarnation
         Log.Forget(Number, role.Key);
     }
 
+    /// <summary>Removes the claims of participants that have no role. Their grains claim again before their next vote, as after a change of the leader.</summary>
+    /// <returns>Whether any claim was removed.</returns>
+    public bool RemoveIdleClaims()
+    {
+        var busy = _roles.Keys.Select(key => key.Role).ToHashSet();
+        var idle = Claims.Keys.Where(participant => !busy.Contains(TransactionRole.Of(participant))).ToList();
+        idle.ForEach(participant => Claims.Remove(participant));
+        return idle.Count > 0;
+    }
+
     /// <summary>Drops all roles without sending anything, and keeps their records.</summary>
     public void End()
     {

@@ -28,7 +28,7 @@ internal sealed class TransactionParticipantService(TransactionHost host)
         }
 
         var limit = host.Context.Options.MaxParties;
-        if (incarnation.Claims.Count >= limit && !isKnown)
+        if (incarnation.Claims.Count >= limit && !isKnown && !incarnation.RemoveIdleClaims())
         {
             return ParticipantClaimResult.Of(TransactionStatus.Overloaded, $"{limit} participants have claimed their role on this server, which is the maximum: raise transactions.maxParties");
         }

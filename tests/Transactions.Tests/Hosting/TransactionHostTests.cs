@@ -147,6 +147,22 @@ public sealed class TransactionHostTests
     }
 
     [Fact]
+    public async Task Claims_of_grains_without_transactions_are_replaced_at_the_limit()
+    {
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { MaxParties = 16 });
+        var (participants, busy, activation) = (rig["a"].Participants, new ParticipantId("account.a"), Guid.NewGuid());
+        await rig.RunAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)));
+        await participants.ClaimAsync(busy, activation, fresh: true, []);
+
+        for (var order = 0; order < 50; order++)
+        {
+            Assert.Equal(TransactionStatus.Done, (await participants.ClaimAsync(new ParticipantId($"order.{order}"), Guid.NewGuid(), fresh: true, [])).Status);
+        }
+
+        Assert.Equal((Guid.Empty, activation), (await participants.ClaimOfAsync(new ParticipantId("order.0")), await participants.ClaimOfAsync(busy)));
+    }
+
+    [Fact]
     public async Task Late_undo_of_replaced_host_keeps_locks_of_current_host()
     {
         await using var rig = new TransactionHostHarness();
