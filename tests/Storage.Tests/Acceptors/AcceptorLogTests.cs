@@ -196,6 +196,30 @@ public sealed class AcceptorLogTests
 
     private static async Task<int> CountOfAsync(AcceptorLog log, int transaction) => (await log.ReadAsync(1, new TransactionRoleKey(Id(transaction), TransactionRole.Acceptor(1))))!.Count;
 
+    [Fact]
+    public async Task Records_that_were_read_after_a_kill_survive_a_power_failure()
+    {
+        for (var call = 1; ; call++)
+        {
+            var files = new SimFileSystem();
+            files.InjectFault(new SimFault(call));
+            Assert.True(await Record.ExceptionAsync(() => ScriptAsync(files, [], [], [])) is null or SimulatedCrashException);
+            if (!files.FaultTriggered)
+            {
+                return;
+            }
+
+            files.KillProcess();
+            await using var log = Open(files);
+            for (var disk = 0; disk < 6; disk++)
+            {
+                Assert.Equal(Describe(log.Stored), Describe(Stored(files.LosePower(new Random((call * 31) + disk)))));
+            }
+        }
+
+        static IEnumerable<string> Describe(IEnumerable<StoredTransactionRole> roles) => roles.Select(role => $"{role.Key}: {role.Records.Count}").Order(StringComparer.Ordinal);
+    }
+
     private static AcceptorLog Open(SimFileSystem files, Action<Exception>? fail = null) => AcceptorLog.Open(files, Directory, "cluster", new ServerId(3), fail ?? (_ => { }), rewriteAbove: 2_000);
 
     private static IReadOnlyList<StoredTransactionRole> Stored(SimFileSystem files)

@@ -60,12 +60,15 @@ internal sealed class AcceptorLogFile : IDisposable
             return Create(files, directory, identity, 1, []);
         }
 
+        // A process that was killed may have renamed this file, or written to it, without a flush. The acceptor answers from what it reads, so that must be durable.
+        files.FlushDirectory(directory);
         DeleteOthers(files, directory, newest);
         var file = files.OpenWrite(PathOf(directory, newest));
         try
         {
             var opened = new AcceptorLogFile(file, newest);
             opened.Read(identity, apply);
+            file.Flush();
             return opened;
         }
         catch
