@@ -7,7 +7,8 @@ namespace GrainKeeper.Silo.Postgres;
 /// <summary>Runs a participant's statements in a transaction that is then prepared or rolled back.</summary>
 internal static class PostgresStatementExecutor
 {
-    private const string Number = "SELECT pg_current_xact_id()::text";
+    private const string NumberColumn = "grainkeeper_xid";
+    private const string Number = "SELECT pg_current_xact_id()::text AS " + NumberColumn;
 
     /// <summary>Starts a transaction and runs the statements, in a single round trip.</summary>
     /// <returns>The transaction's number, or the reason for a No vote.</returns>
@@ -32,8 +33,8 @@ internal static class PostgresStatementExecutor
             before = await reader.ReadAsync(token) ? reader.GetString(0) : null;
             while (await reader.NextResultAsync(token))
             {
-                // Only the last result is needed. The results of the statements are counted, not stored.
-                after = reader.FieldCount == 1 && reader.GetFieldType(0) == typeof(string) && await reader.ReadAsync(token) && !await reader.IsDBNullAsync(0, token) ? reader.GetString(0) : null;
+                // Only the last result is needed. The results of the statements are counted, not read: Npgsql does not know all types.
+                after = reader.FieldCount == 1 && reader.GetName(0) == NumberColumn && await reader.ReadAsync(token) && !await reader.IsDBNullAsync(0, token) ? reader.GetString(0) : null;
             }
         }
         catch (PostgresException e) when (e.BatchCommand is NpgsqlBatchCommand failed && batch.BatchCommands.IndexOf(failed) - first is >= 0 and var index && index < operations.Statements.Count)

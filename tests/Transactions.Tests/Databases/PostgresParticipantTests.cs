@@ -98,6 +98,16 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
     }
 
     [Fact]
+    public async Task Statement_may_return_a_type_that_the_driver_does_not_know()
+    {
+        await using var rig = await ReadyAsync();
+        var (id, answer) = await PrepareAsync(rig, new SqlOperations([Statement($"UPDATE account SET balance = 5 WHERE name = '{rig.Identity}' RETURNING account", 1)]));
+        Assert.Equal(TransactionVote.Yes, answer.Vote);
+        await rig.Database.ApplyAsync(id, incarnation: 0, answer.Redo);
+        Assert.Equal(5, await server.BalanceAsync(rig.Identity));
+    }
+
+    [Fact]
     public async Task Invalid_statements_cause_No_vote_with_reason_and_leave_nothing_prepared()
     {
         await using var rig = await ReadyAsync();
