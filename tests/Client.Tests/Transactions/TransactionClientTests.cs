@@ -131,6 +131,34 @@ public sealed class TransactionClientTests
     }
 
     [Fact]
+    public async Task Rejected_repetition_of_a_commit_in_doubt_stays_in_doubt()
+    {
+        var leader = _servers.SetLeader(1);
+        leader.Submit = (_, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.InDoubt, "root:7:1", "no quorum"));
+        var transaction = (await Client.BeginAsync(Hasty)).Grain("x", "y", default);
+        Assert.IsType<TransactionOutcome.InDoubt>(await transaction.CommitAsync());
+
+        leader.Submit = (_, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Refused, reason: "too late"));
+        Assert.IsType<TransactionOutcome.InDoubt>(await transaction.CommitAsync());
+    }
+
+    [Fact]
+    public async Task Rejected_continuation_of_an_expired_ticket_is_in_doubt()
+    {
+        _servers.SetLeader(1).Submit = (_, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Refused, reason: "too late"));
+        var expired = new TransactionTicket("root:7:1", [], until: 1, [1, 2, 3]);
+        Assert.Equal(new TransactionOutcome.InDoubt("root:7:1", "too late"), await Client.Continue(expired).Grain("x", "y", default).CommitAsync());
+    }
+
+    [Fact]
+    public async Task Query_accepts_an_unlimited_timeout()
+    {
+        _servers.SetLeader(1).Query = query => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Committed, query.Transaction));
+        Assert.IsType<TransactionOutcome.Committed>(await Client.GetAsync("root:7:1", Timeout.InfiniteTimeSpan));
+        Assert.IsType<TransactionOutcome.Committed>(await Client.GetAsync("root:7:1", TimeSpan.MaxValue));
+    }
+
+    [Fact]
     public async Task Commit_without_reply_is_in_doubt_and_can_be_cancelled()
     {
         var leader = _servers.SetLeader(1);

@@ -21,6 +21,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     private IReadOnlyList<TreeOperation> _ownOperations = [];
     private EnlistedTransactionCoordinator? _enlisted;
     private bool _submitted;
+    private bool _mayRun;
 
     internal TransactionBuilder(TransactionClient client, TransactionSettings settings, TransactionTicket ticket, bool isContinued = false) =>
         (_client, _settings, Ticket, _isContinued) = (client, settings, ticket, isContinued);
@@ -111,7 +112,8 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>Submits the transaction and waits for the outcome. May be called again, even after it has failed or was cancelled: the transaction runs once under its id.</summary>
     /// <param name="cancellationToken">Cancels the wait, not the transaction.</param>
     /// <returns>Committed, aborted or in doubt. An unknown outcome does not throw.</returns>
-    /// <exception cref="TransactionRefusedException">The servers reject the transaction because something is invalid or not permitted. It has not started.</exception>
+    /// <exception cref="TransactionRefusedException">The servers reject the transaction because something is invalid or not permitted. It has not started, unless it was continued from a ticket:
+    /// then another process may have started it, so query its outcome.</exception>
     /// <exception cref="InvalidOperationException">The transaction has no participants.</exception>
     public Task<TransactionOutcome> CommitAsync(CancellationToken cancellationToken = default)
     {
@@ -123,7 +125,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
         _submitted = true;
         if (_enlisted is null)
         {
-            return _client.CommitAsync(Ticket, _settings, [.. _participants.Keys], [.. _participants.Values], cancellationToken);
+            return CommitOnServersAsync(cancellationToken);
         }
 
         // The session's tree alone needs no transaction of the servers: one multi is faster.
@@ -133,12 +135,28 @@ public sealed class TransactionBuilder : IAsyncDisposable
         Task<TransactionOutcome> SubmitAsync(IReadOnlyList<TreeOperation> operations)
         {
             _participants[own] = Encode(_client.Tree, operations);
-            return _client.CommitAsync(Ticket, _settings, [.. _participants.Keys], [.. _participants.Values], CancellationToken.None);
+            return _client.CommitAsync(Ticket, _settings, [.. _participants.Keys], [.. _participants.Values], mayRun: false, CancellationToken.None);
         }
     }
 
     /// <summary>Rolls back the enlisted connections unless <see cref="CommitAsync"/> has committed them. If it is still running, this waits for it. Has no effect on transactions without enlisted connections.</summary>
     public ValueTask DisposeAsync() => _enlisted?.DisposeAsync() ?? ValueTask.CompletedTask;
+
+    private async Task<TransactionOutcome> CommitOnServersAsync(CancellationToken cancellationToken)
+    {
+        // The servers reject an expired ticket because they may have forgotten its outcome, and the process that began the transaction may have committed it.
+        var mayRun = _mayRun || (_isContinued && Ticket.Until <= DateTimeOffset.UtcNow);
+        _mayRun = true;
+        try
+        {
+            return await _client.CommitAsync(Ticket, _settings, [.. _participants.Keys], [.. _participants.Values], mayRun, cancellationToken).ConfigureAwait(false);
+        }
+        catch (TransactionRefusedException)
+        {
+            _mayRun = false;
+            throw;
+        }
+    }
 
     private byte[] Encode(string tree, IReadOnlyList<TreeOperation> operations) => RequestBodies.Multi(operations, _client.ChrootOf(tree)).ToArray();
 

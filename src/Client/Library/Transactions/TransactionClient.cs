@@ -11,6 +11,7 @@ namespace GrainKeeper.Client.Transactions;
 public sealed class TransactionClient : ITransactions, IAsyncDisposable
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan MaxAskTimeout = TimeSpan.FromDays(1);
     private static readonly TimeSpan ServerTimeout = TimeSpan.FromSeconds(3);
     private readonly ConcurrentDictionary<string, int> _leaders = new(StringComparer.Ordinal);
     private readonly GrainKeeperClientOptions _options;
@@ -64,7 +65,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     public async Task<TransactionOutcome?> GetAsync(string id, TimeSpan? timeout = null, CancellationToken cancellationToken = default)
     {
         var query = QueryOf(id);
-        var limit = timeout ?? AskTimeout;
+        var limit = timeout == Timeout.InfiniteTimeSpan || timeout > MaxAskTimeout ? MaxAskTimeout : timeout ?? AskTimeout;
         var calls = new LeaderRpcClient(_servers, _leaders, TransactionId.Parse(query.Transaction).Home, Environment.TickCount64 + (long)limit.TotalMilliseconds);
         await using var callsEnd = calls.ConfigureAwait(false);
         TransactionAnswer? last = null;
@@ -165,7 +166,14 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
     internal Chroot ChrootOf(string tree) => new(tree == _options.Tree ? _options.Servers.Chroot : string.Empty);
 
-    internal async Task<TransactionOutcome> CommitAsync(TransactionTicket ticket, TransactionSettings settings, string[] participants, byte[][] operations, CancellationToken cancellationToken)
+    /// <summary>Submits a transaction until its outcome is known, or its timeout has elapsed.</summary>
+    /// <param name="ticket">The transaction.</param>
+    /// <param name="settings">Its settings.</param>
+    /// <param name="participants">The names of its participants.</param>
+    /// <param name="operations">The operations of each participant.</param>
+    /// <param name="mayRun">Whether an earlier submission may have started the transaction. A rejection then proves nothing, and the outcome is in doubt.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    internal async Task<TransactionOutcome> CommitAsync(TransactionTicket ticket, TransactionSettings settings, string[] participants, byte[][] operations, bool mayRun, CancellationToken cancellationToken)
     {
         var submission = new TransactionSubmission(ticket.Id, (int)settings.Protocol, participants, operations, [.. ticket.Sites])
         {
@@ -175,7 +183,6 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             LockWait = TransactionSettings.Milliseconds(settings.LockWait),
             VoteTimeout = TransactionSettings.Milliseconds(settings.VoteTimeout),
         };
-        var mayRun = false;
         var reason = "";
         var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, Environment.TickCount64 + (long)settings.Timeout.TotalMilliseconds);
         await using var callsEnd = calls.ConfigureAwait(false);
