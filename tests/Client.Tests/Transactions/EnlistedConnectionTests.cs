@@ -414,6 +414,36 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
     }
 
     [Fact]
+    public async Task Scope_aborts_if_a_database_was_named_only_on_another_server()
+    {
+        var client = await ConnectAsync();
+        using var server = await ExternalStoreProcess.StartPostgresAsync(["max_prepared_transactions=5", "shared_buffers=2MB"]);
+        var text = $"Host=127.0.0.1;Port={server.Port};Username=gk;Gss Encryption Mode=Disable;Database=";
+        await using (var source = NpgsqlDataSource.Create(text + "postgres"))
+        {
+            await ShopDatabases.RunAsync(source, "CREATE DATABASE stock");
+        }
+
+        await using var namesakeSource = NpgsqlDataSource.Create(text + "stock");
+        await using var namesake = namesakeSource.CreateConnection();
+        await using var orders = shop.Orders.CreateConnection();
+        await using var stock = shop.Stock.CreateConnection();
+        var aborted = await Assert.ThrowsAsync<TransactionAbortedException>(async () =>
+        {
+            using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+            await client.Transactions.EnlistScopeAsync([orders, namesake]);
+            await orders.OpenAsync();
+            await stock.OpenAsync();
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
+            await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({_order})");
+            scope.Complete();
+        });
+        Assert.Contains("the database 'stock', which was not named", aborted.ToString(), StringComparison.Ordinal);
+        await AssertNothingRemainsAsync(client);
+        Assert.Equal((false, false), await shop.FindAsync(_order));
+    }
+
+    [Fact]
     public async Task Scope_with_a_database_that_was_not_named_aborts()
     {
         var client = await ConnectAsync();

@@ -34,7 +34,7 @@ public static class NpgsqlScopeExtensions
         }
 
         var coordinator = (transactions as TransactionClient)?.Coordinate(null, new TransactionSettings()) ?? throw new InvalidOperationException("only the transactions of a GrainKeeperClient can control a scope");
-        var named = new HashSet<string>(StringComparer.Ordinal);
+        var named = new HashSet<(string Server, string Database)>();
         try
         {
             foreach (var connection in connections)
@@ -143,11 +143,11 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
     private readonly NpgsqlConnection _connection;
     private readonly SeparateConnections _observers;
-    private readonly IReadOnlySet<string> _named;
+    private readonly IReadOnlySet<(string Server, string Database)> _named;
     private readonly HashSet<int> _sessions = [];
     private IReadOnlyList<string> _xids = [];
 
-    private NpgsqlScopeResource(NpgsqlConnection connection, SeparateConnections observers, IReadOnlySet<string> named, string name, string databaseId, string server)
+    private NpgsqlScopeResource(NpgsqlConnection connection, SeparateConnections observers, IReadOnlySet<(string Server, string Database)> named, string name, string databaseId, string server)
     {
         (_connection, _observers, _named, Name, DatabaseId, Server) = (connection, observers, named, name, databaseId, server);
         connection.StateChange += Observe;
@@ -162,9 +162,9 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
 
     /// <summary>Observes a connection.</summary>
     /// <param name="connection">The connection, closed or opened in the scope.</param>
-    /// <param name="named">The names of all databases that the scope may change. This adds the connection's database.</param>
+    /// <param name="named">All databases that the scope may change. This adds the connection's database.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
-    public static async Task<NpgsqlScopeResource> CreateAsync(NpgsqlConnection connection, HashSet<string> named, CancellationToken cancellationToken)
+    public static async Task<NpgsqlScopeResource> CreateAsync(NpgsqlConnection connection, HashSet<(string Server, string Database)> named, CancellationToken cancellationToken)
     {
         // The program may dispose of its connection before the end of the scope.
         var original = (NpgsqlConnection)((ICloneable)connection).Clone();
@@ -173,7 +173,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
             async observer =>
             {
                 var row = (await PreparedTransactionCommands.QueryAsync(observer, [$"SELECT {PreparedTransactionCommands.DatabaseId}, {PreparedTransactionCommands.Server}, current_database()::text"], cancellationToken).ConfigureAwait(false))[0][0];
-                named.Add((string)row[2]);
+                named.Add(((string)row[1], (string)row[2]));
                 return new NpgsqlScopeResource(connection, observers, named, PreparedTransactionCommands.NameOf(observer), (string)row[0], (string)row[1]);
             },
             cancellationToken).ConfigureAwait(false);
@@ -187,7 +187,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
             {
                 // Npgsql has prepared with the settings of the role, perhaps without waiting for the standby.
                 var (prepared, others) = await ListAsync(observer, branch, cancellationToken).ConfigureAwait(false);
-                if (others.Find(d => !_named.Contains(d)) is { } other)
+                if (others.Find(d => !_named.Contains((Server!, d))) is { } other)
                 {
                     throw new InvalidOperationException($"the scope has also used the database '{other}', which was not named: pass all connections to EnlistScopeAsync");
                 }

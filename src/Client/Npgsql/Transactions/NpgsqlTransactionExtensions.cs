@@ -21,7 +21,7 @@ public static class NpgsqlTransactionExtensions
     /// </example>
     /// <param name="transaction">The transaction.</param>
     /// <param name="connection">The connection; opened if it is closed. It must stay open until the outcome is known.</param>
-    /// <param name="isolation">The isolation level; by default that of the database.</param>
+    /// <param name="isolation">The isolation level; by default READ COMMITTED, as in Npgsql, regardless of the database's default.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     /// <returns>The connection's transaction, for <c>UseTransaction</c> of EF Core.</returns>
     /// <exception cref="InvalidOperationException">The connection already has a transaction, or <paramref name="transaction"/> was already submitted.</exception>
