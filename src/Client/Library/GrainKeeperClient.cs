@@ -338,6 +338,15 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     /// <summary>Whether the session has ended permanently.</summary>
     internal bool IsSessionEnded => _session.Completion.IsCompleted;
 
+    /// <summary>Waits for a task that a one-time watch completes. If the session ends permanently before, throws its error, because the watch can no longer fire.</summary>
+    internal Task WaitForWatchAsync(Task fired) => Task.WhenAny(fired, _session.Completion).Unwrap();
+
+    /// <summary>Removes the callback of a one-time watch on a node's data, so that an abandoned wait does not keep its memory until the node changes.</summary>
+    internal void ForgetDataWatch(string path, Action<WatchEvent> callback) => _session.Watches.Remove(ClientWatchKind.Data, path, callback);
+
+    /// <summary>Reports an exception of the program's code in the same way as that of a watch callback.</summary>
+    internal void ReportCallbackFailure(Exception error) => _session.ReportCallbackFailure(error);
+
     /// <summary>The records of transactions over the program's own database connections.</summary>
     internal EnlistedTransactionStore EnlistedTransactions { get; }
 

@@ -66,10 +66,28 @@ public sealed class ConfigurationTests : IAsyncLifetime
         Assert.Contains("more than 5 nodes", Assert.Throws<InvalidOperationException>(provider.Load).Message, StringComparison.Ordinal);
     }
 
-    private GrainKeeperConfigurationProvider Provider(string path, bool optional = false, int max = 100) => new(
+    [Fact]
+    public async Task Reloads_continue_after_a_subscriber_has_thrown()
+    {
+        await using var writer = await _replica.ConnectAsync();
+        await writer.CreateAsync("/app");
+        var reported = new TaskCompletionSource<Exception>(TaskCreationOptions.RunContinuationsAsynchronously);
+        using var provider = Provider("/app", failed: reported.SetResult);
+        provider.Load();
+        var invalid = new FormatException("'Verbose' is not a level");
+        provider.GetReloadToken().RegisterChangeCallback(_ => throw invalid, null);
+
+        await writer.CreateAsync("/app/Level", "Verbose"u8.ToArray());
+        Assert.Same(invalid, (await reported.Task.WaitAsync(TimeSpan.FromSeconds(60))).InnerException);
+        await writer.SetDataAsync("/app/Level", "Debug"u8.ToArray());
+
+        await Eventually.Is(() => provider.TryGet("Level", out var level) && level == "Debug", "the corrected value");
+    }
+
+    private GrainKeeperConfigurationProvider Provider(string path, bool optional = false, int max = 100, Action<Exception>? failed = null) => new(
         new GrainKeeperConfigurationSource
         {
-            Client = LoopbackReplica.Options(), Path = path, Optional = optional, MaxNodes = max, ReloadDelay = TimeSpan.FromMilliseconds(50),
+            Client = LoopbackReplica.Options() with { CallbackFailed = failed }, Path = path, Optional = optional, MaxNodes = max, ReloadDelay = TimeSpan.FromMilliseconds(50),
         },
         options => GrainKeeperClient.Start(options, _replica, new Random(1)));
 }

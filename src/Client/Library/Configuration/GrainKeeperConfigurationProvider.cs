@@ -99,6 +99,11 @@ internal sealed class GrainKeeperConfigurationProvider(GrainKeeperConfigurationS
                     OnReload();
                 }
             }
+            catch (AggregateException e)
+            {
+                // A subscriber of OnReload has failed, for example on a value that it cannot bind. The correction must still be loaded.
+                client.ReportCallbackFailure(e);
+            }
             catch (OperationCanceledException)
             {
                 return;

@@ -70,10 +70,7 @@ internal sealed class Contender
                 // Read the token before checking that the node exists, so that any later loss cancels it.
                 var continuity = _client.LeaseToken;
                 var changed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-
-                // Linearizable: a replaced leader that has not noticed this yet could still return the entry of a session that has ended.
-                var children = await _client.GetChildrenAsync(_parent, anyOfThem ? _ => changed.TrySetResult() : null, ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false);
-                var names = SortBySequence(children.Names);
+                var names = await ReadQueueAsync(anyOfThem ? _ => changed.TrySetResult() : null, cancellationToken).ConfigureAwait(false);
                 var own = names.IndexOf(Name);
                 if (own < 0)
                 {
@@ -85,7 +82,7 @@ internal sealed class Contender
                     return continuity;
                 }
 
-                await (anyOfThem ? changed.Task.WaitAsync(cancellationToken) : WaitForDeletionAsync(_client, $"{_parent}/{before}", cancellationToken)).ConfigureAwait(false);
+                await (anyOfThem ? _client.WaitForWatchAsync(changed.Task.WaitAsync(cancellationToken)) : WaitForDeletionAsync(_client, $"{_parent}/{before}", cancellationToken)).ConfigureAwait(false);
             }
         }
         catch
@@ -145,17 +142,21 @@ internal sealed class Contender
         while (true)
         {
             var changed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            Action<WatchEvent> watch = _ => changed.TrySetResult();
             try
             {
                 // A read that finds no node sets no watch.
-                await client.GetDataAsync(path, _ => changed.TrySetResult(), consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false);
+                await client.GetDataAsync(path, watch, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false);
+                await client.WaitForWatchAsync(changed.Task.WaitAsync(cancellationToken)).ConfigureAwait(false);
             }
             catch (NoNodeException)
             {
                 return;
             }
-
-            await changed.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
+            finally
+            {
+                client.ForgetDataWatch(path, watch);
+            }
         }
     }
 
@@ -269,6 +270,20 @@ internal sealed class Contender
         {
             // The entry was never created, or was deleted with its session.
             return;
+        }
+    }
+
+    private async Task<List<string>> ReadQueueAsync(Action<WatchEvent>? watch, CancellationToken cancellationToken)
+    {
+        try
+        {
+            // Linearizable: a replaced leader that has not noticed this yet could still return the entry of a session that has ended.
+            return SortBySequence((await _client.GetChildrenAsync(_parent, watch, ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false)).Names);
+        }
+        catch (NoNodeException)
+        {
+            // The servers delete the container after its last entry.
+            return [];
         }
     }
 

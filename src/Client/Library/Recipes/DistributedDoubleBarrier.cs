@@ -14,6 +14,7 @@ public sealed class DistributedDoubleBarrier
     private readonly string _path;
     private readonly int _members;
     private readonly string _own;
+    private long? _round;
 
     /// <summary>Creates a member of a double barrier. Use a new instance each time it is entered.</summary>
     /// <param name="client">The client.</param>
@@ -40,9 +41,9 @@ public sealed class DistributedDoubleBarrier
         await Contender.EnsureAsync(_client, Members, CreateMode.Persistent).ConfigureAwait(false);
         var ready = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         var isReady = await _client.ExistsAsync(Ready, _ => ready.TrySetResult(), consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is not null;
-        await _client.CreateAsync($"{Members}/{_own}", mode: CreateMode.Ephemeral, cancellationToken: cancellationToken).ConfigureAwait(false);
         try
         {
+            await _client.CreateAsync($"{Members}/{_own}", mode: CreateMode.Ephemeral, cancellationToken: cancellationToken).ConfigureAwait(false);
             if (isReady)
             {
                 return;
@@ -54,7 +55,7 @@ public sealed class DistributedDoubleBarrier
                 return;
             }
 
-            await ready.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
+            await _client.WaitForWatchAsync(ready.Task.WaitAsync(cancellationToken)).ConfigureAwait(false);
         }
         catch
         {
@@ -67,10 +68,17 @@ public sealed class DistributedDoubleBarrier
     /// <param name="cancellationToken">Cancels the wait.</param>
     public async Task LeaveAsync(CancellationToken cancellationToken = default)
     {
+        _round ??= await ReadRoundAsync(CancellationToken.None).ConfigureAwait(false);
         await DeleteAsync($"{Members}/{_own}").ConfigureAwait(false);
         while (true)
         {
             var names = (await _client.GetChildrenAsync(Members, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Names;
+            if (_round is not null && await ReadRoundAsync(cancellationToken).ConfigureAwait(false) != _round)
+            {
+                // Another client has seen all members leave. The listed members belong to the next round, and may be waiting for this client.
+                return;
+            }
+
             if (names.Count == 0)
             {
                 await DeleteAsync(Ready).ConfigureAwait(false);
@@ -81,6 +89,10 @@ public sealed class DistributedDoubleBarrier
             await Contender.WaitForDeletionAsync(_client, $"{Members}/{names.Max(StringComparer.Ordinal)}", cancellationToken).ConfigureAwait(false);
         }
     }
+
+    /// <summary>Returns the zxid that created the node <c>ready</c>, which identifies the round; null between rounds.</summary>
+    private async Task<long?> ReadRoundAsync(CancellationToken cancellationToken) =>
+        (await _client.ExistsAsync(Ready, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false))?.Czxid;
 
     private async Task DeleteAsync(string path)
     {

@@ -37,7 +37,7 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     }
 
     /// <summary>Waits for an item and removes it, so that no other consumer receives it. If the consumer fails afterwards, the item is lost; see <see cref="ProcessAsync"/>.</summary>
-    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <param name="cancellationToken">Cancels the wait. Once the removal of an item has begun, the call returns that item.</param>
     public async Task<ReadOnlyMemory<byte>> DequeueAsync(CancellationToken cancellationToken = default)
     {
         while (true)
@@ -52,7 +52,7 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     }
 
     /// <summary>Waits for an item, processes it, and then removes it. If the consumer fails before that, the next one processes the item again: delivery is at least once.</summary>
-    /// <param name="process">Processes an item. It receives the item and a token that is cancelled when another consumer may start to process it. If it throws, the item remains in the queue.</param>
+    /// <param name="process">Processes an item. It receives the item and a token that is cancelled when another consumer may start to process it. If it throws, the item remains in the queue, and the caller receives the exception.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
     public async Task ProcessAsync(Func<ReadOnlyMemory<byte>, CancellationToken, Task> process, CancellationToken cancellationToken = default)
     {
@@ -76,23 +76,37 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
         {
             var (node, data) = await FirstAsync(end.Token).ConfigureAwait(false);
             await before(data.Data).ConfigureAwait(false);
-            await client.DeleteAsync(node, data.Stat.Version, cancellationToken).ConfigureAwait(false);
-            return data.Data;
+            cancellationToken.ThrowIfCancellationRequested();
+            return await TryRemoveAsync(node, data.Stat.Version).ConfigureAwait(false) ? data.Data : (ReadOnlyMemory<byte>?)null;
         }
-        catch (Exception e) when (e is NoNodeException or BadVersionException || (e is OperationCanceledException && !cancellationToken.IsCancellationRequested))
+        catch (OperationCanceledException) when (turn.Lost.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
         {
-            // This consumer has lost its place in the queue, and another one has taken the item.
+            // This consumer has lost its place in the queue, and another one may take the item.
             return null;
+        }
+    }
+
+    /// <summary>Removes an item. This cannot be cancelled, because the servers would remove the item anyway, and no consumer would receive it.</summary>
+    /// <returns>False if another client has removed or changed the item.</returns>
+    private async Task<bool> TryRemoveAsync(string node, int version)
+    {
+        try
+        {
+            await client.DeleteAsync(node, version).ConfigureAwait(false);
+            return true;
+        }
+        catch (Exception e) when (e is NoNodeException or BadVersionException)
+        {
+            return false;
         }
     }
 
     private async Task<(string Node, NodeData Data)> FirstAsync(CancellationToken token)
     {
-        await Contender.EnsureAsync(client, Items, CreateMode.Persistent).ConfigureAwait(false);
         while (true)
         {
             var changed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-            foreach (var name in Contender.SortBySequence((await client.GetChildrenAsync(Items, _ => changed.TrySetResult(), consistency: ReadConsistency.Sequential, cancellationToken: token).ConfigureAwait(false)).Names))
+            foreach (var name in await ListAsync(_ => changed.TrySetResult(), token).ConfigureAwait(false))
             {
                 try
                 {
@@ -106,6 +120,22 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
             }
 
             await changed.Task.WaitAsync(token).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Returns the names of the items in order, and creates their parent if it is missing.</summary>
+    private async Task<List<string>> ListAsync(Action<WatchEvent> watch, CancellationToken token)
+    {
+        while (true)
+        {
+            try
+            {
+                return Contender.SortBySequence((await client.GetChildrenAsync(Items, watch, consistency: ReadConsistency.Sequential, cancellationToken: token).ConfigureAwait(false)).Names);
+            }
+            catch (NoNodeException)
+            {
+                await Contender.EnsureAsync(client, Items, CreateMode.Persistent).ConfigureAwait(false);
+            }
         }
     }
 }

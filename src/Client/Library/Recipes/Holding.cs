@@ -8,13 +8,14 @@ namespace GrainKeeper.Client.Recipes;
 public sealed class Holding : IAsyncDisposable
 {
     private readonly Contender _contender;
-    private readonly CancellationTokenSource _lost;
+    private readonly CancellationTokenSource _lost = new();
+    private readonly CancellationTokenRegistration _leaseEnd;
 
     private Holding(Contender contender, CancellationToken continuity)
     {
         _contender = contender;
-        _lost = CancellationTokenSource.CreateLinkedTokenSource(continuity);
         Lost = _lost.Token;
+        _leaseEnd = continuity.UnsafeRegister(static lost => ((CancellationTokenSource)lost!).Cancel(), _lost);
     }
 
     /// <summary>The path of the node that represents it.</summary>
@@ -32,7 +33,13 @@ public sealed class Holding : IAsyncDisposable
     public CancellationToken Lost { get; }
 
     /// <summary>Releases it. While no server can be reached it remains taken; after the client has ended, at most for the session timeout.</summary>
-    public async ValueTask DisposeAsync() => await _contender.LeaveAsync().ConfigureAwait(false);
+    public async ValueTask DisposeAsync()
+    {
+        await _contender.LeaveAsync().ConfigureAwait(false);
+
+        // The session's lease can last for months, and would keep the token source of each holding.
+        _leaseEnd.Unregister();
+    }
 
     internal static async Task<Holding> TakeAsync(Contender contender, CancellationToken continuity)
     {

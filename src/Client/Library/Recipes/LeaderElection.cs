@@ -67,6 +67,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
 
     /// <summary>Returns the leader's name now and after each change; null while no candidate exists. Changes in quick succession may be reported as one.</summary>
     /// <param name="cancellationToken">Ends the stream.</param>
+    /// <exception cref="GrainKeeperException">The session has ended permanently, or the operation is not permitted.</exception>
     public async IAsyncEnumerable<ReadOnlyMemory<byte>?> ObserveAsync([EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         await Contender.EnsureAsync(client, _path, Core.Jute.CreateMode.Container).ConfigureAwait(false);
@@ -82,7 +83,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
                 yield return leader?.Data;
             }
 
-            await changes.Reader.ReadAsync(cancellationToken).ConfigureAwait(false);
+            await client.WaitForWatchAsync(changes.Reader.ReadAsync(cancellationToken).AsTask()).ConfigureAwait(false);
         }
     }
 

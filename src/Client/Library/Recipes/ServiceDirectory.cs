@@ -52,6 +52,7 @@ public sealed class ServiceDirectory(GrainKeeperClient client, string path)
     /// <summary>Returns the instances now, and again after each change. Changes in quick succession may be reported as one.</summary>
     /// <param name="service">The service's name.</param>
     /// <param name="cancellationToken">Ends the stream.</param>
+    /// <exception cref="GrainKeeperException">The session has ended permanently, or the operation is not permitted.</exception>
     public async IAsyncEnumerable<IReadOnlyList<ServiceInstance>> ObserveAsync(string service, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         await Contender.EnsureAsync(client, $"{_path}/{service}", CreateMode.Persistent).ConfigureAwait(false);
@@ -59,7 +60,7 @@ public sealed class ServiceDirectory(GrainKeeperClient client, string path)
         while (true)
         {
             yield return await FindAsync(service, _ => changes.Writer.TryWrite(true), cancellationToken).ConfigureAwait(false);
-            await changes.Reader.ReadAsync(cancellationToken).ConfigureAwait(false);
+            await client.WaitForWatchAsync(changes.Reader.ReadAsync(cancellationToken).AsTask()).ConfigureAwait(false);
         }
     }
 

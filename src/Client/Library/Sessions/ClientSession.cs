@@ -130,7 +130,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
             var remedy = request.Type == OpCode.MultiRead ? "read fewer nodes at once" : "store less in one node";
             throw GrainKeeperException.WithMessage(
                 ErrorCode.BadArguments,
-                $"the request of {request.Body.Length + 8} bytes for {request.Path} exceeds the limit of {_options.MaxFrame}: {remedy}, or raise jute.maxbuffer on the servers and MaxFrame here",
+                $"the request of {request.Body.Length + 8} bytes for {request.Path} exceeds the limit of {_options.MaxFrame}: {remedy}, or raise jute.maxbuffer on the servers and MaxFrame here (gk: --max-frame)",
                 request.Path);
         }
 
@@ -186,6 +186,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
                 IsChrootMissing = true,
             };
     }
+
+    /// <inheritdoc cref="CallbackQueue.Report"/>
+    internal void ReportCallbackFailure(Exception error) => _callbacks.Report(error);
 
     /// <summary>Returns the accepted identities, for calls that do not use the session's connection.</summary>
     internal TransactionProof[] GetTransactionCredentials() => _identities.GetAccepted();
@@ -612,7 +615,7 @@ internal sealed class CallbackQueue : IAsyncDisposable
     }
 
     /// <summary>Reports an exception of a callback, which must neither end the session nor remain unnoticed.</summary>
-    private void Report(Exception error)
+    internal void Report(Exception error)
     {
         if (_failed is null)
         {

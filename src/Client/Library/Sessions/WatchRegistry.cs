@@ -34,6 +34,19 @@ internal sealed class WatchRegistry
         }
     }
 
+    /// <summary>Removes the callback of a one-time watch, if it is still registered. The watch remains on the server until it fires.</summary>
+    internal void Remove(ClientWatchKind slot, string path, Action<WatchEvent> callback)
+    {
+        var key = (slot, Chroot.Node(path));
+        lock (_lock)
+        {
+            if (_callbacks.TryGetValue(key, out var list) && list.Remove(callback) && list.Count == 0)
+            {
+                _callbacks.Remove(key);
+            }
+        }
+    }
+
     /// <summary>Removes a persistent watch.</summary>
     /// <returns>Whether it was the last one of its kind and path.</returns>
     internal bool Remove(PersistentWatch watch)
