@@ -35,6 +35,32 @@ public class RequestQueueTests
         queue.Add(Write("/later"));
     }
 
+    [Fact]
+    public void QueueTimeout_counts_from_the_loss_of_the_last_connection_that_answered()
+    {
+        var (clock, limit) = (new Clock(), TimeSpan.FromSeconds(5));
+        var queue = new RequestQueue(capacity: 100, maxDelay: TimeSpan.FromSeconds(30), clock);
+        queue.StartSession(keptResults: 1);
+        PendingRequest<bool>[] burst = [Write("/answered"), Write("/sent"), Write("/waiting")];
+        Array.ForEach(burst, request => queue.Add(request));
+        queue.Connected();
+        queue.Collect(new FrameWriter());
+        queue.DequeueAnswered(burst[0].Xid);
+        queue.Collect(new FrameWriter());
+
+        clock.Seconds = 20;
+        queue.Disconnected("the leader restarts");
+        clock.Seconds = 24;
+        queue.Connected();
+        queue.Disconnected("the connection breaks before any answer");
+        Assert.False(queue.FailOverdue(limit, "no server"));
+
+        clock.Seconds = 25;
+        Assert.True(queue.FailOverdue(limit, "no server"));
+        Assert.IsType<OperationTimeoutException>(burst[1].Result.Exception?.InnerException);
+        Assert.IsType<ConnectionLossException>(burst[2].Result.Exception?.InnerException);
+    }
+
     private static PendingRequest<bool> Write(string path) => new(OpCode.SetData, new byte[20], path, static (ref JuteReader _) => true);
 
     private sealed class Clock : TimeProvider

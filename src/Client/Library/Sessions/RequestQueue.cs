@@ -23,6 +23,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
     private int _xid;
     private long _answers;
     private long? _servedSince;
+    private long _answersBeforeOutage;
+    private long _outageSince = long.MinValue;
 
     internal int Count
     {
@@ -225,6 +227,13 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
         var lost = new List<PendingRequest>();
         lock (_lock)
         {
+            // A connection that has answered nothing does not end an outage, or requests could wait forever for servers that break each connection.
+            if (_servedSince is not null && _answers != _answersBeforeOutage)
+            {
+                _outageSince = time.GetTimestamp();
+            }
+
+            _answersBeforeOutage = _answers;
             _servedSince = null;
             foreach (var request in _sent.Reverse())
             {
@@ -260,7 +269,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 var next = node.Next;
                 if (IsNumbered(node.Value))
                 {
-                    if (!node.Value.IsCompleted && time.GetElapsedTime(node.Value.QueuedAt) >= limit)
+                    if (!node.Value.IsCompleted && WaitOf(node.Value) >= limit)
                     {
                         overdue.Add(node.Value);
                     }
@@ -269,7 +278,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 {
                     _waiting.Remove(node);
                 }
-                else if (time.GetElapsedTime(node.Value.QueuedAt) >= limit)
+                else if (WaitOf(node.Value) >= limit)
                 {
                     _waiting.Remove(node);
                     overdue.Add(node.Value);
@@ -287,12 +296,12 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
         return overdue.Count > 0;
     }
 
-    /// <summary>Whether the oldest request has waited longer than the limit.</summary>
+    /// <summary>Whether the oldest request has waited for a connection longer than the limit.</summary>
     internal bool IsOverdue(TimeSpan limit)
     {
         lock (_lock)
         {
-            return _waiting.First is { Value: var oldest } && time.GetElapsedTime(oldest.QueuedAt) >= limit;
+            return _waiting.First is { Value: var oldest } && WaitOf(oldest) >= limit;
         }
     }
 
@@ -345,6 +354,9 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 request.Path);
         }
     }
+
+    /// <summary>Returns how long a request has waited in the current outage. Earlier time behind other requests does not count.</summary>
+    private TimeSpan WaitOf(PendingRequest request) => time.GetElapsedTime(Math.Max(request.QueuedAt, _outageSince));
 
     private bool IsNumbered(PendingRequest request) => _window.HasReplyCache && request.IsWrite && request.Xid != 0;
 
