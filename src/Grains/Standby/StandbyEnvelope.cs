@@ -29,11 +29,14 @@ internal static class StandbyEnvelope
 
     /// <summary>Verifies a request from the other ensemble.</summary>
     /// <returns>The request; null if it was not signed with this key.</returns>
-    public static ReadOnlyMemory<byte>? Open(ReadOnlySpan<byte> key, string tree, ReadOnlyMemory<byte> sealedQuestion) =>
-        sealedQuestion.Length > NonceLength + MacLength
-            && IsSigned(key, "question " + tree, sealedQuestion.Span[..NonceLength], sealedQuestion.Span[(NonceLength + MacLength)..], sealedQuestion.Span.Slice(NonceLength, MacLength))
-            ? sealedQuestion[(NonceLength + MacLength)..]
-            : null;
+    public static ReadOnlyMemory<byte>? Open(ReadOnlySpan<byte> key, string tree, ReadOnlyMemory<byte> sealedQuestion)
+    {
+        var isSigned = sealedQuestion.Length > NonceLength + MacLength
+            && IsSigned(key, "question " + tree, sealedQuestion.Span[..NonceLength], sealedQuestion.Span[(NonceLength + MacLength)..], sealedQuestion.Span.Slice(NonceLength, MacLength));
+
+        // Without its type, null would be converted to a null array, and from there to empty memory.
+        return isSigned ? sealedQuestion[(NonceLength + MacLength)..] : (ReadOnlyMemory<byte>?)null;
+    }
 
     /// <summary>Signs the response to a request.</summary>
     public static byte[] SealAnswer(ReadOnlySpan<byte> key, ReadOnlySpan<byte> sealedQuestion, ReadOnlySpan<byte> answer)
@@ -57,7 +60,7 @@ internal static class StandbyEnvelope
     }
 
     /// <summary>Verifies a response.</summary>
-    /// <returns>The response; null if it was not signed for this request.</returns>
+    /// <returns>The response; null if it was not signed for this request, or cannot be decompressed.</returns>
     public static ReadOnlyMemory<byte>? OpenAnswer(ReadOnlySpan<byte> key, ReadOnlySpan<byte> sealedQuestion, ReadOnlyMemory<byte> sealedAnswer)
     {
         if (sealedAnswer.Length < MacLength + sizeof(int) || !IsSigned(key, "answer", sealedQuestion[..NonceLength], sealedAnswer.Span[MacLength..], sealedAnswer.Span[..MacLength]))
@@ -73,7 +76,7 @@ internal static class StandbyEnvelope
         }
 
         var answer = length is > 0 and <= MaxAnswerSize ? new byte[length] : [];
-        return answer.Length > 0 && BrotliDecoder.TryDecompress(compressed.Span, answer, out var written) && written == length ? answer : null;
+        return answer.Length > 0 && BrotliDecoder.TryDecompress(compressed.Span, answer, out var written) && written == length ? answer : (ReadOnlyMemory<byte>?)null;
     }
 
     /// <summary>Signs a request between the servers of one ensemble.</summary>

@@ -145,7 +145,7 @@ public sealed record StandbyReport
     /// <summary>On the standby's leader: the standby has all writes that were acknowledged before this time, in ms since the Unix epoch by this server's clock; 0 if unknown. The root tree reports a time that holds for all trees.</summary>
     public long CompleteUntil { get; init; }
 
-    /// <summary>Why <see cref="CompleteUntil"/> is unknown; empty if it is known.</summary>
+    /// <summary>Why <see cref="CompleteUntil"/> is unknown, or only the last stored value; empty if it is current.</summary>
     public string Incomplete { get; init; } = string.Empty;
 
     /// <summary>On the standby's leader: the time of the last response from the active ensemble; 0 if no contact is known.</summary>
