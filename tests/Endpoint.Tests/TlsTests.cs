@@ -7,6 +7,8 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Hosting;
+using Microsoft.Extensions.Hosting;
 
 namespace GrainKeeper.Endpoint.Tests;
 
@@ -40,6 +42,60 @@ public sealed class TlsTests : IDisposable
         Assert.Equal(ErrorCode.Ok, (await alice.GetDataAsync("/hers")).Header.Error);
         var (auth, _) = await alice.CreateAsync("/auth", [], acl: (31, "auth", string.Empty));
         Assert.Equal(ErrorCode.Ok, auth.Error);
+    }
+
+    [Fact]
+    public async Task Server_in_an_applications_host_accepts_TLS_clients()
+    {
+        var (port, ports) = (LoopbackPorts.Take(), LoopbackPorts.TakeRange(2));
+        await File.WriteAllTextAsync(_directory.Below("server.pem"), _authority.IssuePem("CN=localhost"));
+        var builder = Host.CreateEmptyApplicationBuilder(new HostApplicationBuilderSettings());
+        builder.AddGrainKeeperServer(configure: settings =>
+        {
+            settings["id"] = "1";
+            settings["dataDir"] = _directory.Below("data");
+            settings["server.1"] = $"127.0.0.1:{ports}:{ports + 1}";
+            settings["secureClientPort"] = $"{port}";
+            settings["ssl.keyStore.location"] = _directory.Below("server.pem");
+            settings["ssl.clientAuth"] = "none";
+        });
+        using var host = builder.Build();
+        await host.StartAsync();
+
+        await Eventually.Is(
+            async () =>
+            {
+                await using var client = await WireClient.DialSecureAsync(port, certificate: null);
+                return await client.TryConnectAsync(4_000);
+            },
+            "a session");
+        await host.StopAsync();
+    }
+
+    // With TLS, one read can contain the end of a request and the beginning of the next.
+    [Fact]
+    public async Task Pipelined_requests_of_growing_size_complete_when_memory_is_short()
+    {
+        await using var server = await StartAsync(ClientCertificateRule.Want, memory: 16 * 1024 * 1024);
+        int[] sizes = [300_000, 600_000, 1_000_000];
+        var requests = sizes.SelectMany((size, xid) => WireClient.RequestFrame(xid, OpCode.SetData, w =>
+        {
+            w.WriteString("/missing");
+            w.WriteBuffer(new byte[size]);
+            w.WriteInt(-1);
+        })).ToArray();
+
+        await Task.WhenAll(Enumerable.Range(0, 50).Select(async _ =>
+        {
+            await using var client = await WireClient.DialSecureAsync(server.SecurePort, certificate: null);
+            Assert.True(await client.TryConnectAsync(20_000));
+            await client.SendAsync(requests);
+            for (var xid = 0; xid < sizes.Length; xid++)
+            {
+                var reply = WireClient.HeaderOf((await client.TryReceiveAsync())!);
+                Assert.Equal((xid, ErrorCode.NoNode), (reply.Xid, reply.Error));
+            }
+        })).WaitAsync(TimeSpan.FromSeconds(60));
     }
 
     [Fact]
@@ -171,14 +227,14 @@ public sealed class TlsTests : IDisposable
     }
 
     private Task<EndpointServer> StartAsync(ClientCertificateRule rule, string? superUser = null, int handshakeTimeout = 10_000, CertificateAuthority? issuer = null, CertificateAuthority? trust = null,
-        bool gatewayRequiresTls = false)
+        bool gatewayRequiresTls = false, long? memory = null)
     {
         var own = _directory.Below("server.pem");
         var trusted = _directory.Below("trust.pem");
         File.WriteAllText(own, (issuer ?? _authority).IssuePem("CN=localhost"));
         File.WriteAllText(trusted, (trust ?? _authority).Pem);
         return EndpointServer.StartAsync(
-            c => c with { SecureClientPort = LoopbackPorts.Take(), Tls = new ClientTlsOptions(own, null, trusted, null, rule), HandshakeTimeout = handshakeTimeout, GatewayRequiresTls = gatewayRequiresTls },
+            c => c with { SecureClientPort = LoopbackPorts.Take(), Tls = new ClientTlsOptions(own, null, trusted, null, rule), HandshakeTimeout = handshakeTimeout, GatewayRequiresTls = gatewayRequiresTls, Memory = memory ?? c.Memory },
             r => r with { SuperCertificate = superUser });
     }
 }

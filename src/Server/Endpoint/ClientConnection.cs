@@ -223,6 +223,9 @@ internal sealed class ClientConnection(
             // Reserves the whole frame at once, so that every accepted request has enough memory to complete.
             while (size > _received && !use.TryReserve(size - _received, _known))
             {
+                // This is the reservation of the previous frame. If waiting clients kept theirs, they could wait for each other forever.
+                use.Change(-_received);
+                _received = 0;
                 await WaitAsync(memory.WaitForCapacityAsync(), connection, cancellationToken).ConfigureAwait(false);
             }
 

@@ -172,7 +172,7 @@ public sealed record ClientEndpointOptions
 /// Opens the ports for ZooKeeper clients in an application's own host, after its silo has started. They use a separate Kestrel instance:
 /// the host may have none, or one for web pages with configured addresses, which Kestrel ignores when a port is added in code.
 /// </summary>
-internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooKeeperConnectionHandler handler, ILoggerFactory loggers) : IHostedService, IAsyncDisposable
+internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooKeeperConnectionHandler handler, ILoggerFactory loggers, IServiceProvider host) : IHostedService, IAsyncDisposable
 {
     private WebApplication? _application;
 
@@ -184,6 +184,11 @@ internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooK
         builder.WebHost.UseKestrelCore().UseKestrelHttpsConfiguration().ConfigureKestrel(k => k.ListenForZooKeeperClients(endpoint));
         builder.Services.AddDirectEndpoint((_, end) => endpoint.IsPlain(end) ? handler.OnConnectedAsync : null);
         builder.Services.AddSingleton(handler);
+        if (endpoint.Tls is not null)
+        {
+            builder.Services.AddSingleton(host.GetRequiredService<CertificateReloader<ClientCertificates>>());
+        }
+
         _application = builder.Build();
         await _application.StartAsync(cancellationToken);
     }
