@@ -4,13 +4,15 @@ using GrainKeeper.Silo.Membership;
 namespace GrainKeeper.Cluster.Tests;
 
 /// <summary>For tests of hello connections without a silo.</summary>
-internal sealed class NullPeerRegistry : IPeerRegistry
+/// <param name="failingReads">The number of reads of the membership table that fail before the first success.</param>
+internal sealed class NullPeerRegistry(int failingReads = 0) : IPeerRegistry
 {
     public void SetActive(ServerId server, SiloAddress silo)
     {
     }
 
-    public Task WaitUntilRoutedAsync(ServerId server, SiloAddress silo, CancellationToken cancellationToken) => Task.CompletedTask;
+    public Task WaitUntilRoutedAsync(ServerId server, SiloAddress silo, CancellationToken cancellationToken) =>
+        Interlocked.Decrement(ref failingReads) >= 0 ? Task.FromException(new IOException("the membership store is unreachable")) : Task.CompletedTask;
 
     public void CloseConnections(SiloAddress silo)
     {

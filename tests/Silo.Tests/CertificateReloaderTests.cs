@@ -45,6 +45,24 @@ public sealed class CertificateReloaderTests : IDisposable
         }
     }
 
+    [Fact]
+    public void Reload_is_retried_after_a_temporary_failure()
+    {
+        var file = Path.Combine(_directory.Path, "file");
+        var fails = false;
+        Write("first");
+        var renewed = new CertificateReloader<string>(() => fails ? throw new IOException("Too many open files") : File.ReadAllText(file), [file], _clock, NullLogger.Instance);
+
+        Write("second");
+        fails = true;
+        _clock.Seconds += CertificateReloader<string>.Pause / 1_000;
+        Assert.Equal("first", renewed.Current);
+
+        fails = false;
+        _clock.Seconds += CertificateReloader<string>.Pause / 1_000;
+        Assert.Equal("second", renewed.Current);
+    }
+
     // Replaces the file like kubelet: the path is a permanent link that leads through a second link, and that one is replaced.
     private void Write(string text)
     {

@@ -17,6 +17,9 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     // There are two events for each period in which a peer is up. The queue grows only when a handler blocks. When it is full, new events
     // are lost and the earlier ones are kept.
     private const int MaxQueuedEvents = 4096;
+
+    /// <summary>Milliseconds until the membership table is read again after a failure.</summary>
+    private const int RoutingRetryDelay = 2_000;
     private readonly Lock _lock = new();
     private readonly ServerId _self;
     private readonly SortedDictionary<ServerId, Peer> _peers = [];
@@ -335,8 +338,16 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         {
             await _table.WaitUntilRoutedAsync(peer.Id, period.Silo, period.Down);
         }
-        catch (OperationCanceledException)
+        catch (OperationCanceledException) when (period.Down.IsCancellationRequested)
         {
+            return;
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            // The retry is queued later, so that the events of other peers do not wait for the membership store.
+            LogNotRouted(peer.Id, e.Message);
+            _ = Task.Delay(RoutingRetryDelay, period.Down).ContinueWith(
+                _ => Enqueue(() => AnnounceUpAsync(peer, period, reason)), CancellationToken.None, TaskContinuationOptions.OnlyOnRanToCompletion, TaskScheduler.Default);
             return;
         }
 
@@ -391,6 +402,9 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
     [LoggerMessage(LogLevel.Warning, "The connections to server {Peer} cannot be replaced: {Problem}")]
     private partial void LogNotClosed(ServerId peer, string problem);
+
+    [LoggerMessage(LogLevel.Warning, "Server {Peer} is connected, but the membership table cannot be read: {Problem}. Retrying.")]
+    private partial void LogNotRouted(ServerId peer, string problem);
 
     [LoggerMessage(LogLevel.Critical, "A handler of peer events blocks: {Count} events are waiting, and further ones are lost.")]
     private partial void LogStuck(int count);

@@ -70,8 +70,9 @@ internal sealed class CertificateReloader<T>
                 return;
             }
 
-            _seen = digest;
+            // The digest is stored after the load, so that a temporary failure is retried at the next check.
             _current = _load();
+            _seen = digest;
             _problem = null;
             _logger.LogInformation("Certificates: {Files} have changed, and are used for new connections.", string.Join(", ", _files));
         }

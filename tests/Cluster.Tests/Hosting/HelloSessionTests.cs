@@ -95,6 +95,28 @@ public sealed class HelloSessionTests
         Assert.False(peers.IsUp(new ServerId(2)));
     }
 
+    [Fact]
+    public async Task Peer_is_reported_up_after_a_failed_read_of_the_membership_table()
+    {
+        await using var peers = Peers(failingReads: 1);
+        var (up, _) = Observe(peers);
+        peers.SetSelfActive();
+        var (session, peer, sent) = StartSession(peers);
+        await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version }, CancellationToken.None);
+
+        // The peer must not be silent until the retry.
+        await Eventually.Is(
+            async () =>
+            {
+                await peer.WriteAsync(HelloFrameType.Ping, default, CancellationToken.None);
+                return up.Task.IsCompleted;
+            },
+            "the report");
+        Assert.True(peers.IsUp(new ServerId(2)));
+        await sent.CompleteAsync();
+        await session.WaitAsync(Timeout);
+    }
+
     // Returns the session, the peer's end of its connection, and the pipe that the peer writes to.
     private static (Task Session, HelloPipe Peer, PipeWriter Sent) StartSession(PeerTracker peers)
     {
@@ -113,8 +135,8 @@ public sealed class HelloSessionTests
         return (up, down);
     }
 
-    private static PeerTracker Peers(MemberRole third = MemberRole.Observer) => new(
-        new ServerId(1), Ensemble(third), new NullPeerRegistry(), new PeerTransport(new ServerId(1), new PeerLinkOptions(), NullLogger<PeerTransport>.Instance), NullLogger<PeerTracker>.Instance);
+    private static PeerTracker Peers(MemberRole third = MemberRole.Observer, int failingReads = 0) => new(
+        new ServerId(1), Ensemble(third), new NullPeerRegistry(failingReads), new PeerTransport(new ServerId(1), new PeerLinkOptions(), NullLogger<PeerTransport>.Instance), NullLogger<PeerTracker>.Instance);
 
     private static HelloIdentity Identity() =>
         new("members", new ServerId(2), new ServerId(1), SiloAddress.New(new IPEndPoint(IPAddress.Loopback, 11_111), 7), ListDigest: 0, new byte[HelloProtocol.NonceBytes]);
