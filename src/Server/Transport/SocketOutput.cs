@@ -289,7 +289,7 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
             Drop();
             return default;
         }
-        catch (Exception e) when (e is SocketException or ObjectDisposedException or OperationCanceledException)
+        catch (Exception e) when (e is SocketException or ObjectDisposedException or OperationCanceledException or IOException)
         {
             _broken = true;
             Drop();
