@@ -149,6 +149,18 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
     /// <summary>Accepts a batch of the client's frames.</summary>
     public async Task<SendOutcome> SendAsync(FrameBatch batch, int waitMilliseconds)
     {
+        var outcome = await TryAcceptAsync(batch, waitMilliseconds);
+        if (outcome == SendOutcome.Busy)
+        {
+            // The client repeats this batch, and its pings wait behind it.
+            Connection!.KeepAlive();
+        }
+
+        return outcome;
+    }
+
+    private async Task<SendOutcome> TryAcceptAsync(FrameBatch batch, int waitMilliseconds)
+    {
         Touch();
         TaskCompletionSource? resumed;
         lock (_gate)
