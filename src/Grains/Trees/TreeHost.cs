@@ -153,7 +153,7 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     /// <summary>Prepares the orderly end of a leadership: waits for running transactions to be decided and for writes to be committed. New ones have to wait.</summary>
     public async Task DrainAsync()
     {
-        if (Replica is { Status.Role: ReplicaRole.Leading } replica)
+        if (Replica is { } replica && replica.Leader == replica.Self)
         {
             await (DrainTransactions?.Invoke(TransactionTimeout) ?? Task.CompletedTask);
             await replica.DrainAsync(WriteTimeout);

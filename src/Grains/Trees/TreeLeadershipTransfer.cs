@@ -23,12 +23,12 @@ internal sealed class TreeLeadershipTransfer(LocalServer local, TreeHosts trees,
         }
 
         var tree = trees.Find(name);
-        if (tree is not { Replica: { } replica } || replica.Status is not { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast })
+        if (tree is not { Replica: { } replica } || await replica.InspectAsync(ReplicaReportParts.None, 0) is not { Status: { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast } } view)
         {
             return new LeadershipTransferResponse(null, tree?.Replica?.Leader?.Value, $"server {local.Id} does not lead tree '{name}'");
         }
 
-        var learners = (await replica.InspectAsync(ReplicaReportParts.None, 0))?.Report.Leader?.Learners ?? [];
+        var learners = view.Report.Leader?.Learners ?? [];
         var problem = $"server {local.Id} already leads it";
         var successor = wanted == local.Id ? null : SuccessorSelector.Choose(wanted, ensemble.Quorum, learners, trees.All.Select(t => t.Replica?.Leader).OfType<ServerId>(), out problem);
         if (successor is not { } next)
