@@ -133,6 +133,11 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
                 continue;
             }
 
+            if (!_batch.CanAdd(path, node))
+            {
+                yield return Take();
+            }
+
             if (!TryFind(path, out var there))
             {
                 _batch.Create(path, node);

@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using System.Net;
 using System.Text;
 using System.Text.Json;
@@ -101,6 +102,32 @@ public sealed class SnapshotTests
         using var taken = await port.Client.GetAsync(new Uri("commands/snapshot?streaming=false", UriKind.Relative));
 
         Assert.Equal((HttpStatusCode.OK, "0x5", 5), (taken.StatusCode, taken.Headers.GetValues("last_zxid").Single(), zxid));
+    }
+
+    [Fact]
+    public async Task Restore_sends_a_node_of_nearly_the_maximum_size_in_its_own_request()
+    {
+        (string Path, int Size)[] nodes = [("/a", 30_000), ("/b", 1_040_000), ("/c", 30_000)];
+        await using var server = await EndpointServer.StartAsync(c => c with { AdminPort = 0 }, r => r with { SuperDigest = AdminServerHarness.Configuration.Replica.SuperDigest });
+        await using var client = await WireClient.ConnectAsync(server.Port);
+        using var http = new HttpClient { BaseAddress = new Uri($"http://127.0.0.1:{server.Services.GetRequiredService<AdminServer>().Address!.Port}/commands/") };
+        http.DefaultRequestHeaders.Add("Authorization", "digest super:password");
+        foreach (var (path, size) in nodes)
+        {
+            await client.CreateAsync(path, new byte[size]);
+        }
+
+        var snapshot = await http.GetByteArrayAsync(new Uri("snapshot?streaming=true", UriKind.Relative));
+        foreach (var (path, _) in nodes)
+        {
+            await DeleteAsync(client, path);
+        }
+
+        await RestoreAsync(http, snapshot, HttpStatusCode.OK);
+        foreach (var (path, size) in nodes)
+        {
+            Assert.Equal(size, BinaryPrimitives.ReadInt32BigEndian((await client.GetDataAsync(path)).Body));
+        }
     }
 
     private static async Task DeleteAsync(WireClient client, string path) => await client.AskAsync(OpCode.Delete, w =>
