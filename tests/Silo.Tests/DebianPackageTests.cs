@@ -26,22 +26,24 @@ public sealed class DebianPackageTests : IDisposable
         WriteScript(_folder.Below("bin/systemctl"), """
             program=$(cat "$DPKG_ROOT/usr/lib/grainkeeper/program" 2>/dev/null || true)
             case "$*" in
-              *is-active*) [ -e "$DPKG_ROOT/running" ] ;;
+              *is-active*) state=$(cat "$DPKG_ROOT/running" 2>/dev/null || echo inactive); echo "$state"; [ "$state" = active ] ;;
               *is-enabled*) echo disabled ;;
               *stop*) rm -f "$DPKG_ROOT/running"; echo "stop $program" >>"$DPKG_ROOT/calls" ;;
-              *start*) touch "$DPKG_ROOT/running"; echo "start $program" >>"$DPKG_ROOT/calls" ;;
+              *start*) echo active >"$DPKG_ROOT/running"; echo "start $program" >>"$DPKG_ROOT/calls" ;;
             esac
             """);
     }
 
     public void Dispose() => _folder.Dispose();
 
-    [Fact]
-    public async Task Upgrade_stops_running_server_before_unpacking_and_starts_it_afterwards()
+    [Theory]
+    [InlineData("active")]
+    [InlineData("activating")]
+    public async Task Upgrade_stops_running_server_before_unpacking_and_starts_it_afterwards(string state)
     {
         await InstallAsync("1");
         Assert.False(File.Exists(InRoot("calls")), "a new server was started");
-        File.WriteAllText(InRoot("running"), string.Empty);
+        File.WriteAllText(InRoot("running"), state);
         await InstallAsync("2");
         Assert.Equal(["stop 1", "start 2"], File.ReadLines(InRoot("calls")));
     }
@@ -61,7 +63,7 @@ public sealed class DebianPackageTests : IDisposable
     public async Task Server_runs_again_with_old_program_after_failed_upgrade()
     {
         await InstallAsync("1");
-        File.WriteAllText(InRoot("running"), string.Empty);
+        File.WriteAllText(InRoot("running"), "active");
         await Assert.ThrowsAnyAsync<Exception>(() => InstallAsync("2", isDamaged: true));
         Assert.Equal(["stop 1", "start 1"], File.ReadLines(InRoot("calls")));
     }
@@ -71,7 +73,7 @@ public sealed class DebianPackageTests : IDisposable
     {
         WriteScript(InRoot("usr/sbin/policy-rc.d"), "exit 101");
         await InstallAsync("1");
-        File.WriteAllText(InRoot("running"), string.Empty);
+        File.WriteAllText(InRoot("running"), "active");
         await InstallAsync("2");
         await DpkgAsync("--remove", "grainkeeper");
         Assert.False(File.Exists(InRoot("calls")));

@@ -29,6 +29,10 @@ public sealed class SystemdNotificationTests
     }
 
     [Fact]
+    public void Server_of_a_standby_ensemble_is_ready() =>
+        Assert.Equal("READY=1\nWATCHDOG=1\nSTATUS=standby: follows eu\n", new SystemdNotification().Format(new HealthReport(ServerHealth.Standby, "follows eu"), null));
+
+    [Fact]
     public void Hanging_server_sends_no_watchdog_or_ready_notification()
     {
         var notice = new SystemdNotification();

@@ -119,7 +119,7 @@ internal sealed class SystemdNotification
     public string Format(HealthReport report, string? hang)
     {
         var text = new StringBuilder();
-        if (!WasReady && report.Health == ServerHealth.Ready)
+        if (!WasReady && report.Health is ServerHealth.Ready or ServerHealth.Standby)
         {
             WasReady = true;
             text.Append("READY=1\n");
