@@ -80,7 +80,7 @@ internal sealed class ZooKeeperMeter(
     }
 }
 
-/// <summary>The latencies of the last one to two minutes, as in ZooKeeper's summaries. Thread-safe.</summary>
+/// <summary>The latencies of the last one to two minutes, as in ZooKeeper's summaries. If they are read less often, those since the previous read. Thread-safe.</summary>
 internal sealed class RecentLatencies(LatencyHistogram all)
 {
     private const int Period = 60_000;
@@ -97,7 +97,7 @@ internal sealed class RecentLatencies(LatencyHistogram all)
         {
             if (now - _turned >= Period)
             {
-                (_before, _last, _turned) = (now - _turned >= 2 * Period ? counts : _last, (long[])counts.Clone(), now);
+                (_before, _last, _turned) = (_last, (long[])counts.Clone(), now);
             }
 
             for (var i = 0; i < _before.Length; i++)
