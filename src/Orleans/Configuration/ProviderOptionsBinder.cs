@@ -3,6 +3,7 @@ using GrainKeeper.Client.Configuration;
 using GrainKeeper.Orleans.Configuration;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 using Orleans.GrainDirectory;
 using Orleans.Providers;
@@ -45,6 +46,12 @@ internal static class ProviderOptionsBinder
         if (string.IsNullOrEmpty(servers) && section["ConnectionName"] is { Length: > 0 } name)
         {
             servers = services.GetRequiredService<IConfiguration>().GetConnectionString(name);
+            if (string.IsNullOrEmpty(servers))
+            {
+                // Only a warning, because configurations with this mistake may already have stored their data at the default servers.
+                services.GetService<ILoggerFactory>()?.CreateLogger(typeof(ProviderOptionsBinder)).LogWarning(
+                    "{Section}:ConnectionName is ignored, because ConnectionStrings:{Name} is not set: add that connection string, or remove the name", section.Path, name);
+            }
         }
 
         // Aspire sets its resource's name as the service key, and a connection string of that name.

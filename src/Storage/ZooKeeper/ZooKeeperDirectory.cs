@@ -31,6 +31,9 @@ internal sealed class ZooKeeperDirectory
 
     public IReadOnlyList<string> Warnings => _warnings;
 
+    /// <summary>Whether the log directory contains any log file.</summary>
+    public bool HasLog => _logs.Count > 0;
+
     /// <summary>The last transaction read.</summary>
     public Zxid Last { get; private set; }
 

@@ -40,6 +40,11 @@ public static class ZooKeeperImport
         // leader would reject a server without a transaction for its last zxid. So the import itself counts as the first transaction of that epoch.
         var last = source.Last.Counter == 0 && source.Last != Zxid.Zero ? source.Last.Next() : source.Last;
         var warnings = new List<string>(source.Warnings);
+        if (!source.HasLog)
+        {
+            warnings.Add("no transaction log was found, so all changes after the snapshot are missing. If ZooKeeper has a dataLogDir, remove the imported data, and import again with --log-dir");
+        }
+
         var tree = Build(imported, last, isOmitted, warnings, out var ephemerals);
 
         // ZooKeeper may have entered this epoch without a transaction. The next epoch guarantees that no zxid of ZooKeeper is reused.

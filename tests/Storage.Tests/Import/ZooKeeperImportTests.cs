@@ -330,6 +330,13 @@ public sealed class ZooKeeperImportTests : IDisposable
     }
 
     [Fact]
+    public async Task Import_of_a_snapshot_without_a_log_warns_of_missing_changes()
+    {
+        Put("snapshot.1", ZooKeeperFiles.Snapshot(true, ("/a", "1", 0, 1)));
+        Assert.StartsWith("no transaction log was found", Assert.Single((await ImportAsync()).Warnings), StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Import_error_names_the_cause()
     {
         Directory.CreateDirectory(Source);
