@@ -53,7 +53,7 @@ public abstract class GrainKeeperTestHost : IAsyncDisposable, IDisposable
         Servers.WithTimeoutAsync($"expire session 0x{session:x}", token => Servers.ExpireAsync(session, token), cancellationToken);
 
     /// <summary>
-    /// Advances the servers' clocks for everything that expires in the trees: expired TTL nodes and empty containers are deleted, and sessions without a connected client end if their timeout has passed.
+    /// Advances the servers' clocks for everything that expires in the trees: expired TTL nodes and empty containers are deleted, and sessions without a connected client end if this one call advances by at least their timeout.
     /// Later writes have the advanced time. Connected clients are unaffected, as is everything that measures silence or waits: elections, locks of transactions, and the clients' own clocks.
     /// </summary>
     /// <param name="time">How far to advance the clocks; 0 to process only what has already expired.</param>

@@ -94,6 +94,9 @@ internal sealed class TestServers : IAsyncDisposable
     public async Task RestartAsync(int id, CancellationToken cancellationToken)
     {
         await KillAsync(id).ConfigureAwait(false);
+
+        // A pause affects only the previous process.
+        Network.Resume(id);
         await StartAsync(new ServerId(id)).ConfigureAwait(false);
         if (2 * Running.Count(m => Network.AreConnected(id, m.Id)) > Entries.Count)
         {

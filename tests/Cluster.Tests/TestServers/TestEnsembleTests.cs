@@ -21,6 +21,7 @@ public sealed class TestEnsembleTests
 
         keeper.DropClients();
         await client.CreateAsync("/after-a-loss");
+        keeper.Pause();
         await keeper.KillAsync();
         write = client.CreateAsync("/while-it-is-dead");
         await keeper.RestartAsync();
