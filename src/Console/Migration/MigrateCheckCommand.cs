@@ -80,7 +80,9 @@ internal static class MigrateCheckCommand
 
         if (maxNodes > 0)
         {
-            var survey = await ConsoleProgressBar.ShowAsync(context.Terminal, "check of the nodes", bar => TreeSurvey.RunAsync(connection, maxNodes, bar.Report, token));
+            // The first session sends no pings, and may have expired while closed ports were probed.
+            await using var reading = await source.ConnectAsync(token);
+            var survey = await ConsoleProgressBar.ShowAsync(context.Terminal, "check of the nodes", bar => TreeSurvey.RunAsync(reading, maxNodes, bar.Report, token));
             report.Good(string.Create(CultureInfo.InvariantCulture, $"{survey.Nodes} nodes with {survey.Bytes} bytes, {survey.Ephemerals} of them ephemeral")
                 + (survey.IsSample ? ": a random sample; --all checks every node" : string.Empty));
             report.Add(survey.Problems(), survey.Warnings());

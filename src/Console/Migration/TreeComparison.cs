@@ -1,3 +1,5 @@
+using System.Diagnostics;
+
 namespace GrainKeeper.Console.Migration;
 
 /// <summary>Compares every node of ZooKeeper with the copy on a new server while both change.</summary>
@@ -15,6 +17,9 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
     private readonly ZooKeeperTreeReader _source = new(source, withData: true);
     private readonly ZooKeeperTreeReader _copy = new(copy, withData: true);
 
+    /// <summary>How long to wait for the new server to reach a zxid of ZooKeeper.</summary>
+    internal TimeSpan MaxLag { get; init; } = TimeSpan.FromSeconds(30);
+
     /// <summary>The number of nodes compared.</summary>
     internal long Nodes { get; private set; }
 
@@ -27,7 +32,7 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
     /// <summary>Compares the trees. Ends early after 100 differences.</summary>
     /// <param name="report">Called with the number of nodes compared and the number of nodes found so far.</param>
     /// <param name="token">Cancels the comparison.</param>
-    /// <exception cref="IOException">ZooKeeper does not allow these credentials to read a node, or a connection is lost.</exception>
+    /// <exception cref="IOException">ZooKeeper does not allow these credentials to read a node, the new server is too far behind, or a connection is lost.</exception>
     internal async Task RunAsync(Action<long, long> report, CancellationToken token)
     {
         var pending = new Stack<string>(["/"]);
@@ -70,7 +75,7 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             var before = (await _source.ReadAsync([path], token))[0];
-            var copied = (await _copy.ReadAsync([path], token))[0];
+            var copied = await ReadCopyAsync(before, token);
             var after = (await _source.ReadAsync([path], token))[0];
             var difference = Compare(before, copied);
             if (difference is null)
@@ -78,7 +83,7 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
                 return;
             }
 
-            if (copied.Zxid >= before.Zxid && copied.Zxid <= after.Zxid && before.DifferenceFrom(after) is null)
+            if (copied.Zxid <= after.Zxid && before.DifferenceFrom(after) is null)
             {
                 Differences.Add($"{path}: {difference}");
                 return;
@@ -88,6 +93,24 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
         }
 
         Changing++;
+    }
+
+    /// <summary>Reads the copy of a node until it is equal, or the server has reached the zxid of ZooKeeper's reply.</summary>
+    private async Task<ZooKeeperNode> ReadCopyAsync(ZooKeeperNode original, CancellationToken token)
+    {
+        for (var begun = Stopwatch.GetTimestamp(); ; await Task.Delay(_pause, token))
+        {
+            var copied = (await _copy.ReadAsync([original.Path], token))[0];
+            if (copied.Zxid >= original.Zxid || Compare(original, copied) is null)
+            {
+                return copied;
+            }
+
+            if (Stopwatch.GetElapsedTime(begun) >= MaxLag)
+            {
+                throw new IOException($"{original.Path} differs on a server that is more than {MaxLag.TotalSeconds:0} s behind ZooKeeper: compare again when 'gk migrate status' shows that it has caught up");
+            }
+        }
     }
 
     private static string? Compare(ZooKeeperNode source, ZooKeeperNode copy)

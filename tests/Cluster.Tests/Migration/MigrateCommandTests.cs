@@ -202,6 +202,17 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         Assert.Equal("/guarded cannot be read at ZooKeeper with these credentials: use --source-auth", error.Message);
     }
 
+    [Fact]
+    public async Task Comparison_fails_if_a_node_differs_on_a_server_that_stays_behind()
+    {
+        using var source = new FakeZooKeeper(new Dictionary<string, FakeNode> { ["/a"] = new("new") }) { Zxid = 9 };
+        using var copy = new FakeZooKeeper(new Dictionary<string, FakeNode> { ["/a"] = new("old") }) { Zxid = 8 };
+        await using var from = await MigrationSource.Parse(source.Address, null).ConnectAsync(default);
+        await using var to = await MigrationSource.Parse(copy.Address, null).ConnectAsync(default);
+        var error = await Assert.ThrowsAsync<IOException>(() => new TreeComparison(from, to) { MaxLag = TimeSpan.Zero }.RunAsync((_, _) => { }, default));
+        Assert.StartsWith("/a differs on a server that is more than 0 s behind ZooKeeper", error.Message, StringComparison.Ordinal);
+    }
+
     private static MigrationProgress Progress(MigrationStatus status) => new([(new ServerDescription(status.Server, false), status, null)]);
 
     private static Task<(MigrationProgress Progress, bool IsReached)> WaitAsync(Func<Task<MigrationProgress>> read, TimeSpan timeout, bool isCopying) => MigrationProgress.WaitAsync(

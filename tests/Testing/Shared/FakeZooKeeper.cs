@@ -11,7 +11,6 @@ public sealed class FakeZooKeeper : IDisposable
 {
     private const int NoNode = -101;
     private const int BadVersion = -103;
-    private const long Zxid = 0x1_0000_0007;
     private readonly TcpListener _listener = new(IPAddress.Loopback, 0);
     private readonly IReadOnlyDictionary<string, FakeNode> _nodes;
     private int _sessions;
@@ -26,6 +25,9 @@ public sealed class FakeZooKeeper : IDisposable
 
     /// <summary>Its address for clients.</summary>
     public string Address => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{((IPEndPoint)_listener.LocalEndpoint).Port}");
+
+    /// <summary>The zxid in its replies.</summary>
+    public long Zxid { get; init; } = 0x1_0000_0007;
 
     /// <summary>The number of sessions that were opened.</summary>
     public int Sessions => Volatile.Read(ref _sessions);
