@@ -211,12 +211,25 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
     [InlineData(Header + "{\"path\":\"/a\",\"kind\":\"ttl\",\"ttlMs\":0}", "node /a: kind 'ttl' with ttlMs '0' is not valid")]
     [InlineData(Header + "{\"path\":\"/a\",\"ttlMs\":5}", "node /a: kind '' with ttlMs '5' is not valid")]
     [InlineData(Header + "{\"gk\":\"end\",\"nodes\":1,\"ephemerals\":0,\"unreadable\":0}", "nodes are missing, or were added")]
+    [InlineData(Header + "{\"gk\":\"end\",\"nodes\":0,\"ephemerals\":0,\"unreadable\":0}\n" + Header, "line 3 follows the last line of the export")]
+    [InlineData(Header + "{\"data\":\"eA==\"}", "line 2: ")]
+    [InlineData(Header + "{\"path\":\"/a\",\"acl\":[{\"scheme\":\"world\",\"id\":\"anyone\"}]}", "line 2: ")]
+    [InlineData("{\"gk\":\"export\",\"version\":2}", "line 1: ")]
     public async Task Import_rejects_an_invalid_file_and_names_the_line_or_node(string text, string problem)
     {
         await System.IO.File.WriteAllTextAsync(File, text);
         var (code, _, error) = await GkAsync("import", File);
         Assert.Equal(1, code);
         Assert.Contains(problem, error, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Option_sets_the_maximum_size_of_a_request()
+    {
+        var (code, _, error) = await GkAsync("create", "/large", new string('x', 2_000), "--max-frame", "1024");
+        Assert.Equal(1, code);
+        Assert.Contains("exceeds the limit of 1024", error, StringComparison.Ordinal);
+        Assert.Equal(0, (await GkAsync("create", "/large", new string('x', 2_000), "--max-frame", "4096")).Code);
     }
 
     private const string Header = "{\"gk\":\"export\",\"version\":1,\"tree\":\"root\",\"from\":\"/\",\"time\":\"\",\"zxid\":\"\"}\n";

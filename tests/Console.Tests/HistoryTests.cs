@@ -23,10 +23,10 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
         await client.DeleteAsync("/h/below");
         await client.DeleteAsync("/h");
         var changes = await HistoryAsync("/h");
-        Assert.Equal(["created--one", "data-one-two", "deleted-two-"], changes.Select(Describe));
+        Assert.Equal(["created--one", "data-one-two", "deleted-two-?"], changes.Select(Describe));
         Assert.All(changes, c => Assert.Equal($"0x{client.SessionId:x}", c.GetProperty("session").GetString()));
         Assert.Equal(["/h", "/h", "/h/below", "/h/below", "/h"], (await HistoryAsync("/h", "-r")).Select(c => c.GetProperty("path").GetString()));
-        Assert.Equal(["deleted-two-"], (await HistoryAsync("/h", "-n", "1")).Select(Describe));
+        Assert.Equal(["deleted-two-?"], (await HistoryAsync("/h", "-n", "1")).Select(Describe));
         var (code, output, _) = await GkAsync("history", "/h");
         Assert.Equal(0, code);
         Assert.Contains("'one' 'two'", output, StringComparison.Ordinal);
@@ -41,8 +41,8 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
         Assert.Equal(0, (await GkAsync([.. owner, "set", "/s", "public"])).Code);
         Assert.Equal(0, (await GkAsync([.. owner, "setAcl", "/s", "world:anyone:cdrwa"])).Code);
         Assert.Equal(0, (await GkAsync("set", "/s", "later")).Code);
-        Assert.Equal(["ACL--", "data--later"], (await HistoryAsync("/s")).Select(Describe));
-        Assert.Equal(["created--secret", "data-secret-public", "ACL--", "data-public-later"], (await HistoryAsync("/s", owner)).Select(Describe));
+        Assert.Equal(["ACL-?-?", "data-?-later"], (await HistoryAsync("/s")).Select(Describe));
+        Assert.Equal(["created--secret", "data-secret-public", "ACL-?-?", "data-public-later"], (await HistoryAsync("/s", owner)).Select(Describe));
         Assert.Equal(4, (await HistoryAsync("/s", "--auth", TestSilo.Administrator)).Count);
     }
 
@@ -83,6 +83,20 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
     }
 
     [Fact]
+    public async Task Restore_keeps_the_ancestors_of_an_ephemeral_node()
+    {
+        await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
+        var moment = $"0x{(await client.CreateAsync("/r")).Stat.Czxid:x}";
+        await client.CreateAsync("/r/locks");
+        await client.CreateAsync("/r/locks/held");
+        await client.CreateAsync("/r/locks/held/holder", mode: Core.Jute.CreateMode.Ephemeral);
+        await client.CreateAsync("/r/locks/free");
+
+        Assert.Equal((0, "0 created, 0 changed, 1 deleted, 0 ACLs replaced\n", string.Empty), await GkAsync("restore", "/r", "-r", "--at", moment, "--yes"));
+        Assert.Equal((0, "/r\n/r/locks\n/r/locks/held\n/r/locks/held/holder\n", string.Empty), await GkAsync("ls", "-R", "/r"));
+    }
+
+    [Fact]
     public async Task History_pages_of_any_size_contain_the_same_changes()
     {
         await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
@@ -113,9 +127,10 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
         Assert.Equal(all.Select(c => (c.Zxid, c.Type, c.Path)), single.Select(c => (c.Zxid, c.Type, c.Path)));
     }
 
+    /// <summary>Returns the kind of a change and its old and new data, with a question mark for data that the output omits.</summary>
     private static string Describe(JsonElement change) => $"{change.GetProperty("change").GetString()}-{Text(change, "from")}-{Text(change, "to")}";
 
-    private static string Text(JsonElement change, string name) => change.TryGetProperty(name, out var value) ? System.Text.Encoding.UTF8.GetString(value.GetBytesFromBase64()) : string.Empty;
+    private static string Text(JsonElement change, string name) => change.TryGetProperty(name, out var value) ? System.Text.Encoding.UTF8.GetString(value.GetBytesFromBase64()) : "?";
 
     private async Task<IReadOnlyList<JsonElement>> HistoryAsync(string path, params string[] options)
     {

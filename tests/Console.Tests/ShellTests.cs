@@ -184,6 +184,37 @@ public sealed class ShellTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAs
 
     private string Prefix => $"--server {_servers} --cluster {TestSilo.Cluster} ";
 
+    [Theory]
+    [InlineData("watch /w --tree root", 2)]
+    [InlineData("get /w -w --consistency linearizable", 0)]
+    [InlineData("ls /w -R -w", 0)]
+    public async Task Shell_reports_a_watch_that_it_cannot_set(string command, int expectedCode)
+    {
+        var (code, _, error) = await ShellAsync($"create /w\n{command}\n");
+        Assert.Equal(expectedCode, code);
+        Assert.StartsWith("gk: no watch is set", error, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Watch_ends_when_the_reader_of_its_pipe_has_exited()
+    {
+        var output = await ChildProcess.RunAsync(
+            "bash", ["-c", "dotnet \"$0\" --server \"$1\" --cluster \"$2\" --timeout 60 watch / | true; echo \"exit ${PIPESTATUS[0]}\"", TerminalShell.Built, _servers, TestSilo.Cluster], TimeSpan.FromSeconds(90));
+        Assert.EndsWith("exit 0", output.TrimEnd(), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Recursive_listing_outlasts_its_timeout_while_the_reader_is_slow()
+    {
+        await using var client = await Client.GrainKeeperClient.ConnectAsync(silo.Options(_servers));
+        await client.BulkLoadAsync(Enumerable.Range(0, 10_001).Select(i => new Client.Bulk.BulkNode($"/node-with-a-long-name-{i}", default)).ToAsyncEnumerable());
+
+        // The first page exceeds the capacity of the pipe.
+        var output = await ChildProcess.RunAsync(
+            "bash", ["-c", "dotnet \"$0\" --server \"$1\" --cluster \"$2\" --timeout 5 ls -R / | { read -r; sleep 5; wc -l; }", TerminalShell.Built, _servers, TestSilo.Cluster], TimeSpan.FromSeconds(90));
+        Assert.EndsWith("10001", output.TrimEnd(), StringComparison.Ordinal);
+    }
+
     private Task<(int Code, string Output, string Error)> ShellAsync(string script) => SharedSilo.RunAsync(_servers, ["shell"], script);
 
     private Task<(int Code, string Output, string Error)> GkAsync(params string[] args) => SharedSilo.RunAsync(_servers, args);

@@ -1,3 +1,4 @@
+using System.Text.Json.Nodes;
 using GrainKeeper.Client;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Core.Jute;
@@ -47,6 +48,8 @@ public sealed class StandbyTests
         await client.CreateAsync("/lock", mode: CreateMode.Ephemeral);
         Assert.StartsWith($"{eu} → {us}: ", await SucceedAsync(first, "status"), StringComparison.Ordinal);
         Assert.Equal(1, (await RunAsync(second, "follow", "localhost:1")).Code);
+        await IsRefusedAsync(first, "is the active ensemble of this pair", "follow", us);
+        await Eventually.Is(async () => JsonNode.Parse(await SucceedAsync(first, "status", "-o", "json"))!["delayMs"]!.GetValue<long>() >= 0, "the active ensemble to show the delay");
 
         await client.SetDataAsync("/data", "2"u8.ToArray());
         await SwitchAsync(second, eu, us);

@@ -8,7 +8,10 @@ namespace GrainKeeper.Client;
 public sealed record GrainKeeperClientOptions
 {
     /// <summary>The servers accept frames of up to 16 MiB, including the length prefix.</summary>
-    private const int MaxFrameLimit = (16 * 1024 * 1024) - 4;
+    internal const int MaxFrameLimit = (16 * 1024 * 1024) - 4;
+
+    /// <summary>The default of the servers' <c>jute.maxbuffer</c>.</summary>
+    internal const int DefaultMaxFrame = 0xfffff;
 
     /// <summary>The servers and the chroot.</summary>
     public required ConnectString Servers { get; init; }
@@ -49,7 +52,7 @@ public sealed record GrainKeeperClientOptions
     public int MaxPendingEvents { get; init; } = 100_000;
 
     /// <summary>The maximum size of a request in bytes (the servers' <c>jute.maxbuffer</c>). Default 0xfffff.</summary>
-    public int MaxFrame { get; init; } = 0xfffff;
+    public int MaxFrame { get; init; } = DefaultMaxFrame;
 
     /// <summary>A description of the client for the servers' logs, cut to 100 characters.</summary>
     public string Description { get; init; } = "GrainKeeper.Client";

@@ -25,6 +25,7 @@ internal sealed class CommandContext
     private readonly Option<string> _cluster;
     private readonly Option<int> _timeout;
     private readonly Option<string?> _auth;
+    private readonly Option<int> _maxFrame;
     private readonly TlsOptions _tls;
 
     internal CommandContext(Terminal terminal)
@@ -55,13 +56,20 @@ internal sealed class CommandContext
             Description = "Credentials: scheme:text, for digest digest:user:password. Prefer the variable GK_AUTH, which does not appear in process lists",
             Recursive = true,
         };
+        _maxFrame = new("--max-frame")
+        {
+            Description = "The maximum size of a request in bytes, at most the servers' jute.maxbuffer",
+            DefaultValueFactory = _ => GrainKeeperClientOptions.DefaultMaxFrame,
+            CustomParser = NumberParser.Between(1_024, GrainKeeperClientOptions.MaxFrameLimit),
+            Recursive = true,
+        };
     }
 
     /// <summary>Creates the context of a command in a shell. Options that its line does not set come from the command line that started the shell.</summary>
     internal CommandContext(CommandContext outer, ShellSession shell)
     {
         (Terminal, Shell) = (outer.Terminal, shell);
-        (_server, _tree, _cluster, _timeout, _auth, _tls) = (outer._server, outer._tree, outer._cluster, outer._timeout, outer._auth, outer._tls);
+        (_server, _tree, _cluster, _timeout, _auth, _maxFrame, _tls) = (outer._server, outer._tree, outer._cluster, outer._timeout, outer._auth, outer._maxFrame, outer._tls);
     }
 
     internal Terminal Terminal { get; }
@@ -69,7 +77,7 @@ internal sealed class CommandContext
     /// <summary>The shell; null when the command does not run in a shell.</summary>
     internal ShellSession? Shell { get; }
 
-    internal IEnumerable<Option> Options => [_server, _tree, _cluster, _timeout, _auth, .. _tls.All];
+    internal IEnumerable<Option> Options => [_server, _tree, _cluster, _timeout, _auth, _maxFrame, .. _tls.All];
 
     /// <summary>Returns the name of the tree that a command uses.</summary>
     internal string Tree(ParseResult parsed) => Value(parsed, _tree)!;
@@ -124,6 +132,7 @@ internal sealed class CommandContext
                 AttemptTimeout = timeout < TimeSpan.FromSeconds(5) ? timeout : TimeSpan.FromSeconds(5),
                 ConnectTimeout = timeout,
                 QueueTimeout = timeout,
+                MaxFrame = Value(parsed, _maxFrame),
                 Description = "gk",
                 Tls = _tls.Read(o => Value(parsed, o), o => Value(parsed, o)),
             };
@@ -271,7 +280,7 @@ internal sealed class CommandContext
         }
     }
 
-    private bool NamesAnotherSession(ParseResult parsed) => _tls.All.Concat([_server, _tree, _cluster, _auth]).Any(o => IsGiven(parsed, o));
+    private bool NamesAnotherSession(ParseResult parsed) => _tls.All.Concat([_server, _tree, _cluster, _auth, _maxFrame]).Any(o => IsGiven(parsed, o));
 
     private static bool IsGiven(ParseResult parsed, Option option) => parsed.GetResult(option) is { Implicit: false };
 

@@ -45,7 +45,7 @@ internal static class ReadCommands
             async (client, limited) =>
             {
                 var name = context.PathOf(parsed, path);
-                var node = await client.GetDataAsync(name, CreateWatchCallback(context, parsed, once), cancellationToken: limited);
+                var node = await client.GetDataAsync(name, CreateWatchCallback(context, client, parsed, once), cancellationToken: limited);
                 Remark(context.Terminal, node.Source);
                 if (OutputFormat.IsJson(parsed, output))
                 {
@@ -80,24 +80,31 @@ internal static class ReadCommands
         var consistency = Consistency();
         var command = new Command("ls", "List a node's children, sorted") { path, stat, data, own, recursive, consistency, output };
         var once = Watch(context, command);
-        command.SetAction((parsed, token) => context.OperateAsync(
+        command.SetAction((parsed, token) => parsed.GetValue(recursive) ? ListRecursivelyAsync(parsed, token) : ListChildrenAsync(parsed, token));
+        return command;
+
+        Task<int> ListRecursivelyAsync(ParseResult parsed, CancellationToken token)
+        {
+            if (once is not null && parsed.GetValue(once))
+            {
+                context.Terminal.Error.WriteLine("gk: no watch is set with --recursive: use 'watch -r'");
+            }
+
+            return context.WithClientAsync(parsed, client => ListBelowAsync(context, parsed, client, context.PathOf(parsed, path), OutputFormat.IsJson(parsed, output), token), token, With(parsed, consistency));
+        }
+
+        Task<int> ListChildrenAsync(ParseResult parsed, CancellationToken token) => context.OperateAsync(
             parsed,
             async (client, limited) =>
             {
                 var node = context.PathOf(parsed, path);
-                if (parsed.GetValue(recursive))
-                {
-                    await ListBelowAsync(context, client, node, OutputFormat.IsJson(parsed, output), limited);
-                    return;
-                }
-
                 if (parsed.GetValue(data))
                 {
-                    await ListDataAsync(context, client, node, OutputFormat.IsJson(parsed, output), CreateWatchCallback(context, parsed, once), limited);
+                    await ListDataAsync(context, client, node, OutputFormat.IsJson(parsed, output), CreateWatchCallback(context, client, parsed, once), limited);
                     return;
                 }
 
-                var children = await client.GetChildrenAsync(node, CreateWatchCallback(context, parsed, once), cancellationToken: limited);
+                var children = await client.GetChildrenAsync(node, CreateWatchCallback(context, client, parsed, once), cancellationToken: limited);
                 Remark(context.Terminal, children.Source);
                 var names = children.Names.Order(StringComparer.Ordinal).ToList();
                 if (parsed.GetValue(stat))
@@ -126,8 +133,7 @@ internal static class ReadCommands
                 }
             },
             token,
-            With(parsed, consistency)));
-        return command;
+            With(parsed, consistency));
     }
 
     private static async Task ListDataAsync(CommandContext context, GrainKeeperClient client, string node, bool json, Action<WatchEvent>? watch, CancellationToken token)
@@ -146,20 +152,29 @@ internal static class ReadCommands
         context.Terminal.Table(table, $"{node} has no children");
     }
 
-    private static async Task ListBelowAsync(CommandContext context, GrainKeeperClient client, string node, bool json, CancellationToken token)
+    private static async Task<int> ListBelowAsync(CommandContext context, ParseResult parsed, GrainKeeperClient client, string node, bool json, CancellationToken token)
     {
-        var below = client.GetSubtreeAsync(node, pageSize: 10_000, cancellationToken: token);
+        List<string> unprinted = [node];
+        SubtreePage? page = null;
+        do
+        {
+            // Each page has its own timeout, because the reader of the output may take any time.
+            await context.LimitAsync(parsed, async limited => page = await client.GetSubtreePageAsync(node, page?.Paths[^1], 10_000, cancellationToken: limited), token);
+            unprinted.AddRange(page!.Paths);
+            if (!json && unprinted.Count > 0)
+            {
+                context.Terminal.Line(string.Join('\n', unprinted));
+                unprinted.Clear();
+            }
+        }
+        while (page.HasMore);
+
         if (json)
         {
-            context.Terminal.Json(await below.Prepend(node).ToListAsync(token));
-            return;
+            context.Terminal.Json(unprinted);
         }
 
-        context.Terminal.Line(node);
-        await foreach (var page in below.Chunk(10_000).WithCancellation(token))
-        {
-            context.Terminal.Line(string.Join('\n', page));
-        }
+        return ExitCode.Ok;
     }
 
     private static Command ShowStat(CommandContext context)
@@ -174,7 +189,7 @@ internal static class ReadCommands
             async (client, limited) =>
             {
                 var node = context.PathOf(parsed, path);
-                var found = await client.GetStatAsync(node, CreateWatchCallback(context, parsed, once), cancellationToken: limited);
+                var found = await client.GetStatAsync(node, CreateWatchCallback(context, client, parsed, once), cancellationToken: limited);
                 Remark(context.Terminal, found.Source);
                 var stat = found.Stat ?? throw await client.MissingNodeAsync("stat", node, limited);
                 if (OutputFormat.IsJson(parsed, output))
@@ -204,8 +219,21 @@ internal static class ReadCommands
         return once;
     }
 
-    private static Action<WatchEvent>? CreateWatchCallback(CommandContext context, ParseResult parsed, Option<bool>? once) =>
-        once is not null && parsed.GetValue(once) ? happened => context.Shell!.Notifications.Add(WatchNotifications.Describe(happened)) : null;
+    private static Action<WatchEvent>? CreateWatchCallback(CommandContext context, GrainKeeperClient client, ParseResult parsed, Option<bool>? once)
+    {
+        if (once is null || !parsed.GetValue(once))
+        {
+            return null;
+        }
+
+        if (client == context.Shell!.Client)
+        {
+            return happened => context.Shell.Notifications.Add(WatchNotifications.Describe(happened));
+        }
+
+        context.Terminal.Error.WriteLine($"gk: {WatchCommand.SeparateSession}");
+        return null;
+    }
 
     private static Option<string> Consistency()
     {

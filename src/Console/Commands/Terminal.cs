@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.CommandLine;
 using System.IO.Pipelines;
+using System.Runtime.InteropServices;
 using System.Text;
 using GrainKeeper.Console.Shell;
 using Spectre.Console;
@@ -20,11 +21,15 @@ internal sealed record Terminal(Func<Stream> In, Stream Out, TextWriter Error, b
 
     internal static Terminal Standard => new(System.Console.OpenStandardInput, System.Console.OpenStandardOutput(), System.Console.Error, !System.Console.IsOutputRedirected)
     {
+        IsOutputClosed = StandardOutput.IsClosed,
         HasKeyboard = !System.Console.IsInputRedirected,
         ErrorIsScreen = !System.Console.IsErrorRedirected,
         Ask = System.Console.IsInputRedirected || System.Console.IsOutputRedirected ? null : TerminalLineReader.AskAsync,
         AskSecret = System.Console.IsInputRedirected ? null : TerminalLineReader.AskSecretAsync,
     };
+
+    /// <summary>Returns whether the output is a pipe that its reader has closed.</summary>
+    internal Func<bool> IsOutputClosed { get; init; } = static () => false;
 
     /// <summary>Whether the input is a keyboard.</summary>
     internal bool HasKeyboard { get; init; }
@@ -161,5 +166,31 @@ internal static class TextTranscoder
         var (mark, encoding) = Marks.FirstOrDefault(m => start.AsSpan().StartsWith(m.Mark), ([], Encoding.UTF8));
         pipe.AdvanceTo(buffer.GetPosition(mark.Length));
         return encoding == Encoding.UTF8 ? pipe.AsStream() : Encoding.CreateTranscodingStream(pipe.AsStream(), encoding, new UTF8Encoding(encoderShouldEmitUTF8Identifier: false));
+    }
+}
+
+/// <summary>The file descriptor of the process's standard output.</summary>
+internal static partial class StandardOutput
+{
+    private const int Descriptor = 1;
+    private const short ErrorOrHangUp = 0x8 | 0x10;
+
+    /// <summary>Returns whether its reader has closed it. Always false on systems other than Linux.</summary>
+    internal static bool IsClosed()
+    {
+        var request = new PollRequest { Descriptor = Descriptor };
+        return OperatingSystem.IsLinux() && Poll(ref request, 1, 0) == 1 && (request.Returned & ErrorOrHangUp) != 0;
+    }
+
+    [LibraryImport("libc", EntryPoint = "poll")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int Poll(ref PollRequest requests, nuint count, int timeout);
+
+    [StructLayout(LayoutKind.Sequential)]
+    private struct PollRequest
+    {
+        public int Descriptor;
+        public short Requested;
+        public short Returned;
     }
 }

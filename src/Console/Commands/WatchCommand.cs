@@ -9,6 +9,11 @@ namespace GrainKeeper.Console.Commands;
 /// <summary>The command that prints the events of a node.</summary>
 internal static class WatchCommand
 {
+    /// <summary>The message for a watch in a shell that would end with its command.</summary>
+    internal const string SeparateSession = "no watch is set, because with these options the command has a session of its own: omit them, or start a shell with them";
+
+    private static readonly TimeSpan _pipeCheckInterval = TimeSpan.FromSeconds(0.5);
+
     internal static Command Make(CommandContext context)
     {
         var path = context.PathArgument("The node's path; it need not exist");
@@ -22,7 +27,10 @@ internal static class WatchCommand
             var mode = parsed.GetValue(recursive) ? WatchMode.PersistentRecursive : WatchMode.Persistent;
             if (context.Shell is { } shell && parsed.GetValue(count) is null)
             {
-                return await context.OperateAsync(parsed, (client, limited) => AddShellWatchAsync(shell.Notifications, client, context.PathOf(parsed, path), mode, limited), token);
+                return await context.OperateAsync(
+                    parsed,
+                    (client, limited) => client == shell.Client ? AddShellWatchAsync(shell.Notifications, client, context.PathOf(parsed, path), mode, limited) : throw new UsageException(SeparateSession),
+                    token);
             }
 
             return await PrintAsync(context, parsed, context.PathOf(parsed, path), mode, parsed.GetValue(count) ?? int.MaxValue, OutputFormat.IsJson(parsed, output), token);
@@ -60,13 +68,16 @@ internal static class WatchCommand
 
     private static async Task<int> PrintAsync(CommandContext context, ChannelReader<object> changes, int count, bool json, CancellationToken token)
     {
+        // Writes to a pipe without a reader do not fail in .NET, so 'gk watch | head -1' would never end.
+        using var end = CancellationTokenSource.CreateLinkedTokenSource(token);
+        await using var pipeCheck = new Timer(_ => CancelIfOutputClosed(context.Terminal, end), null, _pipeCheckInterval, _pipeCheckInterval);
         var interrupted = false;
         for (var printed = 0; printed < count;)
         {
             object item;
             try
             {
-                item = await changes.ReadAsync(token);
+                item = await changes.ReadAsync(end.Token);
             }
             catch (OperationCanceledException)
             {
@@ -96,6 +107,14 @@ internal static class WatchCommand
         }
 
         return ExitCode.Ok;
+    }
+
+    private static void CancelIfOutputClosed(Terminal terminal, CancellationTokenSource end)
+    {
+        if (terminal.IsOutputClosed())
+        {
+            _ = end.CancelAsync();
+        }
     }
 
     private static string Json(WatchEvent happened) => ResultJson.Write(

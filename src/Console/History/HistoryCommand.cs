@@ -61,7 +61,7 @@ internal static class HistoryCommand
         {
             await foreach (var change in pages.ReadAsync(progress.Report, token))
             {
-                rows.Enqueue(new HistoryRow(change, values.TryGetValue(change.Path, out var before) ? before : null));
+                rows.Enqueue(new HistoryRow(change, values.TryGetValue(change.Path, out var before) ? before : (ReadOnlyMemory<byte>?)null));
                 if (change.Type == NodeChangeType.Deleted)
                 {
                     values.Remove(change.Path);
@@ -128,7 +128,7 @@ internal static class HistoryCommand
         session = OutputFormat.Zxid(historyRow.Change.Session),
         change = NameOf(historyRow.Change.Type),
         path = historyRow.Change.Path,
-        from = historyRow.Change.Type == NodeChangeType.AclChanged ? null : historyRow.Before,
+        from = historyRow.Change.Type switch { NodeChangeType.AclChanged => null, NodeChangeType.Created => ReadOnlyMemory<byte>.Empty, _ => historyRow.Before },
         to = historyRow.Change.Type is NodeChangeType.Created or NodeChangeType.DataChanged ? historyRow.Change.Data : (ReadOnlyMemory<byte>?)null,
         acl = historyRow.Change.Acl?.Select(ExportAclEntry.Of),
     };

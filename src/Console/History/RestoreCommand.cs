@@ -73,11 +73,7 @@ internal static class RestoreCommand
                 if (EnlistedTransactionRecord.IsOmitted(node, change.Path))
                 {
                     // An earlier state can lack a decision that databases have already carried out.
-                    for (var above = change.Path[..change.Path.LastIndexOf('/')]; above.Length > 0 && ancestors.Add(above); above = above[..above.LastIndexOf('/')])
-                    {
-                        // Continues up to the root, or to a node that is already in the set.
-                    }
-
+                    AddAncestors(ancestors, change.Path);
                     continue;
                 }
 
@@ -97,10 +93,17 @@ internal static class RestoreCommand
         }
 
         var plan = new RestorePlan();
-        foreach (var part in nodes.Values.Where(n => n.HasChangedSince).Chunk(Width))
+
+        // Children are planned before their parents, because the ancestors of an ephemeral node cannot be deleted.
+        foreach (var part in nodes.Values.Where(n => n.HasChangedSince).OrderByDescending(n => n.Path, StringComparer.Ordinal).Chunk(Width))
         {
             foreach (var (past, present) in part.Zip(await Task.WhenAll(part.Select(n => FindAsync(client, n.Path, token)))))
             {
+                if (present?.Kind == Core.Tree.NodeKind.Ephemeral)
+                {
+                    AddAncestors(ancestors, past.Path);
+                }
+
                 if (past.Exists != false || !ancestors.Contains(past.Path))
                 {
                     plan.Add(past, present);
@@ -112,6 +115,14 @@ internal static class RestoreCommand
             ? plan
             : throw new IOException(
                 $"the log reaches back to 0x{pages.Since:x} and does not contain the earlier data of {string.Join(", ", plan.Unknown.Take(5))}{(plan.Unknown.Count > 5 ? $" and {plan.Unknown.Count - 5} more" : string.Empty)}: nothing was changed. Restore a backup, or single nodes");
+    }
+
+    private static void AddAncestors(HashSet<string> ancestors, string path)
+    {
+        for (var above = path[..path.LastIndexOf('/')]; above.Length > 0 && ancestors.Add(above); above = above[..above.LastIndexOf('/')])
+        {
+            // Continues up to the root, or to a node that is already in the set.
+        }
     }
 
     private static async Task<NodeDetails?> FindAsync(GrainKeeperClient client, string path, CancellationToken token)

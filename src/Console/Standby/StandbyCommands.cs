@@ -67,6 +67,10 @@ internal static class StandbyCommands
 
                 await PairAsync(own, source, token);
             }
+            else if (standby is { IsActive: true, Serves: true } && source.Leader is { IsActive: false })
+            {
+                throw new UsageException($"{standby.Name} is the active ensemble of this pair, and {standby.RemoteName} follows it: 'gk standby switch' exchanges their roles");
+            }
 
             var complete = await AwaitFirstCopyAsync(own, context.Terminal, token);
             context.Terminal.Line($"{complete.Name} follows {complete.RemoteName}, and has everything up to 0x{complete.LastCommitted:x}");
@@ -82,6 +86,7 @@ internal static class StandbyCommands
     private static async Task<StandbyReport> AwaitFirstCopyAsync(StandbyConnection own, Terminal terminal, CancellationToken token)
     {
         var problem = string.Empty;
+        var wasPaired = false;
         try
         {
             while (own.Leader is not { IsComplete: true, IsActive: false })
@@ -92,8 +97,13 @@ internal static class StandbyCommands
                     await terminal.Error.WriteLineAsync($"waits: {reason}");
                 }
 
+                wasPaired |= own.Leader is { Pair: not 0 };
                 await Task.Delay(_pause, token);
                 await own.RefreshAsync(token);
+                if (wasPaired && own.Leader is { Pair: 0 })
+                {
+                    throw new IOException("the pair was ended ('gk standby detach') before the first copy was complete");
+                }
             }
 
             return own.Leader;
@@ -212,13 +222,14 @@ internal static class StandbyCommands
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
             var leader = own.Leader ?? throw own.NoLeader();
+            var standby = leader is { Pair: not 0, IsActive: true } ? await FindStandbyAsync(context, parsed, leader, token) ?? leader : leader;
             if (OutputFormat.IsJson(parsed, output))
             {
-                context.Terminal.Json(new StandbyState(leader));
+                context.Terminal.Json(new StandbyState(leader, standby));
                 return ExitCode.Ok;
             }
 
-            context.Terminal.Line(leader.Pair == 0 ? "this ensemble belongs to no pair: 'gk standby follow' makes it the standby of another one" : Describe(leader.IsActive ? await FindStandbyAsync(context, parsed, leader, token) ?? leader : leader));
+            context.Terminal.Line(leader.Pair == 0 ? "this ensemble belongs to no pair: 'gk standby follow' makes it the standby of another one" : Describe(standby));
             return ExitCode.Ok;
         });
         return command;
@@ -496,7 +507,8 @@ internal static class StandbyCommands
     private static long NewNumber() => RandomNumberGenerator.GetInt32(1, int.MaxValue);
 
     /// <param name="report">The leader's report.</param>
-    private sealed class StandbyState(StandbyReport report)
+    /// <param name="standby">The report of the standby's leader, which knows the delay; the same report if the standby does not answer.</param>
+    private sealed class StandbyState(StandbyReport report, StandbyReport standby)
     {
         public string Name { get; } = report.Name;
 
@@ -510,11 +522,11 @@ internal static class StandbyCommands
 
         public bool Complete { get; } = report.IsComplete;
 
-        public long DelayMs { get; } = report.Delay;
+        public long DelayMs { get; } = standby.Delay;
 
-        public long CompleteUntil { get; } = report.CompleteUntil;
+        public long CompleteUntil { get; } = standby.CompleteUntil;
 
-        public long LastContact { get; } = report.LastContact;
+        public long LastContact { get; } = standby.LastContact;
 
         public string Zxid { get; } = $"0x{report.LastCommitted:x}";
 

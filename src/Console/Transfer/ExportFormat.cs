@@ -35,7 +35,7 @@ internal static class ExportFormat
 /// <param name="From">The root of the exported subtree. The paths of the other lines are relative to it.</param>
 /// <param name="Time">The start of the export, UTC.</param>
 /// <param name="Zxid">The last transaction that the session had seen at that time.</param>
-internal sealed record ExportHeader(string Gk, int Version, string Tree, string From, string Time, string Zxid);
+internal sealed record ExportHeader(string Gk, int Version, string Tree, [property: JsonRequired] string From, string Time, string Zxid);
 
 /// <summary>One node of an export.</summary>
 /// <param name="Path">The path relative to the exported root, which is <c>/</c>.</param>
@@ -43,7 +43,7 @@ internal sealed record ExportHeader(string Gk, int Version, string Tree, string 
 /// <param name="Acl">The ACL; omitted when it grants all permissions to all clients.</param>
 /// <param name="Kind"><see cref="Container"/> or <see cref="Ttl"/>; omitted for persistent nodes.</param>
 /// <param name="TtlMs">For a TTL node: the time after its last change until it is deleted, unless it has children.</param>
-internal sealed record ExportNode(string Path, ReadOnlyMemory<byte>? Data, IReadOnlyList<ExportAclEntry>? Acl, string? Kind, long? TtlMs)
+internal sealed record ExportNode([property: JsonRequired] string Path, ReadOnlyMemory<byte>? Data, IReadOnlyList<ExportAclEntry>? Acl, string? Kind, long? TtlMs)
 {
     private const string Container = "container";
     private const string Ttl = "ttl";
@@ -91,7 +91,7 @@ internal sealed record ExportNode(string Path, ReadOnlyMemory<byte>? Data, IRead
 /// <param name="Perms">The permissions as letters, as in ZooKeeper's tools: c d r w a.</param>
 /// <param name="Scheme">The scheme.</param>
 /// <param name="Id">The identity; for the scheme <c>digest</c> it contains the hash, never a password.</param>
-internal sealed record ExportAclEntry(string Perms, string Scheme, string Id)
+internal sealed record ExportAclEntry([property: JsonRequired] string Perms, [property: JsonRequired] string Scheme, [property: JsonRequired] string Id)
 {
     private static readonly (char Letter, Permissions Permission)[] _letters =
         [('c', Permissions.Create), ('d', Permissions.Delete), ('r', Permissions.Read), ('w', Permissions.Write), ('a', Permissions.Admin)];

@@ -56,6 +56,19 @@ internal sealed class ExportReader(BoundedLineReader lines)
         return node;
     }
 
+    /// <summary>Checks that no further nodes or exports follow the last line, for a file with a single export.</summary>
+    /// <exception cref="FormatException">Further lines follow.</exception>
+    internal async Task RequireEndAsync(CancellationToken token)
+    {
+        while (await lines.ReadAsync(token) is { } line)
+        {
+            if (line.AsSpan().Contains((byte)'{'))
+            {
+                throw new FormatException($"line {lines.Number} follows the last line of the export, and is not imported: import each export separately");
+            }
+        }
+    }
+
     private static string? KindOf(JsonDocument line) =>
         line.RootElement.ValueKind == JsonValueKind.Object && line.RootElement.TryGetProperty("gk", out var kind) && kind.ValueKind == JsonValueKind.String ? kind.GetString() : null;
 

@@ -67,6 +67,7 @@ internal static class ImportCommand
                 await importer.RunAsync(() => progress.Report(lines.Bytes, importArguments.Length), token);
                 return 0;
             });
+            await reader.RequireEndAsync(token);
         }
         catch (FormatException e)
         {

@@ -148,6 +148,8 @@ public sealed class ClientTransactionTests : IAsyncLifetime
         Assert.Equal([$"{doubtful.Id} account.alice: committed by hand", $"{doubtful.Id} account.carol: committed by hand"], output.Split('\n', StringSplitOptions.RemoveEmptyEntries));
         (code, output, error) = await GkAsync(["tx", "resolve", doubtful.Id, "abort", "--yes"]);
         Assert.True(code == ExitCode.Failed && error.Contains("no participant is in doubt", StringComparison.Ordinal), error);
+        (code, _, error) = await GkAsync(["tx", "resolve", doubtful.Id, "abort", "--yes", "-p", "account.alice"]);
+        Assert.True(code == ExitCode.Failed && error.Contains("account.alice is not in doubt", StringComparison.Ordinal), error);
         await GkSoonAsync(["tx", "show", doubtful.Id, "-o", "json"], "the administrator decides by hand: Commit", "forces commit (by hand)");
         await Eventually.Is(() => _bankCluster.BalanceOf("alice") == 68 && _bankCluster.BalanceOf("carol") == 101, () => $"alice {_bankCluster.BalanceOf("alice")}, carol {_bankCluster.BalanceOf("carol")}", Ensemble.TimeoutMilliseconds);
     }

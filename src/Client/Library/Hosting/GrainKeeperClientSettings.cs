@@ -40,7 +40,7 @@ public sealed class GrainKeeperClientSettings
     public int MaxPendingEvents { get; set; } = 100_000;
 
     /// <summary>See <see cref="GrainKeeperClientOptions.MaxFrame"/>.</summary>
-    public int MaxFrame { get; set; } = 0xfffff;
+    public int MaxFrame { get; set; } = GrainKeeperClientOptions.DefaultMaxFrame;
 
     /// <summary>See <see cref="GrainKeeperClientOptions.ReadConsistency"/>.</summary>
     public ReadConsistency ReadConsistency { get; set; } = ReadConsistency.Sequential;

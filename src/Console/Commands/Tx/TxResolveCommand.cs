@@ -41,7 +41,8 @@ internal static class TxResolveCommand
         var doubtful = known?.Parties.Where(p => p.InDoubt && (resolveArguments.Participant is null || resolveArguments.Participant == p.Party)).ToList() ?? [];
         if (doubtful.Count == 0)
         {
-            await context.Terminal.Error.WriteLineAsync($"gk: {resolveArguments.Participant ?? "no participant"} is in doubt about {resolveArguments.Id} on any server that answers: check 'gk tx list --all'");
+            var subject = resolveArguments.Participant is { } participant ? $"{participant} is not" : "no participant is";
+            await context.Terminal.Error.WriteLineAsync($"gk: {subject} in doubt about {resolveArguments.Id} on any server that answers: check 'gk tx list --all'");
             return ExitCode.Failed;
         }
 
