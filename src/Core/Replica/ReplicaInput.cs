@@ -91,7 +91,7 @@ public abstract record ReplicaInput
     public sealed record DataCapacityChanged(AvailableCapacity Capacity) : ReplicaInput;
 
     /// <summary>
-    /// The memory that one reply to ClickHouse, or the watch events of one transaction, may take. The limit for a reply is always at least
+    /// The memory that one reply to ClickHouse, or the watch events of one step, may take. The limit for a reply is always at least
     /// <see cref="ReplicaOptions.MinReplyBytes"/> and at most <see cref="ReplicaOptions.MaxReplyBytes"/>. Before the first such input it is the maximum.
     /// </summary>
     /// <param name="Bytes">Bytes.</param>

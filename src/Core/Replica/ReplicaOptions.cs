@@ -147,7 +147,7 @@ public sealed record ReplicaOptions
 
     /// <summary>
     /// The number of transactions after which the replica begins a snapshot by itself. Default null: a snapshot begins when a start would need as long to apply the log after the last snapshot as to read the tree,
-    /// but not before about 100,000 small transactions.
+    /// but not before about 100,000 small transactions. In the first minutes after a snapshot, the log may grow five times as large.
     /// </summary>
     public int? SnapshotEvery { get; init; }
 

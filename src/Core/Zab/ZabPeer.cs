@@ -377,7 +377,7 @@ public sealed class ZabPeer
 
     /// <summary>Ends the present role at the end of this step. The server then looks for another leader.</summary>
     /// <param name="reason">The reason, for the server's log.</param>
-    /// <param name="failedToLead">Whether it was elected, but could not bring a quorum to its history although a quorum was connected.</param>
+    /// <param name="failedToLead">Whether it was elected, but could not synchronize a quorum with its history although a quorum was connected.</param>
     internal void Leave(string reason, bool failedToLead = false) => (_leaving, _failedToLead) = (_leaving ?? reason, _failedToLead || failedToLead);
 
     /// <summary>Ends this core. The host builds another one from the data on the disk.</summary>

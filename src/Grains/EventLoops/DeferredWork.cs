@@ -38,7 +38,7 @@ public static class DeferredWork
     [ThreadStatic]
     private static object? _last;
 
-    /// <summary>Starts to defer work: until <see cref="End"/>, this thread wakes no other thread. What it does until then must be short.</summary>
+    /// <summary>Starts to defer work: until <see cref="End"/>, this thread postpones waking other threads (except by <c>InputQueue.Add</c>). What it does until then must be short.</summary>
     /// <param name="isBehind">Whether new input had already arrived before the thread finished the previous input.</param>
     /// <param name="mayWrite">Whether the thread may wait for the disk afterwards: then <see cref="TakeWrite"/> must follow.</param>
     public static void Begin(bool isBehind = false, bool mayWrite = false)

@@ -9,7 +9,7 @@ internal sealed partial class PeerLink
     // Twice the range of incarnation numbers. If this is not enough, the problem has another cause.
     private const long MaxRaise = 1L << 43;
 
-    /// <summary>After this many breaks without a delivered batch in between, a link pauses between attempts, and logs only once a minute.</summary>
+    /// <summary>After this many breaks without a delivered batch in between, a link logs only once a minute. A probing link also pauses between attempts.</summary>
     private const int MaxLoggedFailures = 5;
 
     private const long LogInterval = 60_000;

@@ -161,11 +161,11 @@ internal sealed class ReplicaHost : IAsyncDisposable
         return _loop.Post(new ReplicaEvent.ShutdownRequested(done)) ? Task.WhenAny(done.Task, _loop.Completion) : Task.CompletedTask;
     }
 
-    /// <summary>Returns status and lists; null when the replica has ended.</summary>
+    /// <summary>Returns status and lists; null if the replica has ended or is damaged.</summary>
     public Task<ReplicaView?> InspectAsync(ReplicaReportParts parts, int limit) => InspectAsync(core => new ReplicaView(core.Status, core.Report(parts, limit)));
 
     /// <summary>Reads from the core between two steps. Clients wait during the call.</summary>
-    /// <returns>The result of the function; null when the replica has ended.</returns>
+    /// <returns>The result of the function; null if the replica has ended or is damaged.</returns>
     public async Task<T?> InspectAsync<T>(Func<ReplicaCore, T?> look)
         where T : class
     {

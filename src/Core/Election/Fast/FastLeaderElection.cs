@@ -398,7 +398,7 @@ public sealed class FastLeaderElection : IElection
 
         if (CurrentVote.Leader == peer || (_abstainsUntil is not null && !_configuration.CanElectWithout(Self, _down)))
         {
-            // To elect the lost server would cost a synchronization timeout, and only a new round makes the others drop their votes for it.
+            // Electing the lost server would cost a failed attempt to follow it, and only a new round makes the others drop their votes for it.
             BeginRound(now, effects);
         }
         else

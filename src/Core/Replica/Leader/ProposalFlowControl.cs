@@ -15,7 +15,7 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// Proposals are prepared when their requests arrive, but sent in <i>rounds</i>: a round costs one write of each log, and one message and one acknowledgement
 /// per learner, however many transactions the round has. So proposals that are prepared during a round are sent together in the next round, which costs a
 /// fraction of the work under load. As soon as <see cref="OverlapBatchSize"/> proposals wait, a second round begins.
-/// When no round is in progress, a proposal never waits.
+/// When no round is in progress, a proposal waits only for inputs that the host already has.
 /// </para>
 /// <para>
 /// There is one exception. When many clients write one request at a time, the clients of a committed round send their next writes a moment later. So if there are at
