@@ -33,6 +33,9 @@ public sealed class MessageStream
     /// <summary>When its owner was last notified of an incomplete message; for the multiplexer's caller.</summary>
     public long PartialMessageReportedAt { get; set; }
 
+    /// <summary>Whether its owner has a backlog that did not shrink while reading was paused; for the multiplexer's caller.</summary>
+    public bool IsOwnerStalled { get; set; }
+
     internal string Name { get; }
 
     internal long Created { get; }

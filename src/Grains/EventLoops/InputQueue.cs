@@ -132,6 +132,9 @@ internal sealed class InputBudget(long limit)
     /// <summary>Whether an input of the smallest size would be admitted.</summary>
     public bool HasRoom => Used < limit;
 
+    /// <summary>Whether more than half of the budget is in use.</summary>
+    public bool IsHalfUsed => Used > limit / 2;
+
     /// <summary>Reserves a part of the budget.</summary>
     public bool TryTake(long cost)
     {

@@ -30,6 +30,10 @@ internal sealed class PeerConnection : IDisposable
     private const int LengthBytes = 2;
     private const int ExpiryInterval = 100;
     private const int PartialMessageInterval = 200;
+
+    /// <summary>The longest pause for a replica's backlog, in ms. It is shorter than the silence after which the other trees of the connection abandon a leader.</summary>
+    private const int MaxBacklogPause = 500;
+
     private const string Replaced = "another connection has replaced the previous one";
 
     [ThreadStatic]
@@ -325,11 +329,16 @@ internal sealed class PeerConnection : IDisposable
                 }
             }
 
-            Deliver(socket);
+            var backlogged = Deliver(socket);
             input.AdvanceTo(rest.Start, rest.End);
             if (result.IsCompleted || result.IsCanceled)
             {
                 return rest.IsEmpty || result.IsCanceled ? null : throw new FormatException("the connection ended within a frame");
+            }
+
+            if (backlogged is not null)
+            {
+                await PauseForBacklogAsync(backlogged, cancellationToken);
             }
         }
     }
@@ -440,8 +449,10 @@ internal sealed class PeerConnection : IDisposable
     private void Begin(PeerSocket socket, ReadOnlyMemory<byte> body) => Change((now, lost) => _streams.Begin(socket, socket.Process, body.Span, now, lost), Replaced);
 
     /// <summary>Hands the received messages to the replicas.</summary>
-    private void Deliver(PeerSocket socket)
+    /// <returns>A stream that must not get further messages before its replica has worked off its backlog; otherwise null.</returns>
+    private MessageStream? Deliver(PeerSocket socket)
     {
+        MessageStream? backlogged = null;
         var received = socket.Received;
         for (var first = 0; first < received.Count;)
         {
@@ -467,11 +478,35 @@ internal sealed class PeerConnection : IDisposable
                 NotifyLost([stream], problem);
                 Flush();
             }
+            else if (!HandlerOf(stream).HasBacklog)
+            {
+                stream.IsOwnerStalled = false;
+            }
+            else if (!stream.IsOwnerStalled)
+            {
+                backlogged = stream;
+            }
 
             first = end;
         }
 
         received.Clear();
+        return backlogged;
+    }
+
+    /// <summary>
+    /// Pauses reading while a replica's disk is slower than the network, so that further messages wait at the sender. Otherwise a burst of writes would overflow the small queue of a witness.
+    /// A replica that hangs delays the other trees only once, and then loses its stream when its queue is full.
+    /// </summary>
+    private static async Task PauseForBacklogAsync(MessageStream stream, CancellationToken cancellationToken)
+    {
+        var until = MonotonicClock.Milliseconds + MaxBacklogPause;
+        while (HandlerOf(stream).HasBacklog && MonotonicClock.Milliseconds < until)
+        {
+            await Task.Delay(1, cancellationToken);
+        }
+
+        stream.IsOwnerStalled = HandlerOf(stream).HasBacklog;
     }
 
     /// <returns>The reason why the replica does not receive the messages; null when it does.</returns>
@@ -576,6 +611,9 @@ internal sealed class PeerSocket(PeerConnection peer, int process, PipeWriter ou
 /// <summary>Receives the messages of a tree's peers for its replica. Any thread may call it, but only one at a time for each peer. Implementations must return quickly and never wait.</summary>
 internal interface IReplicaStreamHandler
 {
+    /// <summary>Whether more than half of the replica's receive queue is in use.</summary>
+    bool HasBacklog { get; }
+
     /// <summary>Receives messages of a peer that arrived together, in order.</summary>
     /// <param name="from">The peer.</param>
     /// <param name="messages">The messages; the replica owns them from now on.</param>

@@ -662,6 +662,8 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private sealed class StreamHandler(ReplicaEventLoop loop, int generation) : IReplicaStreamHandler
     {
+        public bool HasBacklog => loop._peerBudget.IsHalfUsed;
+
         public bool TryReceiveMessages(ServerId from, IReadOnlyList<ZabEnvelope> messages, int bytes) => loop.TryReceive(new PeerMessageBatch(from, messages, bytes, generation));
 
         public void OnPartialMessage(ServerId from) => loop.Queue.Add(new ReplicaEvent.GenerationInput(new ReplicaInput.Zab(new ZabInput.PartialMessageReceived(from)), generation));

@@ -95,6 +95,11 @@ internal sealed class PeerTransportHarness : IAsyncDisposable
         /// <summary>Whether the replica accepts messages.</summary>
         public bool HasCapacity { get; set; } = true;
 
+        /// <summary>Returns whether the replica has a backlog.</summary>
+        public Func<bool> Backlog { get; set; } = () => false;
+
+        public bool HasBacklog => Backlog();
+
         public bool TryReceiveMessages(ServerId from, IReadOnlyList<ZabEnvelope> messages, int bytes)
         {
             if (HasCapacity)

@@ -37,6 +37,30 @@ public sealed class PeerTransportTests
     }
 
     [Fact]
+    public async Task Reading_pauses_once_for_a_replica_with_a_backlog_that_does_not_shrink()
+    {
+        await using var rig = new PeerTransportHarness();
+        rig.Connect(dialler: 1);
+        var (one, _) = rig.Open(1, "root");
+        var (_, receivedByTwo) = rig.Open(2, "root");
+        var (checks, receivedAt) = (0, new long[4]);
+        receivedByTwo.OnReceived = sequence => receivedAt[sequence] = Environment.TickCount64;
+        receivedByTwo.Backlog = () => Interlocked.Increment(ref checks) > 0;
+
+        Send(one, 2, 1);
+        await receivedByTwo.ExpectReceivedAsync(1);
+        Send(one, 2, 2);
+        await receivedByTwo.ExpectReceivedAsync(1, 2);
+        var checksBefore = Volatile.Read(ref checks);
+        Send(one, 2, 3);
+        await receivedByTwo.ExpectReceivedAsync(1, 2, 3);
+
+        // A second pause would check the backlog again and again.
+        Assert.InRange(receivedAt[2] - receivedAt[1], 450, long.MaxValue);
+        Assert.InRange(Volatile.Read(ref checks) - checksBefore, 0, 2);
+    }
+
+    [Fact]
     public async Task Restarted_or_overloaded_replica_loses_only_its_own_stream()
     {
         await using var rig = new PeerTransportHarness();
