@@ -198,8 +198,16 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
     {
         if (txns is null && link.SnapshotSent)
         {
+            var problem = $"the log no longer reaches back to {link.Sent}, where the state sent to server {link.Id} began";
+            if (IsEstablished)
+            {
+                // Snapshots have purged the log during the transfer. The leader has a quorum without this learner.
+                learners.Drop(link, problem + ": if this repeats, raise snapCount or autopurge.snapRetainCount", now, effects);
+                return;
+            }
+
             link.State = LearnerProgress.Stage.HistoryKnown;
-            peer.Leave($"the log no longer reaches back to {link.Sent}, where the state sent to server {link.Id} began");
+            peer.Leave(problem);
             return;
         }
 

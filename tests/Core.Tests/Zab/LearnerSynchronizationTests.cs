@@ -83,6 +83,31 @@ public sealed class LearnerSynchronizationTests
     }
 
     [Fact]
+    public void Leader_drops_only_the_learner_if_the_log_is_purged_during_its_snapshot()
+    {
+        var leader = new ZabProbe(3, 3, new ZabOptions { MaxBatchBytes = 1, SnapshotWindow = 1, RecentBytes = 1 }).Lead(2);
+        Commit(1, 2);
+        leader.Join(1, accepted: 0).Receive(1, new ZabMessage.AckEpoch(Epoch.None, Zxid.Zero, Zxid.Zero, true)).CompleteRead(null);
+        Assert.Contains("1: SNAP at 1.2", leader.TakeSent());
+
+        Commit(3, 6);
+        leader.Receive(1, [.. Enumerable.Range(0, 5).Select(chunk => new ZabMessage.SnapshotChunkReceived(chunk))]);
+        Assert.Equal("1: CHUNK 5 last", leader.TakeSent()[^1]);
+        leader.CompleteRead(null);
+
+        Assert.StartsWith("1: LEAVING", Assert.Single(leader.TakeSent()), StringComparison.Ordinal);
+        Assert.Equal("Leading/Broadcast", leader.State);
+
+        void Commit(uint first, uint last)
+        {
+            for (var counter = first; counter <= last; counter++)
+            {
+                leader.Propose("a").FlushAll().Receive(2, new ZabMessage.Ack(Z(1, counter)));
+            }
+        }
+    }
+
+    [Fact]
     public void Observer_synchronizes_after_the_epoch_is_established_and_gets_only_committed_txns()
     {
         var leader = new ZabProbe(3, ZabNetwork.Majority(3, observers: 1)).Seed(3, Log).Start().Elect(3).Join(4, accepted: 3, observer: true).Join(2, accepted: 3).FlushAll();
