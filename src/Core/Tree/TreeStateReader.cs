@@ -39,7 +39,7 @@ public sealed class TreeStateReader
     public Zxid Zxid { get; }
 
     /// <summary>Returns the size of a tree in the unit in which <see cref="ReadNext"/> measures slices.</summary>
-    internal static long SizeOf(DataTree tree) => tree.DataBytes + (tree.Count * (long)TypicalOverhead);
+    internal static long SizeOf(DataTree tree) => tree.DataBytes + tree.Store.Acls.EncodedBytes + (tree.Count * (long)TypicalOverhead);
 
     /// <summary>Writes the next slice.</summary>
     /// <param name="output">Receives the slice.</param>
@@ -67,7 +67,7 @@ public sealed class TreeStateReader
             ref var node = ref _store[_next];
             var path = _store.PathOf(_next);
             size += TypicalOverhead + path.Length + node.DataLength;
-            _slice.Add(path, _store.KindOf(_next), _store.LifetimeOf(_next), _store.DataOf(_next), node.NullableLength < 0, _store.AclOf(_next), _store.StatOf(_next));
+            size += _slice.Add(path, _store.KindOf(_next), _store.LifetimeOf(_next), _store.DataOf(_next), node.NullableLength < 0, _store.AclOf(_next), _store.StatOf(_next));
         }
 
         _done = _next >= _end;
@@ -119,7 +119,8 @@ internal sealed class TreeSliceWriter
     }
 
     /// <summary>Adds a node.</summary>
-    public void Add(ReadOnlySpan<byte> path, NodeKind kind, long lifetime, ReadOnlySpan<byte> data, bool dataIsNull, AclList acl, in PersistedStat stat)
+    /// <returns>The bytes written for its ACL: 0 if an earlier node of the slice has the same ACL.</returns>
+    public int Add(ReadOnlySpan<byte> path, NodeKind kind, long lifetime, ReadOnlySpan<byte> data, bool dataIsNull, AclList acl, in PersistedStat stat)
     {
         var aclNumber = NumberOf(acl);
 
@@ -150,6 +151,7 @@ internal sealed class TreeSliceWriter
         _output.Advance(CompactWriter.Signed(span, at, stat.AVersion));
         (_previousCzxid, _previousCtime) = (stat.Czxid, stat.Ctime);
         _written++;
+        return aclNumber == 0 ? acl.Encoded.Length : 0;
     }
 
     /// <summary>Ends a slice that others follow.</summary>
