@@ -61,7 +61,11 @@ internal sealed partial class RequestPreparer
     /// <returns>Its error; <see cref="ErrorCode.Ok"/> when all succeed.</returns>
     public ErrorCode DryRun(in WriteRequest request, Zxid zxid, long wall, out int part)
     {
+        // FinishPrepared writes a header and a key before the operations. It must not fail, so they count towards the limit here.
+        const int MaxFinishPrefix = 512;
         _scratch.Clear();
+        _scratch.GetSpan(MaxFinishPrefix);
+        _scratch.Advance(MaxFinishPrefix);
         var reader = new JuteReader(request.Body.Span);
         part = -1;
         try

@@ -145,6 +145,22 @@ public class OutstandingChangesTests
         Assert.Equal(Leader.MaxTxnBytes, SizeWith(Leader.MaxTxnBytes - others));
     }
 
+    [Fact]
+    public void Commit_of_operations_that_pass_the_dry_run_fits_into_a_transaction()
+    {
+        var (zxid, key) = (new Zxid(1L << 32).Next(), new byte[250]);
+        for (var size = Leader.MaxTxnBytes; ; size -= 16)
+        {
+            var preparer = new Leader().Preparer;
+            var request = Request(1, OpCode.Multi, Frames.Multi((OpCode.Create, Frames.Create("/a", new string('x', size)))));
+            if (preparer.DryRun(request, zxid, wall: 1, out _) == ErrorCode.Ok)
+            {
+                Assert.InRange(preparer.FinishPrepared(key, request, zxid, wall: 1).Length, size, Leader.MaxTxnBytes);
+                return;
+            }
+        }
+    }
+
     private static WriteRequest Next(Random random, DataTree tree)
     {
         var session = random.Next(1, Sessions + 1);
@@ -204,23 +220,24 @@ public class OutstandingChangesTests
     {
         public const int MaxTxnBytes = 1 << 20;
 
-        private readonly RequestPreparer _preparer;
         private readonly Queue<(Zxid Zxid, ReadOnlyMemory<byte> Payload)> _proposed = new();
 
         public Leader(bool enforceQuota = false)
         {
             Changes = new OutstandingChanges(() => Tree, seed: 7);
-            _preparer = new RequestPreparer(Changes, new RequestPreparerOptions(TtlNodes: true, SkipAcl: false, ListsTrees: true, EnforceQuota: enforceQuota, Reconfiguration: false, MaxTxnBytes), new SingleServerContext(), new DataCapacityTracker(), seed: 7);
+            Preparer = new RequestPreparer(Changes, new RequestPreparerOptions(TtlNodes: true, SkipAcl: false, ListsTrees: true, EnforceQuota: enforceQuota, Reconfiguration: false, MaxTxnBytes), new SingleServerContext(), new DataCapacityTracker(), seed: 7);
         }
 
         public DataTree Tree { get; } = new();
+
+        public RequestPreparer Preparer { get; }
 
         public OutstandingChanges Changes { get; }
 
         public string Prepare(WriteRequest request, Zxid zxid)
         {
             // Time passes, so that TTL nodes expire.
-            if (!_preparer.TryPrepare(request, zxid, wall: zxid.Value * 2, out var payload))
+            if (!Preparer.TryPrepare(request, zxid, wall: zxid.Value * 2, out var payload))
             {
                 return "nothing";
             }
