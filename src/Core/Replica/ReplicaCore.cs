@@ -186,7 +186,7 @@ public sealed class ReplicaCore : IZabApplication
     public long ReplyMemory => _connections.ReplyLimit.Memory;
 
     /// <summary>The approximate memory of the tree, in bytes.</summary>
-    public long TreeBytes => _state.Tree.DataBytes + (_state.Tree.Count * DataTree.BytesOfNode);
+    public long TreeBytes => _state.Tree.DataBytes + ((long)_state.Tree.Count * DataTree.BytesOfNode);
 
     Zxid IZabApplication.LastApplied => _state.LastApplied;
 

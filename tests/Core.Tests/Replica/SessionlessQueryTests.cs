@@ -85,6 +85,24 @@ public class SessionlessQueryTests
     }
 
     [Fact]
+    public void Watched_path_with_many_missing_ancestors_is_listed_quickly_by_the_ACL_of_the_nearest_one()
+    {
+        var missing = string.Concat(Enumerable.Repeat("/a", 500_000));
+        _client.Ask(OpCode.Create, Frames.Create("/h", acl: Frames.Acl(Permissions.Create, "world", "anyone")));
+        _client.Create("/h/open");
+        foreach (var ancestor in (string[])["", "/h", "/h/open"])
+        {
+            _client.Exists(ancestor + missing, watch: true);
+        }
+
+        var clock = System.Diagnostics.Stopwatch.StartNew();
+        var client = Assert.Single(_ensemble.Follower.Core.Queries.ListClients(AnonymousCaller, [_client.SessionId], 9));
+
+        Assert.Equal(["/a/a/a/", "/h/open"], client.Paths.Select(p => p[..7]).Order(StringComparer.Ordinal));
+        Assert.InRange(clock.Elapsed.TotalSeconds, 0, 10);
+    }
+
+    [Fact]
     public void Session_query_pages_by_id_and_lists_only_paths_that_the_caller_may_see()
     {
         _client.Ask(OpCode.Create, Frames.Create("/hidden", acl: Frames.Acl(Permissions.Create, "world", "anyone")));

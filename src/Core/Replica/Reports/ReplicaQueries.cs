@@ -317,17 +317,28 @@ internal static class PathVisibility
 {
     public static bool IsVisible(DataTree tree, ReadOnlySpan<byte> path, Credentials caller)
     {
-        while (path.Length > 1)
+        if (path.Length <= 1)
         {
-            path = NodeStore.ParentPath(path);
-            if (tree.TryFind(path, out var above))
-            {
-                return AclChecker.Allows(above.Acl, Permissions.Read, caller);
-            }
+            return true;
         }
 
-        return true;
+        var parent = NodeStore.ParentPath(path);
+        if (tree.TryFind(parent, out var above))
+        {
+            return AclChecker.Allows(above.Acl, Permissions.Read, caller);
+        }
+
+        // Searches from the root, because a watched path may have any number of missing ancestors.
+        AclList? nearest = null;
+        for (var end = 1; end < parent.Length && tree.TryFind(parent[..end], out above); end = EndOfNextName(parent, end))
+        {
+            nearest = above.Acl;
+        }
+
+        return nearest is null || AclChecker.Allows(nearest, Permissions.Read, caller);
     }
+
+    private static int EndOfNextName(ReadOnlySpan<byte> path, int end) => path[(end + 1)..].IndexOf((byte)'/') is >= 0 and var slash ? end + 1 + slash : path.Length;
 }
 
 /// <summary>Sessions of the ensemble, by id.</summary>

@@ -18,7 +18,7 @@ internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, Conn
         {
             Sessions = parts.HasFlag(ReplicaReportParts.Sessions) ? Sessions(entryLimit) : [],
             Ephemerals = parts.HasFlag(ReplicaReportParts.Ephemerals) ? Ephemerals(entryLimit) : [],
-            SessionsWithEphemerals = state.Tree.SessionsWithEphemerals.Count,
+            SessionsWithEphemerals = state.Tree.Store.AutoDeleted.Sessions.Count,
             Watches = parts.HasFlag(ReplicaReportParts.Watches) ? Watches(entryLimit) : [],
             Watchers = connections.Watches.WatcherCount,
             WatchedPaths = connections.Watches.PathCount,
