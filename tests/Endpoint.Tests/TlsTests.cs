@@ -76,6 +76,7 @@ public sealed class TlsTests : IDisposable
     [Fact]
     public async Task Pipelined_requests_of_growing_size_complete_when_memory_is_short()
     {
+        const int Clients = 41;
         await using var server = await StartAsync(ClientCertificateRule.Want, memory: 16 * 1024 * 1024);
         int[] sizes = [300_000, 600_000, 1_000_000];
         var requests = sizes.SelectMany((size, xid) => WireClient.RequestFrame(xid, OpCode.SetData, w =>
@@ -85,11 +86,18 @@ public sealed class TlsTests : IDisposable
             w.WriteInt(-1);
         })).ToArray();
 
-        await Task.WhenAll(Enumerable.Range(0, 50).Select(async _ =>
+        var begun = 0;
+        await Task.WhenAll(Enumerable.Range(0, Clients).Select(async _ =>
         {
             await using var client = await WireClient.DialSecureAsync(server.SecurePort, certificate: null);
             Assert.True(await client.TryConnectAsync(20_000));
-            await client.SendAsync(requests);
+            await client.PingAsync();
+
+            // The first requests of all clients reserve the memory together.
+            await client.SendAsync(requests.AsMemory(..1_000));
+            Interlocked.Increment(ref begun);
+            await Eventually.Is(() => Volatile.Read(ref begun) == Clients, "the first bytes of all clients");
+            await client.SendAsync(requests.AsMemory(1_000..));
             for (var xid = 0; xid < sizes.Length; xid++)
             {
                 var reply = WireClient.HeaderOf((await client.TryReceiveAsync())!);
