@@ -130,7 +130,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
             var remedy = request.Type == OpCode.MultiRead ? "read fewer nodes at once" : "store less in one node";
             throw GrainKeeperException.WithMessage(
                 ErrorCode.BadArguments,
-                $"the request of {request.Body.Length + 8} bytes for {request.Path} exceeds the limit of {_options.MaxFrame}: {remedy}, or raise jute.maxbuffer on the servers and MaxFrame here (gk: --max-frame)",
+                $"the request of {request.Body.Length + 8} bytes{(request.Path is null ? string.Empty : " for " + request.Path)} exceeds the limit of {_options.MaxFrame}: {remedy}, or raise jute.maxbuffer on the servers and MaxFrame here (gk: --max-frame)",
                 request.Path);
         }
 
