@@ -242,6 +242,7 @@ internal sealed class LeaderRole : PeerRole
                 break;
             case ZabMessage.Pong m:
                 link.LogStart = m.LogStart;
+                _synchronizer.OnPong(link, effects);
                 break;
             case ZabMessage.HistoryPart m when link == _witness.Witness:
                 OnHistoryPart(link, m, now, effects);

@@ -62,8 +62,7 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
         {
             if (learners[i].State >= LearnerProgress.Stage.EpochSent)
             {
-                learners[i].Channel.Send(new ZabMessage.Ping(peer.History.LastCommitted), effects);
-                learners[i].Pings++;
+                learners[i].SendPing(peer.History.LastCommitted, effects);
             }
         }
 

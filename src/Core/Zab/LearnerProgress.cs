@@ -124,9 +124,17 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>The chunks of the snapshot that is being sent; null if no snapshot was sent.</summary>
     public SnapshotChunkWindow? Chunks { get; set; }
 
+    public LogBatchWindow Batches { get; } = new();
+
     public bool IsLive => State >= Stage.NewLeaderSent;
 
     public bool HasAcknowledgedEpoch => State >= Stage.EpochAcknowledged;
 
     public bool IsCatchingUp => State is Stage.Searching or Stage.SendingState or Stage.ReadingLog;
+
+    public void SendPing(Zxid committed, List<Effect> effects)
+    {
+        Channel.Send(new ZabMessage.Ping(committed), effects);
+        Pings++;
+    }
 }

@@ -82,6 +82,16 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         SendChunks(link, link.Chunks, now, effects);
     }
 
+    /// <summary>Continues to read the log for a learner, if the window was full and the learner has now received enough.</summary>
+    public void OnPong(LearnerProgress link, List<Effect> effects)
+    {
+        link.Batches.Receive(link.Pongs);
+        if (link is { State: LearnerProgress.Stage.ReadingLog, ReadId: 0 })
+        {
+            ReadOn(link, effects);
+        }
+    }
+
     private void StartBelowWindow(LearnerProgress link, Now now, List<Effect> effects)
     {
         var last = link.LastZxid;
@@ -187,11 +197,12 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         if (link.Sent >= History.RecentLog.Before)
         {
             GoLive(link, effects);
-            return;
         }
-
-        link.ReadId = peer.NextRequest();
-        effects.Add(new ZabEffect.ReadLog(link.ReadId, link.Sent, History.RecentLog.Before, Options.MaxBatchBytes));
+        else if (link.Batches.HasCapacity)
+        {
+            link.ReadId = peer.NextRequest();
+            effects.Add(new ZabEffect.ReadLog(link.ReadId, link.Sent, History.RecentLog.Before, Options.MaxBatchBytes));
+        }
     }
 
     private void OnRead(LearnerProgress link, IReadOnlyList<Txn>? txns, Now now, List<Effect> effects)
@@ -219,13 +230,15 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
 
         Invariant.That(txns.Count > 0, $"the log returned nothing after {link.Sent}, but transactions up to {History.RecentLog.Before} are durable");
         var last = link.Sent;
+        long bytes = 0;
         for (var i = 0; i < txns.Count; i++)
         {
             Invariant.That(last.IsDirectlyBefore(txns[i].Zxid), $"the log has a gap between {last} and {txns[i].Zxid}");
             last = txns[i].Zxid;
-            link.BytesRead += RecentTxnLog.CostOf(txns[i]);
+            bytes += RecentTxnLog.CostOf(txns[i]);
         }
 
+        link.BytesRead += bytes;
         if (link.BytesRead > Options.MaxDiffBytes && !link.SnapshotSent)
         {
             SendState(link, now, effects);
@@ -235,6 +248,12 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         SendHeader(link, effects);
         link.Channel.Send(new ZabMessage.Proposals(txns, History.LastCommitted < last ? History.LastCommitted : last), effects);
         link.Sent = last;
+        if (last < History.RecentLog.Before)
+        {
+            link.SendPing(History.LastCommitted, effects);
+            link.Batches.Send(link.Pings, bytes);
+        }
+
         ReadOn(link, effects);
     }
 
@@ -299,6 +318,38 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         broadcast.SendNewTransactions(link, effects);
         link.HistoryEnd = link.Sent;
         link.Channel.Send(new ZabMessage.NewLeader(History.AcceptedEpoch, link.Sent), effects);
+    }
+}
+
+/// <summary>
+/// Limits the batches from the log that are in transit to a learner, because the log is read faster than a slow link can send it. A heartbeat follows each
+/// batch, so the answer to that heartbeat is the receipt.
+/// </summary>
+internal sealed class LogBatchWindow
+{
+    private const int MaxBatches = 16;
+    private const int MaxBytes = 16 * 1024 * 1024;
+
+    private readonly Queue<(long Ping, long Bytes)> _batches = new();
+    private long _bytes;
+
+    /// <summary>Whether another batch may be sent now.</summary>
+    public bool HasCapacity => _batches.Count < MaxBatches && _bytes < MaxBytes;
+
+    /// <summary>Records a batch, and the number of the heartbeat that follows it.</summary>
+    public void Send(long ping, long bytes)
+    {
+        _batches.Enqueue((ping, bytes));
+        _bytes += bytes;
+    }
+
+    /// <summary>Records the number of heartbeats that the learner has answered.</summary>
+    public void Receive(long pongs)
+    {
+        while (_batches.TryPeek(out var batch) && batch.Ping <= pongs)
+        {
+            _bytes -= _batches.Dequeue().Bytes;
+        }
     }
 }
 

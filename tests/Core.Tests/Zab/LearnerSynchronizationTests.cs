@@ -83,6 +83,22 @@ public sealed class LearnerSynchronizationTests
     }
 
     [Fact]
+    public void Log_is_sent_no_faster_than_the_learner_receives_it()
+    {
+        var leader = new ZabProbe(3, 3, new ZabOptions { MaxBatchBytes = 1 }).Seed(3, Ts(3, 1, 40)).Start(recent: 0).Elect(3).Join(2, accepted: 3).FlushAll();
+        leader.TakeSent();
+
+        leader.Receive(2, new ZabMessage.AckEpoch(new Epoch(3), Z(3, 10), Zxid.Zero, true)).CompleteAllReads();
+        Assert.Equal("DIFF to 3.40|PROPOSAL 3.11..3.26", Joined(leader.TakeSent()));
+
+        leader.Receive(2, new ZabMessage.Pong(default), new ZabMessage.Pong(default)).CompleteAllReads();
+        Assert.Equal("PROPOSAL 3.27..3.28", Joined(leader.TakeSent()));
+
+        leader.Receive(2, [.. Enumerable.Repeat(new ZabMessage.Pong(default), 16)]).CompleteAllReads();
+        Assert.Equal("PROPOSAL 3.29..3.40|NEWLEADER 4 at 3.40", Joined(leader.TakeSent()));
+    }
+
+    [Fact]
     public void Leader_drops_only_the_learner_if_the_log_is_purged_during_its_snapshot()
     {
         var leader = new ZabProbe(3, 3, new ZabOptions { MaxBatchBytes = 1, SnapshotWindow = 1, RecentBytes = 1 }).Lead(2);
@@ -129,13 +145,13 @@ public sealed class LearnerSynchronizationTests
         Assert.Equal(["4: PROPOSAL 4.1"], leader.TakeSent());
     }
 
-    /// <summary>The messages to one learner. Consecutive proposals are merged, because their division into messages depends on where they are read from.</summary>
+    /// <summary>The messages to one learner, without heartbeats. Consecutive proposals are merged, because their division into messages depends on where they are read from.</summary>
     private static string Joined(string[] sent)
     {
         var parts = new List<string>();
-        foreach (var message in sent.Select(m => m[3..]))
+        foreach (var message in sent.Select(m => m[3..]).Where(m => !m.StartsWith("PING", StringComparison.Ordinal)))
         {
-            if (message.StartsWith("PROPOSAL", StringComparison.Ordinal) && parts[^1].StartsWith("PROPOSAL", StringComparison.Ordinal))
+            if (message.StartsWith("PROPOSAL", StringComparison.Ordinal) && parts is [.., var previous] && previous.StartsWith("PROPOSAL", StringComparison.Ordinal))
             {
                 var first = parts[^1].Split(' ')[1].Split("..")[0];
                 var last = message.Split(' ')[1].Split("..")[^1];

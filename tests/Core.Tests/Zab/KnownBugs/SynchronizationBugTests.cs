@@ -205,7 +205,7 @@ public sealed class SynchronizationBugTests
         leader.TakeSent();
         leader.Receive(2, new ZabMessage.AckEpoch(new Epoch(1), Z(1, 7), Zxid.Zero, true));
         leader.CompleteRead([T(1, 8)]).CompleteRead(null);
-        Assert.Equal(["2: DIFF to 1.20", "2: PROPOSAL 1.8", "2: SNAP at 1.20"], leader.TakeSent()[..3]);
+        Assert.Equal(["2: DIFF to 1.20", "2: PROPOSAL 1.8", "2: PING", "2: SNAP at 1.20"], leader.TakeSent()[..4]);
     }
 
     // Mutation: the transactions read not checked. There was no exception, and 1.10 was sent after 1.8.
