@@ -63,6 +63,7 @@ public sealed class ScenarioParserTests
     [InlineData("title t\nservers 10", "'10' is not a valid number of servers: use 1 to 9")]
     [InlineData("title t\nservers 3\nservers 5", "'servers' occurs twice")]
     [InlineData("title t\nalgorithm 1", "election algorithm 1 is not supported")]
+    [InlineData("title t\nparticipants a\nobservers 1\nstart 1", "observers need servers")]
     [InlineData("title t\nacceptors 2", "an odd number")]
     [InlineData("title t\nclients Ann", "'Ann' is not a valid name for a client")]
     [InlineData("title t\nclients ann ann", "the name 'ann' is already used")]

@@ -117,5 +117,15 @@ public sealed class ScenarioRunnerTests
         Assert.Contains("20000 events", error.Message, StringComparison.Ordinal);
     }
 
-    private static ScenarioTrace Run(string lines) => ScenarioRunner.Run(ScenarioParser.Parse("test", "title t\n" + lines), 1);
+    [Fact]
+    public void Restarted_participant_keeps_the_value_of_its_last_commit() => Assert.All(
+        Enumerable.Range(1, 20),
+        seed => Assert.True(Run("participants a\ntransaction t1 2pc\nrun 1s\ntransaction t2 2pc\nrun 1s\ncrash a\nstart a\nrun 1s\nexpect a value t2", seed).Holds));
+
+    [Fact]
+    public void Client_that_changes_its_server_during_a_request_continues_with_the_next_request() => Assert.True(
+        Run("servers 3\nclients ann\nstart all\nawait leader any within 5s\nrun 1s\nconnect ann to 1\nrun 1s\ndrop ann -> 1\nann create /a x\nrun 1s\n"
+            + "connect ann to 2\nexpect ann unknown\nann create /b y\nawait ann ok within 2s").Holds);
+
+    private static ScenarioTrace Run(string lines, int seed = 1) => ScenarioRunner.Run(ScenarioParser.Parse("test", "title t\n" + lines), seed);
 }

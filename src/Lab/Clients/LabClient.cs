@@ -61,6 +61,11 @@ internal sealed class LabClient(LabContext context, string name) : INetworkEndpo
     internal void Connect(LabServer server, bool readOnly)
     {
         Disconnect();
+        if (_current is not null)
+        {
+            Finish(ClientOutcome.Unknown, $"{_current.Label}: the client closed the connection");
+        }
+
         (_server, _readOnly) = (server, readOnly);
         Dial();
     }

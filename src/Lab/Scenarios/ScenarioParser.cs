@@ -68,6 +68,11 @@ public sealed class ScenarioParser
             throw new ScenarioException(0, "the scenario has no processes: write 'servers 5' or 'participants a b c' at the top");
         }
 
+        if (_cast.Servers == 0 && _cast.Observers > 0)
+        {
+            throw new ScenarioException(0, "observers need servers: write 'servers 3' at the top");
+        }
+
         return new Scenario
         {
             Name = name,

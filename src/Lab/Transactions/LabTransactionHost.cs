@@ -228,6 +228,8 @@ internal sealed class LabTransactionHost : VirtualTransactionHost
 /// <summary>A value that transactions set. It survives crashes; recovery takes the lock again if the log contains a prepared record.</summary>
 internal sealed class LabResource(LabContext context, LabTransactionCluster cluster, SimRandom random, string name) : VirtualResource(context.Loop, random)
 {
+    private readonly HashSet<TransactionId> _applied = [];
+
     /// <summary>The value: the name of the last committed transaction; null before the first.</summary>
     internal string? Value { get; private set; }
 
@@ -242,7 +244,8 @@ internal sealed class LabResource(LabContext context, LabTransactionCluster clus
 
     protected override void Finished(TransactionId id, bool apply, bool freed)
     {
-        Value = apply ? NameOf(id) : Value;
+        // A restart applies the commits in the log again, in any order.
+        Value = apply && _applied.Add(id) ? NameOf(id) : Value;
         if (apply || freed)
         {
             AddNote($"{(apply ? "applies" : "undoes")} {NameOf(id)}{(freed ? " and releases its lock" : "")}");
