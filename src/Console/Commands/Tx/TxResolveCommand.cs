@@ -60,6 +60,21 @@ internal static class TxResolveCommand
             return ExitCode.Failed;
         }
 
+        await TxCommand.ReportProblemsAsync(context, list.Problems);
+        var unlisted = known!.Participants.Except(known.Parties.Select(p => p.Party), StringComparer.Ordinal).ToList();
+        if (list.IsCut && unlisted.Count > 0)
+        {
+            // Servers omit the latest finished parties first, and these know the decision.
+            var timeline = await client.ShowAsync(resolveArguments.Id, token);
+            if (FindOtherDecision(timeline.Lines, resolveArguments.Decision) is { } other)
+            {
+                await context.Terminal.Error.WriteLineAsync($"gk: nothing was decided: {other.Party} {other.What}: deciding {resolveArguments.Decision} would make the participants inconsistent");
+                return ExitCode.Failed;
+            }
+
+            await context.Terminal.Error.WriteLineAsync($"gk: the servers remember more transactions than they list, so a decision of {string.Join(", ", unlisted)} may be missing");
+        }
+
         var what = $"this decides {resolveArguments.Decision} manually for {string.Join(", ", doubtful.Select(TxListCommand.Describe))}. Neither the leader of its coordinator tree '{id.Home}' nor any participant that answers knows a decision. "
             + "If a server that cannot be reached now has a different decision, the participants will stay inconsistent permanently. If the coordinator tree is permanently lost, make the same decision for all participants";
         if (!await Confirmation.AskAsync(context.Terminal, resolveArguments.IsSure, what, token))
@@ -69,6 +84,10 @@ internal static class TxResolveCommand
 
         return await DecideAsync(context, client, doubtful, resolveArguments, json, token);
     }
+
+    /// <summary>Returns the line of a timeline in which a party decides otherwise, or null.</summary>
+    internal static TransactionLine? FindOtherDecision(IEnumerable<TransactionLine> lines, Decision decision) =>
+        lines.FirstOrDefault(l => l.What.StartsWith($"decides {(decision == Decision.Commit ? Decision.Abort : Decision.Commit)}", StringComparison.Ordinal));
 
     /// <returns>The reason why no manual decision is needed or allowed; null when it is.</returns>
     private static async Task<string?> ObjectionAsync(TransactionClient client, TransactionInfo known, ResolveArguments resolveArguments, CancellationToken token)
