@@ -117,6 +117,15 @@ public sealed class SettingValueParserTests
         Assert.Contains(temporaryConfiguration.Errors(), e => e.Key == "config" && e.What.Contains("duplicate", StringComparison.OrdinalIgnoreCase));
     }
 
+    [Fact]
+    public void Error_for_a_JSON_value_without_quotation_marks_does_not_show_later_secrets()
+    {
+        using var temporaryConfiguration = new TemporaryConfiguration("{\n  \"GrainKeeper\": {\n    \"ssl.clientAuth\": need,\n    \"secret\": \"hidden\"\n  }\n}", "server.json");
+        Assert.Equal(
+            $"{temporaryConfiguration.File}:3: config: it is not valid JSON: a text value needs quotation marks.; correct the file at this line or before it",
+            temporaryConfiguration.Errors()[0].ToString());
+    }
+
     [Theory]
     [InlineData("{ broken")]
     [InlineData("[1, 2]")]
