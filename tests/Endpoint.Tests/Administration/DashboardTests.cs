@@ -142,6 +142,24 @@ public sealed class DashboardTests
             """[{"condition":"weakened","what":"Server 3: the disk is nearly full.","remedy":"Free some."}]""", ensemble.RootElement.GetProperty("findings").ToString());
     }
 
+    [Theory]
+    [InlineData("sasl", null, 401)]
+    [InlineData("sasl", "digest joe:secret", 401)]
+    [InlineData("sasl", "Bearer a token of this test", 200)]
+    [InlineData("digest", null, 401)]
+    [InlineData("digest", "digest joe:secret", 200)]
+    public async Task Nodes_and_sessions_need_the_authentication_that_clients_need(string scheme, string? authorization, int status)
+    {
+        await using var port = await AdminServerHarness.OpenAsync(AdminServerHarness.Configuration with { Replica = AdminServerHarness.Configuration.Replica with { RequiredSchemes = [scheme] } });
+        port.Client.DefaultRequestHeaders.TryAddWithoutValidation("Authorization", authorization);
+        foreach (var route in new[] { "node?path=/a", "node/data?path=/a", "node/history?path=/a", "sessions" })
+        {
+            Assert.Equal((route, status), (route, (await port.GetAsync("api/" + route)).Status));
+        }
+
+        Assert.Equal(200, (await port.GetAsync("api/ensemble")).Status);
+    }
+
     [Fact]
     public async Task History_API_lists_node_changes_with_author_and_requires_read_permission()
     {

@@ -22,7 +22,9 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
     private static readonly string[] _ownDomains = [".local", ".internal", ".localhost", ".lan", ".home.arpa", ".test"];
 
     /// <summary>Wraps a handler, which receives the caller's identities.</summary>
-    public RequestDelegate Authenticate(Func<HttpContext, Credentials, Task> handler) => context =>
+    /// <param name="handler">The handler.</param>
+    /// <param name="isSignIn">Whether the request tests credentials. Otherwise a site that has authorized the request may use the header for its own credentials.</param>
+    public RequestDelegate Authenticate(Func<HttpContext, Credentials, Task> handler, bool isSignIn = false) => context =>
     {
         if (context.Request.Headers["Sec-Fetch-Site"].ToString() is not ("" or "same-origin" or "none"))
         {
@@ -33,7 +35,7 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
         var given = context.Request.Headers.Authorization.ToString();
         if (given.Length == 0)
         {
-            return context.Features.Get<HostAuthorizedFeature>() is not null || IsOwnName(context.Request.Host.Host)
+            return IsAuthorizedByHost(context) || IsOwnName(context.Request.Host.Host)
                 ? handler(context, Credentials.OfAddress(address))
                 : AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, "This server does not recognize the host name: use the server's address, or send the token.");
         }
@@ -42,9 +44,15 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
             ? Credentials.Server
             : given.StartsWith(Digest, StringComparison.OrdinalIgnoreCase)
             ? Credentials.OfAddress(address).Authenticate("digest", Encoding.UTF8.GetBytes(given[Digest.Length..].Trim()), configuration.Replica.SuperDigest)
-            : null;
+            : IsAuthorizedByHost(context) && !isSignIn ? Credentials.OfAddress(address) : null;
         return caller is null ? AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, "The token differs from the one in admin.tokenFile.") : handler(context, caller);
     };
+
+    /// <summary>Wraps a handler that shows nodes or sessions. If the configuration requires clients to authenticate, the caller must do so too.</summary>
+    public RequestDelegate AuthenticateAsClient(Func<HttpContext, Credentials, Task> handler) => Authenticate((context, caller) =>
+        configuration.Replica.RequiredSchemes is { Count: > 0 } required && !caller.IsSuper && !required.Any(caller.Has) && !IsAuthorizedByHost(context)
+            ? AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, $"This server requires clients to authenticate with {string.Join(" or ", required)}: send such credentials, or the token.")
+            : handler(context, caller));
 
     /// <summary>
     /// Wraps a handler that changes something. Only the administrator can call it, and it requires a content type that forms and scripts of
@@ -53,6 +61,8 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
     public RequestDelegate RequireAdministrator(Func<HttpContext, Credentials, Task> handler) => gate.Protect(Authenticate((context, _) => context.Request.ContentType == ContentType
         ? handler(context, Credentials.OfAddress(context.Connection.RemoteIpAddress ?? IPAddress.None).With(Credentials.Server.Identities[0]))
         : AdminResponse.TextAsync(context, StatusCodes.Status415UnsupportedMediaType, $"Send the data unencoded, as {ContentType}.")));
+
+    private static bool IsAuthorizedByHost(HttpContext context) => context.Features.Get<HostAuthorizedFeature>() is not null;
 
     /// <summary>
     /// Whether a host name certainly belongs to this server. Any other name may belong to a web page that uses DNS rebinding to read data

@@ -3,8 +3,10 @@ using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Standby;
+using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;
@@ -56,7 +58,7 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
         var leader = servers.Where(s => s.Leads).MaxBy(s => s.Current!.CurrentEpoch);
         var now = Environment.TickCount64;
         _ledAt = leader is null ? _ledAt : now;
-        var (summary, findings) = EnsembleDiagnostics.Evaluate(servers, ensemble.Quorum, now - _ledAt);
+        var (summary, findings) = EnsembleDiagnostics.Evaluate(servers, ensemble.Quorum, Math.Min(now - _ledAt, LeaderlessHereFor()));
         if (leader is not null && rest.IsCompletedSuccessfully)
         {
             findings = [.. findings.Concat(EnsembleDiagnostics.EvaluateTreesAndMachines(trees.Leaderless, rest.Result.Problems)).OrderByDescending(f => f.Condition)];
@@ -80,6 +82,14 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
             findings,
             [.. servers.Zip(entries, (s, e) => ServerView.Of(s, e, e.Id == configuration.Self ? configuration.Clients.ClientPort : null, leader?.Current))]);
     }
+
+    /// <summary>The time in ms for which this server has had no leader. The last query that found a leader may be days old.</summary>
+    private long LeaderlessHereFor() => services.GetRequiredService<ITreeStatusSource>().GetLatestSample(HealthProbe.Root)?.Status switch
+    {
+        { Serving: true } => 0,
+        { LeaderlessSince: { } since } => MonotonicClock.Milliseconds - since,
+        _ => long.MaxValue,
+    };
 
     private ObservedServer StateOf(ServerId server)
     {

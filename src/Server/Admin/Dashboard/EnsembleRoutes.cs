@@ -9,7 +9,7 @@ internal sealed class EnsembleRoutes(EnsembleMonitor monitor, DashboardAuthentic
     public void Map(IEndpointRouteBuilder routes)
     {
         routes.MapMethods("/api/ensemble", [HttpMethods.Get], async context => await DashboardJson.SendAsync(context, await monitor.GetAsync(), DashboardJson.Default.EnsembleView));
-        routes.MapMethods("/api/who", [HttpMethods.Get], dashboardAuthentication.Authenticate((context, caller) => DashboardJson.SendAsync(context, new ViewerView(caller.IsSuper), DashboardJson.Default.ViewerView)));
+        routes.MapMethods("/api/who", [HttpMethods.Get], dashboardAuthentication.Authenticate((context, caller) => DashboardJson.SendAsync(context, new ViewerView(caller.IsSuper), DashboardJson.Default.ViewerView), isSignIn: true));
     }
 }
 

@@ -22,7 +22,7 @@ internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthenticat
     /// <summary>A request reads a part of the log from disk.</summary>
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(10);
 
-    public void Map(IEndpointRouteBuilder routes) => routes.MapMethods("/api/node/history", [HttpMethods.Get], dashboardAuthentication.Authenticate(ShowAsync));
+    public void Map(IEndpointRouteBuilder routes) => routes.MapMethods("/api/node/history", [HttpMethods.Get], dashboardAuthentication.AuthenticateAsClient(ShowAsync));
 
     private async Task ShowAsync(HttpContext context, Credentials caller)
     {
@@ -59,6 +59,7 @@ internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthenticat
     /// next.
     /// </summary>
     private static double ShareOf(Zxid since, Zxid position, Zxid last) => position >= last ? 1
+        : position <= since ? 0
         : position.Epoch == last.Epoch && since.Epoch == last.Epoch ? (position.Counter - since.Counter) / (double)Math.Max(1, last.Counter - since.Counter)
         : Math.Min(0.99, (position.Epoch.Value - since.Epoch.Value) / (double)Math.Max(1, last.Epoch.Value - since.Epoch.Value + 1));
 }

@@ -14,8 +14,8 @@ internal sealed class NodeRoutes(DashboardAuthentication dashboardAuthentication
 
     public void Map(IEndpointRouteBuilder routes)
     {
-        routes.MapMethods("/api/node", [HttpMethods.Get], dashboardAuthentication.Authenticate(ShowAsync));
-        routes.MapMethods("/api/node/data", [HttpMethods.Get], dashboardAuthentication.Authenticate(SendDataAsync));
+        routes.MapMethods("/api/node", [HttpMethods.Get], dashboardAuthentication.AuthenticateAsClient(ShowAsync));
+        routes.MapMethods("/api/node/data", [HttpMethods.Get], dashboardAuthentication.AuthenticateAsClient(SendDataAsync));
     }
 
     private async Task ShowAsync(HttpContext context, Credentials caller)

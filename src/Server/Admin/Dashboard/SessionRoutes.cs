@@ -12,7 +12,7 @@ internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthenticat
     private const int MaxSessions = 100;
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(3);
 
-    public void Map(IEndpointRouteBuilder routes) => routes.MapMethods("/api/sessions", [HttpMethods.Get], dashboardAuthentication.Authenticate(ListAsync));
+    public void Map(IEndpointRouteBuilder routes) => routes.MapMethods("/api/sessions", [HttpMethods.Get], dashboardAuthentication.AuthenticateAsClient(ListAsync));
 
     private async Task ListAsync(HttpContext context, Credentials caller)
     {

@@ -58,7 +58,7 @@ function take({ since, position, share, changes }) {
     state.leftOut += state.changes.length - most;
     state.changes = state.changes.slice(-most);
   }
-  Object.assign(state, { since: state.since || since, position, share, problem: null });
+  Object.assign(state, { since: state.since && state.since !== "0x0" ? state.since : since, position, share, problem: null });
 }
 
 /** Renders the changes that have been loaded, the newest first. */
