@@ -52,9 +52,6 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     /// <summary>For tests: called before each step in the database.</summary>
     public Func<PostgresStep, TransactionId, Task>? BeforeStep { get; set; }
 
-    /// <summary>The time in ms for which the log keeps finished transactions.</summary>
-    public int Retention => _limits.Retention;
-
     /// <summary>The maximum duration of a statement in ms, including its wait for locks.</summary>
     public int StatementTimeout => _limits.LockWait + ResourceTimeout;
 

@@ -7,9 +7,9 @@ namespace GrainKeeper.Silo.Postgres;
 
 /// <summary>
 /// Claims a database for a leadership, and then periodically compares its prepared transactions with the log. Decisions in the log are
-/// executed. A transaction that an earlier leadership prepared recently and that is not in the log never voted Yes, because the log would
-/// contain its vote: it is rolled back. An older one may belong to a committed transaction, and have reappeared with a standby or a backup
-/// after the log had removed it: only an administrator can decide. All others are left unchanged, and reported when they become old.
+/// executed. Every transaction is announced in the log before it is prepared. So if the log lacks one of an earlier leadership, either the
+/// tree or the database has lost writes. The transaction may be committed elsewhere, and only an administrator can decide. All others are
+/// left unchanged, and reported when they become old.
 /// </summary>
 internal sealed class PostgresResolver(PostgresParticipant database, PostgresFence fence, PostgresLeadership leadership, ILogger logger)
 {
@@ -74,7 +74,7 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
         {
             if (!await ResolveAsync(prepared, part))
             {
-                left.Add(prepared with { State = part?.State ?? (IsOfEarlierEpoch(prepared) && !IsYoung(prepared) ? "no longer in the log" : "not in the log") });
+                left.Add(prepared with { State = part?.State ?? (IsLost(prepared) ? "no longer in the log" : "not in the log") });
             }
         }
 
@@ -124,10 +124,8 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
         }
     }
 
-    private bool IsOfEarlierEpoch(PostgresPreparedTransaction prepared) => prepared.Mark.Epoch < leadership.Epoch;
-
-    // The log keeps finished transactions for Retention. Only half of this time is used, to allow for clock differences.
-    private bool IsYoung(PostgresPreparedTransaction prepared) => prepared.Age < database.Retention / 2;
+    /// <summary>Whether a transaction without a role is reported as lost from the log.</summary>
+    private bool IsLost(PostgresPreparedTransaction prepared) => prepared.Mark.Epoch < leadership.Epoch && prepared.Age >= database.Options.OrphanAge;
 
     /// <returns>Whether it is no longer prepared.</returns>
     private async Task<bool> ResolveAsync(PostgresPreparedTransaction prepared, ParticipantTransactionState? part)
@@ -141,12 +139,12 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
             case { Finished: true, Decision: Decision.Commit, Redo.IsEmpty: false } when PreparedTransactionId.Decode(part.Redo).Gid == mark.Gid:
                 await database.FinishAsync(mark, commit: true);
                 return true;
-            case null when IsOfEarlierEpoch(prepared) && !IsYoung(prepared):
+            case null when IsLost(prepared):
                 if (_returned.Add(mark.Gid))
                 {
                     logger.LogError(
                         "{Database}: {Gid} was prepared {Age} s ago, and is no longer in the log. It was finished, and has reappeared with a standby or a backup that lacked the last writes, or its tree was " +
-                        "recreated. It holds its locks until an administrator finishes it with the decision of the other participants of {Id}: COMMIT PREPARED or ROLLBACK PREPARED (docs/use/transactions-postgres.md)",
+                        "restored, promoted or recreated. It holds its locks until an administrator finishes it with the decision of the other participants of {Id}: COMMIT PREPARED or ROLLBACK PREPARED (docs/use/transactions-postgres.md)",
                         database.Options,
                         mark.Gid,
                         prepared.Age / 1000,
@@ -154,10 +152,6 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
                 }
 
                 return false;
-            case null when IsOfEarlierEpoch(prepared) && prepared.Age >= database.Options.OrphanAge:
-                logger.LogWarning("{Database}: {Gid} was prepared in an earlier epoch and is not in the log, so it never voted Yes: it is rolled back", database.Options, mark.Gid);
-                await database.RollbackAsync(mark);
-                return true;
             default:
                 // The participant's state machine continues with it.
                 return false;
@@ -232,7 +226,7 @@ internal sealed class PostgresLeadership : IDisposable
     /// <summary>Ends the leadership.</summary>
     public void Dispose()
     {
-        _ended.Cancel();
-        _ended.Dispose();
+        // Npgsql cancels a statement over a new connection, synchronously. A silent database must not block the caller's thread.
+        _ended.CancelAsync().ContinueWith(_ => _ended.Dispose(), TaskScheduler.Default).Ignore();
     }
 }

@@ -166,7 +166,7 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
     }
 
     [Fact]
-    public async Task Resolver_rolls_back_only_orphaned_transactions_of_earlier_leaders()
+    public async Task Resolver_reports_its_transactions_that_a_restored_log_lacks_and_rolls_none_back()
     {
         await using var rig = await ReadyAsync();
         await rig.Rig.Home.Submissions.AllocateIdAsync();
@@ -180,11 +180,11 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
             await PrepareByHandAsync(gid);
         }
 
-        await Eventually.Is(async () => !await IsPreparedAsync(orphan), () => "the orphan stays");
-        await Eventually.Is(() => rig.Database.Leadership!.Prepared.Count > 0, () => "nothing is reported");
-        var listed = Assert.Single(rig.Database.Leadership!.Prepared);
-        Assert.Equal((own, "home:1:8", "not in the log"), (listed.Mark.Gid, listed.Mark.Id.ToString(), listed.State));
-        foreach (var gid in new[] { own, ofOtherEnsemble, other })
+        await Eventually.Is(() => rig.Database.Leadership!.Prepared.Count == 2, () => "not all are reported");
+        Assert.Equal(
+            [(orphan, "home:1:7", "no longer in the log"), (own, "home:1:8", "not in the log")],
+            rig.Database.Leadership!.Prepared.Select(p => (p.Mark.Gid, p.Mark.Id.ToString(), p.State)));
+        foreach (var gid in new[] { orphan, own, ofOtherEnsemble, other })
         {
             Assert.True(await IsPreparedAsync(gid), gid);
             await server.RunAsync($"ROLLBACK PREPARED '{gid}'");
