@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Threading.Channels;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
@@ -20,6 +21,10 @@ namespace GrainKeeper.Grains.Replicas;
 internal sealed class TransactionLogClient(string tree, Func<TransactionLogRequest, bool> post, Func<ILeadershipListener, bool> add, ILogger logger) : ITransactionRecordLog, IParticipantResource
 {
     private const int MaxInFlight = 16_384;
+
+    /// <summary>A new leader finishes all remembered transactions again. They wait for their turn, so that the log still accepts the records of new ones.</summary>
+    private const int MaxFinishing = 4_096;
+    private readonly Channel<bool> _finishing = Channel.CreateBounded<bool>(MaxFinishing);
     private readonly ConcurrentDictionary<long, TaskCompletionSource<TransactionLogResponse>> _asked = new();
     private readonly List<ILeadershipListener> _hosts = [];
     private Epoch? _leading;
@@ -135,7 +140,9 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
 
     private async Task FinishAsync(TransactionId id, long incarnation, bool commit)
     {
+        await _finishing.Writer.WriteAsync(true);
         var result = await AskAsync(ticket => new TransactionLogRequest.Finish(EpochOf(incarnation), ticket, id, commit));
+        _finishing.Reader.TryRead(out _);
         if (result.Answer != TransactionLogResult.Done)
         {
             throw new InvalidOperationException($"tree {tree}: {result.Reason}");

@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.InteropServices;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.EventLoops;
@@ -12,6 +13,7 @@ namespace GrainKeeper.Grains.Transactions;
 internal sealed class HostIncarnation
 {
     private readonly Dictionary<TransactionRoleKey, HostedTransactionRole> _roles = [];
+    private readonly Dictionary<ParticipantId, HashSet<HostedTransactionRole>> _ofParticipant = [];
     private readonly PriorityQueue<HostedTransactionRole, long> _due = new();
     private readonly SerialExecutor _executor;
     private readonly string? _coordinatorTree;
@@ -49,13 +51,29 @@ internal sealed class HostIncarnation
     /// <summary>Returns a role, or null.</summary>
     public HostedTransactionRole? Find(TransactionRoleKey key) => _roles.GetValueOrDefault(key);
 
+    /// <summary>Returns the roles of a participant, in no particular order.</summary>
+    public IEnumerable<HostedTransactionRole> RolesOf(ParticipantId participant) => _ofParticipant.GetValueOrDefault(participant) ?? [];
+
     /// <summary>Adds a role.</summary>
-    public HostedTransactionRole Add(HostedTransactionRole role) => _roles[role.Key] = role;
+    public HostedTransactionRole Add(HostedTransactionRole role)
+    {
+        if (role.Key.Role.Kind == TransactionRoleKind.Participant)
+        {
+            (CollectionsMarshal.GetValueRefOrAddDefault(_ofParticipant, role.Key.Role.Participant, out _) ??= []).Add(role);
+        }
+
+        return _roles[role.Key] = role;
+    }
 
     /// <summary>Drops a role with its records. Its callers receive no outcome.</summary>
     public void Forget(HostedTransactionRole role)
     {
         _roles.Remove(role.Key);
+        if (role.Key.Role is { Kind: TransactionRoleKind.Participant, Participant: var participant } && _ofParticipant.TryGetValue(participant, out var roles) && roles.Remove(role) && roles.Count == 0)
+        {
+            _ofParticipant.Remove(participant);
+        }
+
         role.End();
         Log.Forget(Number, role.Key);
     }
@@ -64,8 +82,7 @@ internal sealed class HostIncarnation
     /// <returns>Whether any claim was removed.</returns>
     public bool RemoveIdleClaims()
     {
-        var busy = _roles.Keys.Select(key => key.Role).ToHashSet();
-        var idle = Claims.Keys.Where(participant => !busy.Contains(TransactionRole.Of(participant))).ToList();
+        var idle = Claims.Keys.Where(participant => !_ofParticipant.ContainsKey(participant)).ToList();
         idle.ForEach(participant => Claims.Remove(participant));
         return idle.Count > 0;
     }
@@ -79,6 +96,7 @@ internal sealed class HostIncarnation
         }
 
         _roles.Clear();
+        _ofParticipant.Clear();
         _due.Clear();
     }
 

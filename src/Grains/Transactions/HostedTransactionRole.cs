@@ -1,5 +1,6 @@
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions.Participants;
@@ -35,6 +36,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     private readonly bool _isTree = key.Role.Kind == TransactionRoleKind.Participant && ParticipantRegistry.TreeOf(key.Role.Participant) is not null;
     private IReadOnlyList<TransactionRecord> _records = [];
     private TransactionRequest? _submitted;
+    private int _cleanupDelay;
     private bool _isReading;
     private bool _isRestarting;
     private bool _isCheckingParticipants;
@@ -77,6 +79,9 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     /// <summary>The transaction's terms, as far as they are known here.</summary>
     public TransactionDescriptor? Descriptor => TransactionRoleInfo.GetDescriptor(Machine);
 
+    /// <summary>Whether the state machine has no records and no timer, for example because a late message has created the role.</summary>
+    private bool IsUnused => Machine is ParticipantStateMachine { State: ParticipantState.Initial, NextDeadline: null } or PaxosLeader { State: CoordinatorState.WithoutRecords, NextDeadline: null };
+
     private TransactionHostContext Context => host.Context;
 
     private ILogger Logger => host.Context.Logger;
@@ -87,9 +92,11 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     private TimeSpan LogPatience => TimeSpan.FromMilliseconds(Context.Options.LogPatience);
 
     /// <summary>Continues from the records that the log held when the incarnation started.</summary>
-    public void Restore(IReadOnlyList<TransactionRecord> records)
+    /// <param name="records">The records.</param>
+    /// <param name="cleanupDelay">Milliseconds by which the deadlines of the finished role are delayed.</param>
+    public void Restore(IReadOnlyList<TransactionRecord> records, int cleanupDelay)
     {
-        _records = records;
+        (_records, _cleanupDelay) = (records, cleanupDelay);
         if (Protocol != 0)
         {
             Start(isNew: false);
@@ -97,7 +104,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         else
         {
             // The first message names the protocol. If none comes in that time, nothing needs the records.
-            incarnation.Schedule(this, MonotonicClock.Milliseconds + Context.Options.Commit.Retention);
+            incarnation.Schedule(this, MonotonicClock.Milliseconds + Context.Options.Commit.Retention + cleanupDelay);
         }
     }
 
@@ -169,9 +176,15 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     /// <summary>Handles the deadline.</summary>
     public void Tick(long now)
     {
-        if (Machine is null)
+        if (_isReading)
         {
-            // No message has asked for these records in all that time.
+            // The deadline belongs to the state machine before the restart. The next one sets its own.
+            return;
+        }
+
+        if (Machine is null || IsUnused)
+        {
+            // No message has needed this role during the retention time.
             incarnation.Forget(this);
         }
         else if (Machine.NextDeadline <= now)
@@ -236,9 +249,9 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
 
     private void Schedule()
     {
-        if (!IsRemoved && Machine?.NextDeadline is { } deadline)
+        if (!IsRemoved && (IsUnused ? MonotonicClock.Milliseconds + Context.Options.Commit.Retention : Machine?.NextDeadline) is { } deadline)
         {
-            incarnation.Schedule(this, deadline);
+            incarnation.Schedule(this, deadline + (Finished ? _cleanupDelay : 0));
         }
     }
 

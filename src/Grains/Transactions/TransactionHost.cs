@@ -18,6 +18,9 @@ namespace GrainKeeper.Grains.Transactions;
 /// </remarks>
 internal sealed class TransactionHost : IAsyncDisposable
 {
+    /// <summary>The rate at which restored roles are forgotten. Their retention ends at the same time, and the log would refuse so many requests.</summary>
+    private const int CleanupsPerMillisecond = 4;
+
     private readonly SerialExecutor _executor;
     private readonly InputBudget _budget;
     private readonly CancellationTokenSource _stopping = new();
@@ -107,6 +110,9 @@ internal sealed class TransactionHost : IAsyncDisposable
         return true;
     }
 
+    /// <summary>The number of roles. Other threads may read an earlier value.</summary>
+    public int RoleCount => Incarnation?.Roles.Count ?? 0;
+
     /// <summary>Lists the roles, unfinished ones first, then by age. Thread-safe.</summary>
     public Task<TransactionSummary[]> ListAsync(int limit) => InvokeAsync(() => (Incarnation?.Roles.AsEnumerable() ?? [])
         .OrderBy(r => r.Finished).ThenBy(r => r.Since)
@@ -158,7 +164,7 @@ internal sealed class TransactionHost : IAsyncDisposable
         Context.LeadershipStarted?.Invoke(this, incarnation.Number);
         foreach (var (key, records) in stored)
         {
-            incarnation.Add(new HostedTransactionRole(this, incarnation, key, TransactionRoleInfo.ProtocolOf(key, records))).Restore(records);
+            incarnation.Add(new HostedTransactionRole(this, incarnation, key, TransactionRoleInfo.ProtocolOf(key, records))).Restore(records, incarnation.Roles.Count / CleanupsPerMillisecond);
             if (Incarnation is null)
             {
                 // A test has crashed the host.
@@ -213,9 +219,9 @@ internal sealed class TransactionHost : IAsyncDisposable
             return;
         }
 
-        // New transactions may create roles up to the limit, running ones up to twice the limit.
+        // New transactions may create roles up to the limit, running ones up to twice the limit. Phase1a recovers a running one.
         var startsRole = message is TransactionMessage.Prepare or TransactionMessage.CanCommit or TransactionMessage.Phase1A or TransactionMessage.Phase2A;
-        if (incarnation.Roles.Count >= (startsRole ? Context.Options.MaxParties : (long)Context.Options.MaxParties * 2))
+        if (incarnation.Roles.Count >= (startsRole && message is not TransactionMessage.Phase1A ? Context.Options.MaxParties : (long)Context.Options.MaxParties * 2))
         {
             return;
         }
@@ -284,6 +290,9 @@ internal sealed record TransactionHostContext(
 
     /// <summary>Whether new transactions must use two-phase commit. A standby ensemble copies trees, not acceptors, and only two-phase commit writes the outcome to a tree before it informs the caller.</summary>
     public Func<bool>? NeedsTwoPhase { get; init; }
+
+    /// <summary>Returns the number of roles of this server's acceptor.</summary>
+    public Func<int>? CountAcceptorRoles { get; init; }
 
     /// <summary>For tests: the host crashes before it carries out an effect for which this returns true.</summary>
     public Func<TransactionStateMachine, TransactionEffect, bool>? CrashesBefore { get; init; }

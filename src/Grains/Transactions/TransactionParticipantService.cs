@@ -36,7 +36,7 @@ internal sealed class TransactionParticipantService(TransactionHost host)
         incarnation.Claims[participant] = activation;
         var mine = TransactionRole.Of(participant);
         var prepared = new List<PreparedTransaction>();
-        foreach (var role in incarnation.Roles.Where(r => r.Key.Role == mine))
+        foreach (var role in incarnation.RolesOf(participant))
         {
             if (role.Machine is ParticipantStateMachine { MayHoldLocks: true } machine)
             {

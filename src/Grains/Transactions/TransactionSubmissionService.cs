@@ -1,6 +1,7 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Grains.EventLoops;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -99,7 +100,7 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
 
         if (role is null)
         {
-            if (FindRefusal(id, until, incarnation, ids) is { } refusal)
+            if ((FindRefusal(id, until, incarnation, ids) ?? FindOverload(id, request, incarnation)) is { } refusal)
             {
                 return refusal;
             }
@@ -118,6 +119,11 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         else if (role.Protocol != request.Descriptor.Protocol || (role.Descriptor is { } terms && !IsSame(terms, request.Descriptor)))
         {
             return TransactionAnswer.Of(TransactionStatus.Refused, id.ToString(), "another transaction was submitted under this id: allocate one for each");
+        }
+        else if (role.Machine is PaxosLeader { State: CoordinatorState.WithoutRecords } && FindRefusal(id, until, incarnation, ids) is { } expired)
+        {
+            // The acceptors may have forgotten the votes. A ballot would then report a committed transaction as aborted.
+            return expired;
         }
 
         if (role.IsRemoved)
@@ -144,10 +150,22 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
             return TransactionAnswerFactory.Unknown(id);
         }
 
-        if (id.Incarnation < incarnation.Number && incarnation.MayHaveForgotten(until, SerialExecutor.Now, Options.Commit.Retention))
+        return id.Incarnation < incarnation.Number && incarnation.MayHaveForgotten(until, SerialExecutor.Now, Options.Commit.Retention)
+            ? TransactionAnswer.Of(
+                TransactionStatus.Refused, id.ToString(), $"it is too late to submit {id}, because its outcome may have been forgotten: query its outcome, or start another transaction")
+            : null;
+    }
+
+    /// <summary>Returns which limit prevents another transaction; null if none does.</summary>
+    private TransactionAnswer? FindOverload(TransactionId id, TransactionRequest request, HostIncarnation incarnation)
+    {
+        // Full acceptors would ignore the votes, and the participants would keep their locks.
+        if (request.Descriptor.Protocol == CommitProtocol.PaxosCommit && host.Context.CountAcceptorRoles?.Invoke() is { } kept && kept >= Options.MaxParties)
         {
             return TransactionAnswer.Of(
-                TransactionStatus.Refused, id.ToString(), $"it is too late to submit {id}, because its outcome may have been forgotten: query its outcome, or start another transaction");
+                TransactionStatus.Overloaded,
+                id.ToString(),
+                $"this server's acceptor has {kept} parties, the limit is {Options.MaxParties}. It keeps a transaction until all its acceptors know the decision: start or repair the other servers, use 2PC, or raise transactions.maxParties");
         }
 
         return incarnation.Roles.Count < Options.MaxParties

@@ -14,6 +14,9 @@ internal sealed class FakeTransactionLog : ITransactionRecordLog
     /// <summary>Returns the fault of a forced record; null for none.</summary>
     public Func<KeyedTransactionRecord, LogFault>? Trouble { get; set; }
 
+    /// <summary>Called before each read; the read fails if it returns true.</summary>
+    public Func<bool>? FailsRead { get; set; }
+
     public IReadOnlyList<KeyedTransactionRecord> Entries
     {
         get
@@ -85,7 +88,7 @@ internal sealed class FakeTransactionLog : ITransactionRecordLog
         lock (_gate)
         {
             return Task.FromResult<IReadOnlyList<TransactionRecord>?>(
-                _epoch == incarnation ? [.. _entries.Where(e => e.Id == key.Id && e.Role == key.Role).Select(e => e.Record)] : null);
+                _epoch == incarnation && FailsRead?.Invoke() != true ? [.. _entries.Where(e => e.Id == key.Id && e.Role == key.Role).Select(e => e.Record)] : null);
         }
     }
 

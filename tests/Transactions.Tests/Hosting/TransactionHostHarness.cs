@@ -116,6 +116,7 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
             NullLogger.Instance)
         {
             FindRemovalReason = participant => Task.FromResult(WhyGone?.Invoke(participant)),
+            CountAcceptorRoles = () => _hosts["acceptor 1"].RoleCount,
             LeadershipStarted = (self, epoch) => database?.Lead(self, epoch),
 
             // A crashed host does not cancel its calls: they may still arrive.

@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Grains.Transactions;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
 
@@ -248,6 +249,69 @@ public sealed class TransactionHostTests
             await rig.WaitUntilIdleAsync();
             Assert.Equal(answer.Status == TransactionStatus.Committed ? [70, 130, 100] : [100, 100, 100], TransactionHostHarness.Accounts.Select(a => rig.Account(a).Balance));
         }
+    }
+
+    [Fact]
+    public async Task Participant_keeps_its_records_while_it_cannot_read_them_after_a_failed_write()
+    {
+        await using var rig = new TransactionHostHarness();
+        var (writes, reads) = (0, 0);
+        rig.LogOf("a").Trouble = e => e.Record is TransactionRecord.Decided && Interlocked.Increment(ref writes) == 1 ? LogFault.LostAndUnknown : LogFault.None;
+
+        // The pauses between these reads exceed the longest interval of inquiries.
+        rig.LogOf("a").FailsRead = () => Interlocked.Increment(ref reads) <= 4;
+
+        Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)))).Status);
+        await rig.WaitUntilIdleAsync();
+        Assert.Equal([70, 130, 100], TransactionHostHarness.Accounts.Select(a => rig.Account(a).Balance));
+    }
+
+    [Fact]
+    public async Task Paxos_transactions_are_refused_without_locks_when_a_missing_acceptor_has_filled_the_others()
+    {
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { MaxParties = 4 });
+        var request = TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("a", -1), ("b", 1));
+        rig.DropsMessage = m => m.Envelope.To == TransactionRole.Acceptor(3);
+        for (var i = 0; i < 4; i++)
+        {
+            Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(await rig.AllotAsync(), request)).Status);
+        }
+
+        // Paxos coordinators have no records, so the new leader has none of them.
+        rig.Replace("home");
+        var answer = await rig.Home.Submissions.SubmitAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("c", 1)), 1_000);
+
+        Assert.Equal((TransactionStatus.Overloaded, null), (answer.Status, rig.Account("c").Holder));
+        Assert.StartsWith("this server's acceptor has 4 parties, the limit is 4", answer.Reason, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Paxos_coordinator_that_has_stopped_its_recovery_does_not_report_a_forgotten_commit_as_aborted()
+    {
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 3_000 } });
+        var (id, request) = (await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("a", -30), ("b", 30)));
+        Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(id, request)).Status);
+        await Eventually.Is(() => Enumerable.Range(1, 3).All(n => rig[$"acceptor {n}"].RoleCount == 0), () => "the acceptors remember the transaction");
+        rig.DropsMessage = _ => true;
+        rig.Replace("home");
+        await rig.Home.Submissions.SubmitAsync(id, request, 0);
+        await Eventually.Is(async () => (await rig.Home.ListAsync(10)).All(r => r.Finished), () => "the coordinator does not stop");
+        rig.DropsMessage = null;
+
+        var answer = await rig.RunAsync(id, request);
+
+        Assert.Equal(TransactionStatus.Refused, answer.Status);
+        await Eventually.Is(() => rig.Home.RoleCount == 0, () => "the coordinator is not forgotten");
+    }
+
+    [Fact]
+    public async Task Participant_that_a_late_commit_has_created_is_forgotten()
+    {
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 500 } });
+        var id = await rig.AllotAsync();
+        rig.Send(new TransactionDelivery(CommitProtocol.TwoPhase, new TransactionEnvelope(id, TransactionRole.Coordinator, TransactionRole.Of(new ParticipantId("account.a")), new TransactionMessage.Decide(Decision.Commit))), null);
+
+        await Eventually.Is(async () => (await rig["a"].ShowAsync(id)).Length > 0 && rig["a"].RoleCount == 0, () => "the participant is not forgotten");
     }
 
     [Fact]
