@@ -18,7 +18,7 @@ public sealed record ElectionOptions
     /// <summary>The maximum of that interval. <see cref="ResendMin"/> to 3,600,000; default 60,000.</summary>
     public int ResendMax { get; init; } = 60_000;
 
-    /// <summary>electionAlg 0: the time for which a poll waits for answers before it counts the votes. Default 200.</summary>
+    /// <summary>electionAlg 0: the time for which a poll waits for answers before it counts the votes. Late answers extend it. Default 200.</summary>
     public int PollTimeout { get; init; } = 200;
 
     /// <summary>electionAlg 0: the pause between an undecided count and the next poll. It doubles while the vote stays the same. Default 100.</summary>

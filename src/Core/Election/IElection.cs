@@ -141,6 +141,9 @@ public abstract record ElectionInput
     /// <param name="Epoch">The new epoch.</param>
     public sealed record EpochEstablished(Epoch Epoch) : ElectionInput;
 
+    /// <summary>The replica is unloaded. The server neither votes nor reports a leader until it looks again.</summary>
+    public sealed record Withdraw : ElectionInput;
+
     /// <summary>Another configuration is in force.</summary>
     /// <param name="Configuration">The configuration.</param>
     public sealed record ConfigurationChanged(QuorumConfiguration Configuration) : ElectionInput;

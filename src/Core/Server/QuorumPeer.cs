@@ -31,6 +31,11 @@ public sealed class QuorumPeer
                 (_role, _phase, _hasElected) = (ReplicaRole.Looking, ZabPhase.Election, false);
                 StartElection(new ElectionInput.StartLooking(loaded.LastLogged, loaded.CurrentEpoch, IsAfterLoad: true), loaded.IsHistoryLost, effects);
                 break;
+            case QuorumPeerInput.Unloaded:
+                // Loading can take long, and forever with damaged data. The others must not follow this server in that time.
+                Volatile.Write(ref _ticket, _ticket + 1);
+                effects.Add(new QuorumPeerEffect.ToElection(new ElectionInput.Withdraw(), _ticket));
+                break;
             case QuorumPeerInput.RoleChanged(var change, var isHistoryLost):
                 NoteLeadership(change);
                 (_role, _phase) = (change.Role, change.Phase);
@@ -152,6 +157,9 @@ public abstract record QuorumPeerInput
     /// <param name="CurrentEpoch">Its epoch.</param>
     /// <param name="IsHistoryLost">Whether it has lost transactions that it has acknowledged. Then it has no vote.</param>
     public sealed record Loaded(Zxid LastLogged, Epoch CurrentEpoch, bool IsHistoryLost) : QuorumPeerInput;
+
+    /// <summary>The replica was closed, and will be loaded again.</summary>
+    public sealed record Unloaded : QuorumPeerInput;
 
     /// <summary>The replica has another role or phase.</summary>
     /// <param name="Change">The new role and phase.</param>

@@ -575,6 +575,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     {
         _logger.LogWarning("Tree {Tree}: loading from disk again: {Reason}", _context.Tree, reason);
         Counters.Reloads++;
+        _leadership.HandleInput(new QuorumPeerInput.Unloaded());
         await CloseAsync();
         await OpenAsync();
     }

@@ -1,4 +1,6 @@
 using GrainKeeper.Core.Election;
+using GrainKeeper.Core.Election.Fast;
+using GrainKeeper.Core.Election.Polling;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Tests.Election;
@@ -14,6 +16,32 @@ public sealed class EnsembleElectionTests
         Assert.Equal(1, LeaderOf(algorithm, (1, 5, 2), (2, 9, 1), (3, 9, 1)));
         Assert.Equal(2, LeaderOf(algorithm, (1, 5, 1), (2, 9, 1), (3, 8, 1)));
         Assert.Equal(3, LeaderOf(algorithm, (1, 5, 1), (2, 5, 1), (3, 5, 1)));
+    }
+
+    [Theory]
+    [MemberData(nameof(Algorithms))]
+    public void Leader_is_elected_over_links_with_a_round_trip_of_600_ms(int algorithm)
+    {
+        var network = new ElectionNetwork(algorithm, ElectionNetwork.Ensemble(3), 1, new NetworkFaults(300, 300, 0, 0, false)) { Supervised = false };
+        network.Start(1);
+        network.Start(2);
+
+        Assert.True(network.RunUntil(() => (network[1].State, network[2].State) is (ReplicaRole.Following, ReplicaRole.Leading), 20_000));
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(3)]
+    public void Withdrawn_leader_no_longer_answers(int algorithm)
+    {
+        var leader = new ElectionProbe(1, ElectionNetwork.Ensemble(1, observers: 1), algorithm).StartLooking();
+        var question = new ElectionProbe(2, ElectionNetwork.Ensemble(1, observers: 1), algorithm).StartLooking().Sent[0].Message;
+        Assert.Equal(ReplicaRole.Leading, leader.Election.State);
+
+        leader.Step(new ElectionInput.Withdraw()).Receive(2, question);
+
+        Assert.Equal(ReplicaRole.Looking, leader.Election.State);
+        Assert.DoesNotContain(leader.Sent, s => s.Message is VoteNotification or VoteReply);
     }
 
     [Theory]

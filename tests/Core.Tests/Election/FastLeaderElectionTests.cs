@@ -427,6 +427,47 @@ public sealed class FastLeaderElectionTests
         Assert.Equal([(1, candidate), (2, candidate)], probe.Sent);
     }
 
+    [Fact]
+    public void Abstention_ends_at_its_own_deadline_between_two_resends()
+    {
+        var probe = new ElectionProbe(3, Three).StartLooking(zxid: 9).StartLooking(zxid: 9, failedToLead: true);
+        while (probe.Election.Round == 1)
+        {
+            probe.Wait(probe.Election.NextDeadline!.Value - probe.Time);
+        }
+
+        Assert.Equal(10_000, probe.Time);
+    }
+
+    [Fact]
+    public void Abstaining_server_is_not_elected_by_late_answers_of_its_former_followers()
+    {
+        var probe = new ElectionProbe(3, Three).StartLooking(zxid: 9).Receive(1, VoteFor(3, 9), 1).Receive(2, VoteFor(3, 9), 1);
+        Assert.Equal((3, 1L), probe.Elected);
+
+        probe.StartLooking(zxid: 9, failedToLead: true).Receive(1, VoteFor(3, 9), 1, ReplicaRole.Following).Receive(2, VoteFor(3, 9), 1, ReplicaRole.Following);
+
+        Assert.Equal((null, ReplicaRole.Looking), (probe.Elected, probe.Election.State));
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    public void Exchange_with_a_server_that_wrongly_believes_it_has_a_vote_ends(int observers)
+    {
+        var member = new ElectionProbe(1, ElectionNetwork.Ensemble(3, observers)).StartLooking();
+        var outsider = new ElectionProbe(4, ElectionNetwork.Ensemble(4)).StartLooking();
+        var answers = 0;
+
+        while (answers < 10 && member.Receive(4, outsider.Sent.Single(s => s.To == 1).Message).Sent is [var answer])
+        {
+            answers++;
+            outsider.Receive(1, answer.Message);
+        }
+
+        Assert.Equal(1, answers);
+    }
+
     private static ElectionProbe Following()
     {
         var probe = new ElectionProbe(1, Three).StartLooking();

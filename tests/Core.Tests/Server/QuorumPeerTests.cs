@@ -27,6 +27,16 @@ public sealed class QuorumPeerTests
     }
 
     [Fact]
+    public void Unloaded_replica_leaves_the_election_until_it_is_loaded_with_its_history()
+    {
+        Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));
+
+        Assert.Equal([new QuorumPeerEffect.ToElection(new ElectionInput.Withdraw(), 2)], Step(new QuorumPeerInput.Unloaded()));
+        Assert.Empty(Step(new QuorumPeerInput.Elected(Other, 1)));
+        Assert.Equal([new QuorumPeerEffect.ToElection(FirstElection, 3)], Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false)));
+    }
+
+    [Fact]
     public void Outdated_and_duplicate_election_results_are_ignored()
     {
         Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));

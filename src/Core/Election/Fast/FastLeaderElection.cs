@@ -14,6 +14,7 @@ public sealed class FastLeaderElection : IElection
     private readonly ReceivedVotes _inRound = new();
     private readonly ReceivedVotes _outOfElection = new();
     private readonly SortedSet<ServerId> _looking = [];
+    private readonly Dictionary<ServerId, VoteNotification> _answered = [];
     private readonly SortedSet<ServerId> _down = [];
     private QuorumConfiguration _configuration;
     private ElectionCounters _counters;
@@ -48,7 +49,7 @@ public sealed class FastLeaderElection : IElection
     public ElectionCounters Counters => _counters;
 
     /// <inheritdoc/>
-    public long? NextDeadline => _finalizeAt < _resend.Due ? _finalizeAt : _resend.Due;
+    public long? NextDeadline => _finalizeAt < _resend.Due ? _finalizeAt : _abstainsUntil < _resend.Due ? _abstainsUntil : _resend.Due;
 
     /// <summary>The notification that this server sends now, or null before its first start.</summary>
     internal VoteNotification? CurrentNotification =>
@@ -67,6 +68,10 @@ public sealed class FastLeaderElection : IElection
             case ElectionInput.StartLooking start:
                 (_start, _started) = (start, true);
                 BeginRound(now, effects);
+                break;
+            case ElectionInput.Withdraw:
+                (_started, State, _finalizeAt, _abstainsUntil) = (false, ReplicaRole.Looking, null, null);
+                _resend.Stop();
                 break;
             case ElectionInput.FollowEstablishedLeader(var vote, var round):
                 Follow(vote, round, effects);
@@ -183,7 +188,7 @@ public sealed class FastLeaderElection : IElection
         {
             if (notification.State == ReplicaRole.Looking)
             {
-                Answer(from, effects);
+                AnswerWithoutCounting(from, notification, effects);
             }
         }
         else if (notification.State == ReplicaRole.Looking)
@@ -213,6 +218,19 @@ public sealed class FastLeaderElection : IElection
         _looking.Add(from);
         if (_started)
         {
+            AnswerWithoutCounting(from, notification, effects);
+        }
+    }
+
+    /// <summary>
+    /// Answers a looking server without adopting its vote. While this server looks too, a sender that believes it has a vote replies with the same
+    /// notification. Every second repetition gets no answer, which ends that exchange.
+    /// </summary>
+    private void AnswerWithoutCounting(ServerId from, VoteNotification notification, List<Effect> effects)
+    {
+        if (!_answered.Remove(from, out var last) || last != notification || State != ReplicaRole.Looking)
+        {
+            _answered[from] = notification;
             Answer(from, effects);
         }
     }
@@ -303,7 +321,7 @@ public sealed class FastLeaderElection : IElection
     private bool IsEstablished(ReceivedVotes votes, VoteNotification notification)
     {
         var leader = notification.Vote.Leader;
-        var confirmed = leader == Self ? notification.Round == Round : votes.Of(leader)?.State == ReplicaRole.Leading && IsToBeJoined(notification.Vote);
+        var confirmed = leader == Self ? notification.Round == Round && _abstainsUntil is null : votes.Of(leader)?.State == ReplicaRole.Leading && IsToBeJoined(notification.Vote);
         var backers = votes.Backers(notification);
         return confirmed && _configuration.IsQuorum(_start.IsAfterLoad && leader != Self ? [.. backers, Self] : backers);
     }
@@ -383,6 +401,7 @@ public sealed class FastLeaderElection : IElection
     private void Lose(ServerId peer, Now now, List<Effect> effects)
     {
         _looking.Remove(peer);
+        _answered.Remove(peer);
         if (!_configuration.Contains(peer) || peer == Self)
         {
             return;

@@ -8,6 +8,9 @@ namespace GrainKeeper.Core.Election.Polling;
 /// </summary>
 public sealed class PollingElection : IElection
 {
+    /// <summary>Milliseconds up to which late replies extend the timeout of a poll.</summary>
+    private const int MaxExtendedTimeout = 5_000;
+
     private readonly ElectionOptions _options;
     private readonly SortedDictionary<ServerId, VoteReply> _replies = [];
     private readonly SortedSet<ServerId> _down = [];
@@ -17,6 +20,8 @@ public sealed class PollingElection : IElection
     private bool _polling;
     private long _poll;
     private int _pause;
+    private int _timeout;
+    private long _extendedInPoll;
     private Zxid _lastZxid;
     private Epoch _currentEpoch;
 
@@ -56,8 +61,11 @@ public sealed class PollingElection : IElection
                 Round++;
                 State = ReplicaRole.Looking;
                 CurrentVote = InitialVote;
-                _pause = _options.PollInterval;
+                (_pause, _timeout) = (_options.PollInterval, _options.PollTimeout);
                 BeginPoll(now, effects);
+                break;
+            case ElectionInput.Withdraw:
+                (_started, State, _polling, NextDeadline) = (false, ReplicaRole.Looking, false, null);
                 break;
             case ElectionInput.FollowEstablishedLeader(var vote, _):
                 Follow(vote);
@@ -108,7 +116,7 @@ public sealed class PollingElection : IElection
         _poll++;
         _polling = true;
         _replies.Clear();
-        NextDeadline = now.Monotonic + _options.PollTimeout;
+        NextDeadline = now.Monotonic + _timeout;
         foreach (var peer in Voters())
         {
             effects.Add(new ElectionEffect.Send(peer, new VoteRequest(_poll)));
@@ -172,6 +180,11 @@ public sealed class PollingElection : IElection
         {
             _replies[from] = reply;
             CountWhenComplete(now, effects);
+        }
+        else if (Looks && _extendedInPoll != _poll && !_replies.ContainsKey(from))
+        {
+            // The round trip may be longer than the timeout. Then no poll would ever count a reply.
+            (_timeout, _extendedInPoll) = (Math.Max(_timeout, Math.Min(2 * _timeout, MaxExtendedTimeout)), _poll);
         }
     }
 
