@@ -84,6 +84,33 @@ public sealed class ClientOutputLimitTests
     }
 
     [Fact]
+    public void Reads_between_two_writes_are_limited_for_all_clients_of_one_commit()
+    {
+        var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxReplyBytes = ReplicaOptions.MinReplyBytes });
+        var clients = Enumerable.Range(0, 6).Select(_ => new TestClient(ensemble[1]).Connect()).ToArray();
+        clients[0].Create("/large", new string('x', 1_000_000));
+        clients[0].Create("/small");
+        ensemble[1].ConfirmsWrites = false;
+        foreach (var client in clients)
+        {
+            client.TakeReceived();
+            client.SendRaw(
+            [
+                Frames.Request(1_000, OpCode.SetData, Frames.SetData("/small", "a")),
+                .. Enumerable.Range(1_001, 15).Select(xid => Frames.Request(xid, OpCode.GetData, Frames.PathWatch(client == clients[^1] ? "/small" : "/large", false))),
+                Frames.Request(2_000, OpCode.SetData, Frames.SetData("/small", "b")),
+            ]);
+        }
+
+        ensemble.Run();
+        ensemble[1].ConfirmsWrites = true;
+        ensemble.Run();
+
+        // The first client's write was committed alone. The limit for all is 32 MiB, and the last client's replies are small.
+        Assert.Equal([(17, false), (17, false), (17, false), (8, true), (2, true), (17, false)], clients.Select(c => (c.Received.Count, c.CloseReason is not null)));
+    }
+
+    [Fact]
     public void Session_does_not_expire_while_its_client_reads_large_replies_slowly()
     {
         var ensemble = new TestEnsemble(1, _options);

@@ -233,13 +233,15 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             while (client.Pipeline.Count > 0 && client.Pipeline[0].Kind != PendingReplyKind.Leader)
             {
                 // These replies cannot wait until the client has read earlier ones, because the write must be applied now.
-                if (client.Output?.Length >= Math.Max(_connections.ReplyLimit.Bytes, 4L * _options.MaxFrame))
+                var before = client.Output?.Length ?? 0;
+                if (!_connections.ReplyLimit.AdmitsForcedReply(before))
                 {
-                    _connections.Close(client, $"the replies to its reads between two writes exceed {client.Output.Length} bytes: await large reads before the next write");
+                    _connections.Close(client, $"the replies to its reads between two writes exceed {before} bytes: await large reads before the next write");
                     break;
                 }
 
                 AnswerFirst(client);
+                _connections.ReplyLimit.CountForcedReply((client.Output?.Length ?? before) - before);
             }
         }
 

@@ -5,7 +5,11 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// <summary>Limits the size of a reply to a multiRead, and to ClickHouse Keeper's lists with stat or data. Reports refused reads to the host.</summary>
 internal sealed class ReplyLimit(ReplicaOptions options)
 {
+    /// <summary>A client with less output than this is never closed because of other clients' replies.</summary>
+    private const int MinForcedBytesOfClient = 256 * 1024;
+
     private ReplicaEffect.ReadRefused? _refused;
+    private long _forcedBytes;
 
     /// <summary>See <see cref="ReplicaInput.ReplyMemoryChanged"/>.</summary>
     public long Memory { get; set; } = options.MaxReplyBytes;
@@ -15,6 +19,19 @@ internal sealed class ReplyLimit(ReplicaOptions options)
 
     /// <summary>The maximum size of a reply to the client in bytes.</summary>
     public int GetBytes(ConnectedClient client) => client.UsesKeeperDialect ? Bytes : ReplicaOptions.MinReplyBytes;
+
+    /// <summary>
+    /// Whether a client may get another reply that cannot wait, because the client's next write is applied now. All clients together may get twice as much in one step as a single one.
+    /// </summary>
+    /// <param name="output">The bytes of the client's output in this step.</param>
+    public bool AdmitsForcedReply(int output)
+    {
+        var limit = Math.Max(Bytes, 4L * options.MaxFrame);
+        return output < (_forcedBytes < 2 * limit ? limit : MinForcedBytesOfClient);
+    }
+
+    /// <summary>Counts such a reply until the end of the step.</summary>
+    public void CountForcedReply(int bytes) => _forcedBytes += bytes;
 
     /// <summary>Refuses a read with a reply above the limit.</summary>
     /// <returns>The error for the client.</returns>
@@ -33,6 +50,7 @@ internal sealed class ReplyLimit(ReplicaOptions options)
     /// <summary>Appends the report of this step, which has the first refused read only.</summary>
     public void Flush(List<Effect> effects)
     {
+        _forcedBytes = 0;
         if (_refused is not null)
         {
             effects.Add(_refused);
