@@ -27,7 +27,7 @@ public sealed class RecipeFailureTests : RecipeTest
             new ServiceDirectory(client, "/services").RunAsync("web", new ServiceInstance("a", default), CancellationToken.None),
             new ServiceDirectory(client, "/services").ObserveAsync("mail").CountAsync().AsTask(),
         ];
-        await Eventually.Is(() => Replica.Status.Watches == watches + waits.Length, "a watch of each wait");
+        await Eventually.Is(() => Replica.Status.Watches == watches + waits.Length + 1, "a watch of each wait, and two of the double barrier");
 
         await (expires ? ExpireAsync(client) : client.DisposeAsync().AsTask());
 
@@ -145,6 +145,37 @@ public sealed class RecipeFailureTests : RecipeTest
         await SoonAsync(Task.WhenAll(next, Member(slow).EnterAsync()));
 
         static DistributedDoubleBarrier Member(GrainKeeperClient client) => new(client, "/double", members: 2);
+    }
+
+    [Fact]
+    public async Task Member_of_a_double_barrier_enters_again_with_its_renewed_session()
+    {
+        var renewing = await ConnectAsync(LoopbackReplica.Options("one:1") with { RenewSession = true });
+        var other = await ConnectAsync(LoopbackReplica.Options("two:2") with { SessionTimeout = TimeSpan.FromSeconds(60) });
+        var entering = new DistributedDoubleBarrier(renewing, "/double", members: 2).EnterAsync();
+        await Eventually.Is(() => Replica.Status is { Ephemerals: 1, Watches: 2 }, "the first member to wait");
+
+        await ExpireAsync(renewing);
+
+        await SoonAsync(Task.WhenAll(entering, new DistributedDoubleBarrier(other, "/double", members: 2).EnterAsync()));
+        Assert.Equal(2, (await other.GetChildrenAsync("/double/members")).Names.Count);
+    }
+
+    [Fact]
+    public async Task Observer_of_a_service_sees_instances_after_the_services_node_was_deleted()
+    {
+        var client = await ConnectAsync(LoopbackReplica.Options("one:1"));
+        await using var observed = new ServiceDirectory(client, "/services").ObserveAsync("web").GetAsyncEnumerator();
+        await observed.MoveNextAsync();
+        await client.DeleteAsync("/services/web");
+        await SoonAsync(observed.MoveNextAsync().AsTask());
+        Assert.Empty(observed.Current);
+
+        await client.CreateAsync("/services/web");
+        await client.CreateAsync("/services/web/a");
+
+        await SoonAsync(observed.MoveNextAsync().AsTask());
+        Assert.Equal("a", Assert.Single(observed.Current).Id);
     }
 
     private async Task ExpireAsync(GrainKeeperClient client)

@@ -43,19 +43,12 @@ public sealed class DistributedDoubleBarrier
         var isReady = await _client.ExistsAsync(Ready, _ => ready.TrySetResult(), consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is not null;
         try
         {
-            await _client.CreateAsync($"{Members}/{_own}", mode: CreateMode.Ephemeral, cancellationToken: cancellationToken).ConfigureAwait(false);
-            if (isReady)
+            // The member's node is deleted if the session expires. A client that renews its session enters again.
+            do
             {
-                return;
+                await _client.CreateAsync($"{Members}/{_own}", mode: CreateMode.Ephemeral, cancellationToken: cancellationToken).ConfigureAwait(false);
             }
-
-            if ((await _client.GetChildrenAsync(Members, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Names.Count >= _members)
-            {
-                await Contender.EnsureAsync(_client, Ready, CreateMode.Persistent).ConfigureAwait(false);
-                return;
-            }
-
-            await _client.WaitForWatchAsync(ready.Task.WaitAsync(cancellationToken)).ConfigureAwait(false);
+            while (!isReady && !await WaitForOthersAsync(ready.Task, cancellationToken).ConfigureAwait(false));
         }
         catch
         {
@@ -88,6 +81,29 @@ public sealed class DistributedDoubleBarrier
             // All clients wait for the same node, the last one by name. When it is deleted, they wait for the next.
             await Contender.WaitForDeletionAsync(_client, $"{Members}/{names.Max(StringComparer.Ordinal)}", cancellationToken).ConfigureAwait(false);
         }
+    }
+
+    /// <returns>Whether all clients have entered; false if this member's node was deleted before that.</returns>
+    private async Task<bool> WaitForOthersAsync(Task ready, CancellationToken cancellationToken)
+    {
+        if ((await _client.GetChildrenAsync(Members, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Names.Count >= _members)
+        {
+            await Contender.EnsureAsync(_client, Ready, CreateMode.Persistent).ConfigureAwait(false);
+            return true;
+        }
+
+        while (!ready.IsCompleted)
+        {
+            var changed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            if (await _client.ExistsAsync($"{Members}/{_own}", _ => changed.TrySetResult(), consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is null)
+            {
+                return false;
+            }
+
+            await _client.WaitForWatchAsync(Task.WhenAny(ready, changed.Task).WaitAsync(cancellationToken)).ConfigureAwait(false);
+        }
+
+        return true;
     }
 
     /// <summary>Returns the zxid that created the node <c>ready</c>, which identifies the round; null between rounds.</summary>

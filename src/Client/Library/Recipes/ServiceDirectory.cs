@@ -73,6 +73,12 @@ public sealed class ServiceDirectory(GrainKeeperClient client, string path)
         }
         catch (NoNodeException)
         {
+            // A failed read sets no watch. If the node has been created again in the meantime, the observer reads again at once.
+            if (watch is not null && await client.ExistsAsync($"{_path}/{service}", watch, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is not null)
+            {
+                return await FindAsync(service, watch, cancellationToken).ConfigureAwait(false);
+            }
+
             return [];
         }
 
