@@ -1,14 +1,17 @@
 using System.Diagnostics;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
+using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests clients with a slow connection.</summary>
 public sealed class SlowClientTests
 {
-    [Fact]
-    public async Task Session_does_not_expire_while_client_slowly_reads_large_response()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Session_does_not_expire_while_client_slowly_reads_large_response(bool usesTls)
     {
         const int Size = 1_000_000;
         const int StatSize = 68;
@@ -17,8 +20,17 @@ public sealed class SlowClientTests
 
         // Simulates a slow connection: receiving the response takes longer than the session timeout.
         const int Whole = 7_000;
-        await using var server = await EndpointServer.StartAsync(c => c with { Memory = 16 * 1024 * 1024 });
-        await using var slow = await WireClient.ConnectAsync(server.Port, Timeout, BufferSize);
+        using var directory = new TemporaryDirectory();
+        using var authority = new CertificateAuthority("CN=authority");
+        await File.WriteAllTextAsync(directory.Below("server.pem"), authority.IssuePem("CN=localhost"));
+        await using var server = await EndpointServer.StartAsync(c => c with
+        {
+            Memory = 16 * 1024 * 1024,
+            SecureClientPort = LoopbackPorts.Take(),
+            Tls = new ClientTlsOptions(directory.Below("server.pem"), null, null, null, ClientCertificateRule.None),
+        });
+        await using var slow = await (usesTls ? WireClient.DialSecureAsync(server.SecurePort, certificate: null, BufferSize) : WireClient.DialAsync(server.Port, BufferSize));
+        Assert.True(await slow.TryConnectAsync(Timeout));
         await slow.CreateAsync("/n", new byte[Size]);
         await slow.SendAsync(WireClient.RequestFrame(7, OpCode.GetData, w => new PathWatchRequest("/n"u8, false).Write(w)));
         var took = Stopwatch.StartNew();

@@ -28,7 +28,7 @@ internal sealed record IgnoredZooKeeperKeys(string ActualBehavior, string Altern
         new("servers do not read from clients that ignore responses", Nothing, "advancedFlowControlEnabled", "netty.advancedFlowControl.enabled"),
         new("all ports use one implementation", "for TLS, set secureClientPort", "serverCnxnFactory", "nio.numSelectorThreads", "nio.numWorkerThreads"),
         new("the backlog is 512 connections", "net.core.somaxconn also limits it", "clientPortListenBacklog"),
-        new("session expiry disconnects unreachable clients", Nothing, "clientTcpKeepAlive"),
+        new("TCP keep-alive is always on", Nothing, "clientTcpKeepAlive"),
         new("TLS has its own port", "set both clientPort and secureClientPort", "client.portUnification"),
         new("the leader checks ACLs in transaction order", Nothing, "enableEagerACLCheck"),
         new("responses are not cached", Nothing, "maxResponseCacheSize", "maxGetChildrenResponseCacheSize"),

@@ -82,12 +82,24 @@ internal sealed class ClientConnection(
             connection.Close();
             await output.DrainAsync(options.LingerTimeout).ConfigureAwait(false);
             use.End();
-            if (native is not null && !output.IsWaitingForClient)
+            if (output.IsWaitingForClient)
+            {
+                // The caller completes the writer, which must not happen during a flush.
+                abort?.Invoke(reason);
+                await output.DrainAsync(options.LingerTimeout).ConfigureAwait(false);
+            }
+            else if (native is not null)
             {
                 NativeClientHandshake.WriteReason(transport.Output, reason);
             }
         }
     }
+
+    /// <summary>The writer of the socket below any TLS; null with another transport.</summary>
+    public SocketOutput? Socket { private get; init; }
+
+    /// <summary>A value that changes whenever the client has read data.</summary>
+    private long Progress => Socket?.Sent ?? _output!.Progress;
 
     /// <inheritdoc/>
     public bool IsWaitingForServer => _output is { IsWaitingForClient: false } && (!_reads || transport.Input is SocketInput { HasUnread: true });
@@ -256,7 +268,7 @@ internal sealed class ClientConnection(
         {
             while (true)
             {
-                var taken = _output.Progress;
+                var taken = Progress;
                 try
                 {
                     await task.WaitAsync(_keepAliveInterval, either.Token).ConfigureAwait(false);
@@ -265,7 +277,7 @@ internal sealed class ClientConnection(
                 catch (TimeoutException)
                 {
                     // The client's pings are not read during this wait.
-                    if (!_output.IsWaitingForClient || _output.Progress != taken)
+                    if (!_output.IsWaitingForClient || Progress != taken)
                     {
                         connection.KeepAlive();
                     }

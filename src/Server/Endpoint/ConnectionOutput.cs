@@ -31,8 +31,8 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
     /// <summary>Whether data is waiting for the client to read it.</summary>
     public bool IsWaitingForClient => Volatile.Read(ref _flushing);
 
-    /// <summary>A value that changes whenever the client has read data.</summary>
-    public long Progress => (writer as SocketOutput)?.Sent ?? Interlocked.Read(ref _pieces);
+    /// <summary>The number of completed flushes.</summary>
+    public long Progress => Interlocked.Read(ref _pieces);
 
     public bool TryWrite(ReadOnlySpan<byte> frames)
     {
@@ -329,7 +329,7 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
         }
     }
 
-    private static bool IsOfTransport(Exception e) => e is InvalidOperationException or IOException or OperationCanceledException;
+    private static bool IsOfTransport(Exception e) => e is InvalidOperationException or NotSupportedException or IOException or OperationCanceledException;
 
     private void Fail(Exception e)
     {

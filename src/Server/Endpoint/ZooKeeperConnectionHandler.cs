@@ -128,7 +128,10 @@ internal sealed partial class ZooKeeperConnectionHandler(
             var limits = native?.LimitsOf(options, memory) ?? options;
             record.IsForCalls = native is { IsForCalls: true };
             var certificate = tls?.ClientCertificate is { } shown ? DistinguishedName.Of(shown.SubjectName) : null;
-            var client = new ClientConnection(connection.Transport, address, certificate, limits, record, replica, calls, memory, pendingHandshake, reason => connection.Abort(new ConnectionAbortedException(reason)), native);
+            var client = new ClientConnection(connection.Transport, address, certificate, limits, record, replica, calls, memory, pendingHandshake, reason => connection.Abort(new ConnectionAbortedException(reason)), native)
+            {
+                Socket = (connection as DirectConnection)?.SocketOutput,
+            };
             LogEnded(address, await client.RunAsync(connection.ConnectionClosed).ConfigureAwait(false));
         }
         finally

@@ -74,6 +74,9 @@ internal sealed class DirectConnection : ConnectionContext
         set => _items = value;
     }
 
+    /// <summary>The socket's own writer. With TLS, <see cref="Transport"/> has another writer in front of it.</summary>
+    public SocketOutput SocketOutput => _output;
+
     public override void Abort(ConnectionAbortedException abortReason) => End();
 
     /// <summary>

@@ -46,6 +46,12 @@ internal sealed class DirectListenerFactory(
     /// <inheritdoc/>
     public ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default)
     {
+        if (polled)
+        {
+            // Starts the thread now. When the first socket is full, the process may have no descriptor or thread left.
+            _ = SocketPoller.Senders;
+        }
+
         var listening = new ListeningSocket(endpoint, keepAlive, polled, isForClients?.Invoke(endpoint) ?? false, logger);
         return ValueTask.FromResult<IConnectionListener>(
             polled && serves?.Invoke(endpoint) is { } serve ? new PolledListener(listening, serve, logger) : new DirectListener(listening));

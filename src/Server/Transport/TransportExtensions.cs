@@ -15,7 +15,7 @@ internal static class TransportExtensions
     public static IServiceCollection AddDirectEndpoint(this IServiceCollection services, Func<IServiceProvider, EndPoint, ConnectionDelegate?> serves)
     {
         services.RemoveAll<IConnectionListenerFactory>();
-        return services.AddSingleton<IConnectionListenerFactory>(s => Factory(s, keepAlive: false, static _ => true, endpoint => serves(s, endpoint)));
+        return services.AddSingleton<IConnectionListenerFactory>(s => Factory(s, static _ => true, endpoint => serves(s, endpoint)));
     }
 
     /// <summary>
@@ -27,7 +27,7 @@ internal static class TransportExtensions
         foreach (var orleans in silo.Services.Where(IsOrleansTransport).ToArray())
         {
             silo.Services.Remove(orleans);
-            silo.Services.Add(ServiceDescriptor.KeyedSingleton(orleans.ServiceType, orleans.ServiceKey, static (s, _) => Factory(s, keepAlive: true, s.GetRequiredService<IOptions<EndpointOptions>>().Value.IsGateway)));
+            silo.Services.Add(ServiceDescriptor.KeyedSingleton(orleans.ServiceType, orleans.ServiceKey, static (s, _) => Factory(s, s.GetRequiredService<IOptions<EndpointOptions>>().Value.IsGateway)));
         }
 
         return silo;
@@ -39,6 +39,6 @@ internal static class TransportExtensions
 
     private static bool IsGateway(this EndpointOptions endpoints, EndPoint endpoint) => endpoint is IPEndPoint ip && ip.Port == (endpoints.GatewayListeningEndpoint?.Port ?? endpoints.GatewayPort);
 
-    private static DirectListenerFactory Factory(IServiceProvider services, bool keepAlive, Func<EndPoint, bool> isForClients, Func<EndPoint, ConnectionDelegate?>? serves = null) =>
-        new(keepAlive, SocketPoller.IsSupported, services.GetRequiredService<ILogger<DirectListenerFactory>>(), isForClients, serves);
+    private static DirectListenerFactory Factory(IServiceProvider services, Func<EndPoint, bool> isForClients, Func<EndPoint, ConnectionDelegate?>? serves = null) =>
+        new(keepAlive: true, SocketPoller.IsSupported, services.GetRequiredService<ILogger<DirectListenerFactory>>(), isForClients, serves);
 }

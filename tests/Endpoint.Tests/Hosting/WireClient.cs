@@ -47,16 +47,17 @@ internal sealed class WireClient : IAsyncDisposable
         return new WireClient(socket, new NetworkStream(socket, ownsSocket: true));
     }
 
-    public static async Task<WireClient> DialSecureAsync(int port, X509Certificate2? certificate) =>
-        await DialSecureAsync(port, certificate, (_, shown, _, _) => shown?.Subject == "CN=localhost");
+    public static async Task<WireClient> DialSecureAsync(int port, X509Certificate2? certificate, int receiveBufferSize = 0) =>
+        await DialSecureAsync(port, certificate, (_, shown, _, _) => shown?.Subject == "CN=localhost", receiveBufferSize: receiveBufferSize);
 
     /// <param name="port">The server's port.</param>
     /// <param name="certificate">The client's certificate.</param>
     /// <param name="judge">Validates the server's certificate.</param>
     /// <param name="between">Intermediate authorities to send with the client's certificate.</param>
-    public static async Task<WireClient> DialSecureAsync(int port, X509Certificate2? certificate, RemoteCertificateValidationCallback judge, X509Certificate2Collection? between = null)
+    /// <param name="receiveBufferSize">The size of the socket's buffer; 0 for the default.</param>
+    public static async Task<WireClient> DialSecureAsync(int port, X509Certificate2? certificate, RemoteCertificateValidationCallback judge, X509Certificate2Collection? between = null, int receiveBufferSize = 0)
     {
-        var plain = await DialAsync(port);
+        var plain = await DialAsync(port, receiveBufferSize);
         var stream = new SslStream(plain._stream, leaveInnerStreamOpen: false, judge);
         using var limit = new CancellationTokenSource(ResponseTimeout);
         await stream.AuthenticateAsClientAsync(
