@@ -5,14 +5,16 @@ namespace GrainKeeper.Cluster.Tests;
 
 /// <summary>For tests of hello connections without a silo.</summary>
 /// <param name="failingReads">The number of reads of the membership table that fail before the first success.</param>
-internal sealed class NullPeerRegistry(int failingReads = 0) : IPeerRegistry
+internal sealed class NullPeerRegistry(int failingReads = 0, bool hangs = false) : IPeerRegistry
 {
     public void SetActive(ServerId server, SiloAddress silo)
     {
     }
 
     public Task WaitUntilRoutedAsync(ServerId server, SiloAddress silo, CancellationToken cancellationToken) =>
-        Interlocked.Decrement(ref failingReads) >= 0 ? Task.FromException(new IOException("the membership store is unreachable")) : Task.CompletedTask;
+        Interlocked.Decrement(ref failingReads) < 0 ? Task.CompletedTask
+        : hangs ? Task.Delay(Timeout.Infinite, cancellationToken)
+        : Task.FromException(new IOException("the membership store is unreachable"));
 
     public void CloseConnections(SiloAddress silo)
     {

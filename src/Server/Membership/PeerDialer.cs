@@ -1,3 +1,4 @@
+using System.Net;
 using System.Net.Sockets;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Contracts.Network;
@@ -59,29 +60,52 @@ internal sealed partial class PeerDialer(
         return builder.Build();
     }
 
+    /// <summary>Tries the addresses of a host in turn. Each has its own timeout, and its own socket, because a socket with raw options can connect only once.</summary>
+    internal static async Task<Socket> ConnectToAnyAsync(IPAddress[] addresses, int port, CancellationToken cancellationToken)
+    {
+        for (var i = 0; ; i++)
+        {
+            var socket = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
+            try
+            {
+                await ConnectAsync(socket, addresses[i], port, cancellationToken);
+                return socket;
+            }
+            catch (Exception e)
+            {
+                socket.Dispose();
+                if (e is not (SocketException or TimeoutException) || i == addresses.Length - 1)
+                {
+                    throw;
+                }
+            }
+        }
+    }
+
+    private static async Task ConnectAsync(Socket socket, IPAddress address, int port, CancellationToken cancellationToken)
+    {
+        TcpMssClamp.BeforeConnecting(socket);
+        using var timeout = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        timeout.CancelAfter(HelloProtocol.ConnectTimeout);
+
+        // Connects synchronously, on a separate thread. The framework's asynchronous connect would register the socket with its own
+        // poller, which would then wake up for all data that arrives on it.
+        using var giveUp = timeout.Token.Register(socket.Dispose);
+        try
+        {
+            await Task.Factory.StartNew(() => socket.Connect(address, port), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+        }
+        catch (Exception e) when (timeout.IsCancellationRequested && e is SocketException or ObjectDisposedException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            throw new TimeoutException($"no response within {HelloProtocol.ConnectTimeout.TotalMilliseconds} ms");
+        }
+    }
+
     private static async Task ConnectAsync(ServerEntry peer, HostLookup host, DialAttempt attempt, ConnectionDelegate dial, CancellationToken cancellationToken)
     {
         var addresses = await host.FindAsync(HelloProtocol.LookupTimeout, cancellationToken);
-        using var socket = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-        TcpMssClamp.BeforeConnecting(socket);
-        using (var timeout = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken))
-        {
-            timeout.CancelAfter(HelloProtocol.ConnectTimeout);
-
-            // Connects synchronously, on a separate thread. The framework's asynchronous connect would register the socket with its own
-            // poller, which would then wake up for all data that arrives on it.
-            using var giveUp = timeout.Token.Register(socket.Dispose);
-            try
-            {
-                await Task.Factory.StartNew(() => socket.Connect(addresses, peer.SiloPort), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
-            }
-            catch (Exception e) when (timeout.IsCancellationRequested && e is SocketException or ObjectDisposedException)
-            {
-                cancellationToken.ThrowIfCancellationRequested();
-                throw new TimeoutException($"no response within {HelloProtocol.ConnectTimeout.TotalMilliseconds} ms");
-            }
-        }
-
+        using var socket = await ConnectToAnyAsync(addresses, peer.SiloPort, cancellationToken);
         if (SocketPoller.IsSupported)
         {
             DirectListenerFactory.LimitUnsentBytes(socket);

@@ -20,6 +20,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
     /// <summary>Milliseconds until the membership table is read again after a failure.</summary>
     private const int RoutingRetryDelay = 2_000;
+    private const int RoutingTimeout = 2_000;
     private readonly Lock _lock = new();
     private readonly ServerId _self;
     private readonly SortedDictionary<ServerId, Peer> _peers = [];
@@ -334,9 +335,12 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
     private async Task AnnounceUpAsync(Peer peer, Period period, string reason)
     {
+        // Orleans never routes to a silo that the store lists as dead, although that silo may still run and connect.
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(period.Down);
+        limit.CancelAfter(RoutingTimeout);
         try
         {
-            await _table.WaitUntilRoutedAsync(peer.Id, period.Silo, period.Down);
+            await _table.WaitUntilRoutedAsync(peer.Id, period.Silo, limit.Token);
         }
         catch (OperationCanceledException) when (period.Down.IsCancellationRequested)
         {
@@ -345,7 +349,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         catch (Exception e) when (e is not OutOfMemoryException)
         {
             // The retry is queued later, so that the events of other peers do not wait for the membership store.
-            LogNotRouted(peer.Id, e.Message);
+            LogNotRouted(peer.Id, limit.IsCancellationRequested ? $"no answer that lists its silo as active within {RoutingTimeout} ms" : e.Message);
             _ = Task.Delay(RoutingRetryDelay, period.Down).ContinueWith(
                 _ => Enqueue(() => AnnounceUpAsync(peer, period, reason)), CancellationToken.None, TaskContinuationOptions.OnlyOnRanToCompletion, TaskScheduler.Default);
             return;

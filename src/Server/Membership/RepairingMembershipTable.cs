@@ -34,7 +34,7 @@ internal sealed class RepairingMembershipTable(IMembershipTable store, string na
     {
         // Everything that was seen before this read must be in the result.
         var knownTable = Volatile.Read(ref _knownTable);
-        var table = await store.ReadAllAsync(CancellationToken.None);
+        var table = await ReadStoreAsync();
         if (knownTable.HasLostWrites(table))
         {
             table = await RepairAsync(knownTable, table);
@@ -82,6 +82,20 @@ internal sealed class RepairingMembershipTable(IMembershipTable store, string na
         }
 
         _stop.Dispose();
+    }
+
+    private async Task<MembershipTableData> ReadStoreAsync()
+    {
+        try
+        {
+            return await store.ReadAllAsync(CancellationToken.None);
+        }
+        catch (ArgumentOutOfRangeException)
+        {
+            // Orleans' provider for PostgreSQL fails in this way if the row with the version is missing.
+            await store.InitializeMembershipTableAsync(true, CancellationToken.None);
+            return await store.ReadAllAsync(CancellationToken.None);
+        }
     }
 
     private async Task WatchAsync()

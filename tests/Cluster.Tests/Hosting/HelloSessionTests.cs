@@ -95,10 +95,12 @@ public sealed class HelloSessionTests
         Assert.False(peers.IsUp(new ServerId(2)));
     }
 
-    [Fact]
-    public async Task Peer_is_reported_up_after_a_failed_read_of_the_membership_table()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Peer_is_reported_up_after_a_failed_or_endless_read_of_the_membership_table(bool hangs)
     {
-        await using var peers = Peers(failingReads: 1);
+        await using var peers = Peers(failingReads: 1, hangs: hangs);
         var (up, _) = Observe(peers);
         peers.SetSelfActive();
         var (session, peer, sent) = StartSession(peers);
@@ -135,8 +137,8 @@ public sealed class HelloSessionTests
         return (up, down);
     }
 
-    private static PeerTracker Peers(MemberRole third = MemberRole.Observer, int failingReads = 0) => new(
-        new ServerId(1), Ensemble(third), new NullPeerRegistry(failingReads), new PeerTransport(new ServerId(1), new PeerLinkOptions(), NullLogger<PeerTransport>.Instance), NullLogger<PeerTracker>.Instance);
+    private static PeerTracker Peers(MemberRole third = MemberRole.Observer, int failingReads = 0, bool hangs = false) => new(
+        new ServerId(1), Ensemble(third), new NullPeerRegistry(failingReads, hangs), new PeerTransport(new ServerId(1), new PeerLinkOptions(), NullLogger<PeerTransport>.Instance), NullLogger<PeerTracker>.Instance);
 
     private static HelloIdentity Identity() =>
         new("members", new ServerId(2), new ServerId(1), SiloAddress.New(new IPEndPoint(IPAddress.Loopback, 11_111), 7), ListDigest: 0, new byte[HelloProtocol.NonceBytes]);

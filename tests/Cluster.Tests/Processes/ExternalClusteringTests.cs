@@ -1,4 +1,6 @@
 using System.Text;
+using GrainKeeper.Cluster.Tests.Ensembles;
+using Npgsql;
 
 namespace GrainKeeper.Cluster.Tests.Processes;
 
@@ -13,6 +15,13 @@ public sealed class ExternalClusteringTests
         using var standby = await ExternalStoreProcess.StartStandbyAsync(primary.Port);
         await using var servers = new ServerProcesses($"clustering=postgres\nclustering.connectionString=Host=127.0.0.1:{standby.Port},127.0.0.1:{primary.Port};Username=gk;Database=postgres");
         await ServeAsync(servers);
+
+        // The running servers restore tables that have lost all rows.
+        await using var database = NpgsqlDataSource.Create($"Host=127.0.0.1:{primary.Port};Username=gk;Database=postgres");
+        await using var clear = database.CreateCommand("TRUNCATE OrleansMembershipTable, OrleansMembershipVersionTable");
+        await using var count = database.CreateCommand("SELECT count(*) FROM OrleansMembershipTable WHERE Status = 3");
+        await clear.ExecuteNonQueryAsync();
+        await Eventually.Is(async () => await count.ExecuteScalarAsync() is 3L, servers.Describe, Ensemble.TimeoutMilliseconds);
     }
 
     [Fact]
