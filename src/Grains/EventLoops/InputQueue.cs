@@ -121,7 +121,7 @@ internal sealed class InputQueue<T>(AsyncSignal signal)
 }
 
 /// <summary>Limits how much input of one kind may be queued for an event loop. Thread-safe.</summary>
-/// <param name="limit">The limit, in a unit that the users choose. A single input is admitted even if it exceeds the limit by itself.</param>
+/// <param name="limit">The limit, in a unit that the users choose. Until half is in use, an input of any size is admitted, because senders pause only then.</param>
 internal sealed class InputBudget(long limit)
 {
     private long _used;
@@ -138,7 +138,7 @@ internal sealed class InputBudget(long limit)
     /// <summary>Reserves a part of the budget.</summary>
     public bool TryTake(long cost)
     {
-        if (Interlocked.Add(ref _used, cost) - cost is var before && before > 0 && before + cost > limit)
+        if (Interlocked.Add(ref _used, cost) - cost is var before && before > limit / 2 && before + cost > limit)
         {
             Interlocked.Add(ref _used, -cost);
             return false;
