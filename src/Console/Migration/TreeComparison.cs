@@ -110,6 +110,9 @@ internal sealed class TreeComparison(ZooKeeperConnection source, ZooKeeperConnec
             {
                 throw new IOException($"{original.Path} differs on a server that is more than {MaxLag.TotalSeconds:0} s behind ZooKeeper: compare again when 'gk migrate status' shows that it has caught up");
             }
+
+            // Keeps the session at ZooKeeper alive.
+            await _source.ReadAsync([original.Path], token);
         }
     }
 
