@@ -1,5 +1,6 @@
 using System.Text.Json.Nodes;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Core.Jute;
 
@@ -67,6 +68,32 @@ public sealed class StandbyTests
         await client.SetDataAsync("/data", "5"u8.ToArray(), version: 3);
         Assert.NotNull(await client.ExistsAsync("/lock"));
         Assert.Contains("no pair", await SucceedAsync(second, "status"), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("root")]
+    [InlineData("kept")]
+    public async Task Standby_continues_after_a_transaction_with_a_tree_that_was_deleted_before_it_was_copied(string home)
+    {
+        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        await using var first = await starting[0];
+        await using var second = await starting[1];
+        await using var client = await GrainKeeperClient.ConnectAsync(first.ClientOptions);
+        await client.AddAuthAsync("digest", "super:password"u8.ToArray());
+        var trees = new TreeDirectory(client);
+        await trees.CreateAsync("kept");
+        await trees.CreateAsync("gone");
+        await SucceedAsync(second, "follow", $"localhost:{first.GatewayPort}");
+        await second.StopAsync();
+
+        var transaction = await client.Transactions.BeginAsync(new TransactionSettings { Home = home });
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.Tree(home, new TreeOperation.Create("/a", default)).Tree("gone", new TreeOperation.Create("/a", default)).CommitAsync());
+        await Eventually.Is(async () => (await client.Transactions.ListAsync()).Transactions.All(t => t.IsFinished), "the transaction to finish");
+        await trees.DeleteAsync("gone");
+        await second.StartAsync();
+
+        await using var reader = await GrainKeeperClient.ConnectAsync(second.ClientOptions with { Tree = home, ReadConsistency = ReadConsistency.Eventual });
+        await Eventually.Is(async () => await reader.ExistsAsync("/a") is not null, "the copy of the transaction");
     }
 
     [Theory]

@@ -32,4 +32,6 @@ public readonly record struct Epoch(int Value) : IComparable<Epoch>
 
     /// <inheritdoc/>
     public override string ToString() => Value.ToString(System.Globalization.CultureInfo.InvariantCulture);
+
+    internal static Epoch Max(Epoch a, Epoch b) => a > b ? a : b;
 }

@@ -18,6 +18,9 @@ internal sealed class RootStandby
     /// <summary>Milliseconds between checks whether another tree has an awaited record.</summary>
     private const int PollInterval = 5;
 
+    /// <summary>Milliseconds between checks whether a wait can still end.</summary>
+    private const int CheckInterval = 1_000;
+
     private volatile RootStandbyState _state = new(null, 0, long.MaxValue);
     private volatile IReadOnlyList<ListedTree> _listedTrees = [];
 
@@ -63,7 +66,8 @@ internal sealed class RootStandby
         foreach (var dependency in awaited.Dependencies)
         {
             var wait = new DependencyWait(MaxStandstill, awaited.ReceivedAt);
-            while (true)
+            var (isPointless, nextCheck) = (false, MonotonicClock.Milliseconds + CheckInterval);
+            while (!isPointless)
             {
                 var seen = Find(dependency.Tree) is { } replica ? await replica.InspectAsync(core => new OtherTree(core.Has(dependency), core.Status.LastApplied, core.Status.Standby)) : null;
                 if (wait.IsOver(seen?.HasRecord == true, DependencyWait.AreConsistent(Statuses()), seen?.Status, seen?.LastApplied ?? default, MonotonicClock.Milliseconds))
@@ -71,11 +75,18 @@ internal sealed class RootStandby
                     break;
                 }
 
+                if (MonotonicClock.Milliseconds >= nextCheck)
+                {
+                    isPointless = !await IsCopyingAsync(tree) || await new DeletedTreeCheck(this).IsDeletedAsync(dependency.Tree, tree, awaited.ReceivedAt);
+                    nextCheck = MonotonicClock.Milliseconds + CheckInterval;
+                }
+
                 await Task.Delay(PollInterval);
             }
 
-            result = wait.Result > result ? wait.Result : result;
-            if (wait.Result == DependencyResult.Abandoned)
+            var own = isPointless ? DependencyResult.Passed : wait.Result;
+            result = own > result ? own : result;
+            if (own == DependencyResult.Abandoned)
             {
                 logger.LogWarning("Tree {Tree}: {Transaction} is copied, although tree {Other} does not have its part yet: both trees waited for each other", tree, dependency.Role.Id, dependency.Tree);
             }
@@ -108,6 +119,9 @@ internal sealed class RootStandby
 
         answered(new ReplicaInput.RemoteAnswered(question.Ticket, answer));
     }
+
+    private async Task<bool> IsCopyingAsync(string tree) =>
+        Find(tree) is { } replica && await replica.InspectAsync(static core => core.Status) is { Role: ReplicaRole.Leading, Standby.Mode: StandbyMode.Following };
 
     private sealed record OtherTree(bool HasRecord, Zxid LastApplied, StandbyStatus? Status);
 }

@@ -82,7 +82,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         var replica = host?.Replica ?? throw new InvalidOperationException($"tree '{tree}' does not run here");
         if (_trees.Standby.State.Record is not { } record || StandbyEnvelope.Open(record.Key.Span, host.Context.PairIdentity, signed) is not { } question)
         {
-            throw new InvalidOperationException("this ensemble does not belong to the pair, or has another tree of this name");
+            return (_trees.Standby.State.Record is { } paired ? await new DeletedTreeCheck(_trees.Standby).TryAnswerAsync(paired, signed) : null)
+                ?? throw new InvalidOperationException("this ensemble does not belong to the pair, or has another tree of this name");
         }
 
         var answer = await replica.Standby.AskAsync(question);

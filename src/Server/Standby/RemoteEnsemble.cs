@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Collections.Concurrent;
+using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
@@ -37,7 +38,7 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
         {
             return await connection.AskAsync(server.Id.Value, tree, question);
         }
-        catch (Exception e) when (e is IOException or SocketException or TimeoutException or OperationCanceledException or AuthenticationException or CryptographicException or FormatException)
+        catch (Exception e) when (e is (IOException and not RemoteRefusalException) or SocketException or TimeoutException or OperationCanceledException or AuthenticationException or CryptographicException or FormatException)
         {
             // The next question opens another connection.
             _connections.TryRemove(new KeyValuePair<(string, int), RemoteConnection>(key, connection));
@@ -122,7 +123,7 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         var reader = new JuteReader(frame);
         var error = ReplyHeader.Read(ref reader).Error;
         var answer = new CallReader(frame.AsSpan(ReplyHeader.Size));
-        return error == Core.Jute.ErrorCode.Ok ? answer.Bytes() : throw new IOException(answer.Text());
+        return error == Core.Jute.ErrorCode.Ok ? answer.Bytes() : throw new RemoteRefusalException(answer.Text());
     }
 
     private static async Task<byte[]> ReadFrameAsync(Stream stream, CancellationToken cancellationToken)
@@ -140,18 +141,42 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         return frame;
     }
 
+    /// <summary>Tries the addresses of a host in turn, each with its own socket, because a socket with raw options can connect only once.</summary>
+    private static async Task<Socket> ConnectAsync(string host, int port, CancellationToken cancellationToken)
+    {
+        var addresses = await Dns.GetHostAddressesAsync(host, cancellationToken);
+        for (var i = 0; i < addresses.Length; i++)
+        {
+            var socket = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
+            TcpMssClamp.BeforeConnecting(socket);
+            try
+            {
+                await socket.ConnectAsync(addresses[i], port, cancellationToken);
+                return socket;
+            }
+            catch (Exception e)
+            {
+                socket.Dispose();
+                if (e is not SocketException || i == addresses.Length - 1)
+                {
+                    throw;
+                }
+            }
+        }
+
+        throw new IOException($"{host} has no address");
+    }
+
     private async Task<Stream> OpenAsync()
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(_ending.Token);
         limit.CancelAfter(ConnectTimeout);
         var colon = address.LastIndexOf(':');
         var host = address[..colon].Trim('[', ']');
-        var socket = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-        TcpMssClamp.BeforeConnecting(socket);
+        var socket = await ConnectAsync(host, int.Parse(address.AsSpan(colon + 1), System.Globalization.CultureInfo.InvariantCulture), limit.Token);
         Stream? stream = null;
         try
         {
-            await socket.ConnectAsync(host, int.Parse(address.AsSpan(colon + 1), System.Globalization.CultureInfo.InvariantCulture), limit.Token);
             stream = new NetworkStream(socket, ownsSocket: true);
             stream = ensemble.UsesTls ? await SecureAsync(stream, host, limit.Token) : stream;
             var body = new ArrayBufferWriter<byte>(128);
@@ -239,3 +264,6 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         }
     }
 }
+
+/// <summary>A server of the other ensemble has answered one request with an error. The connection, which all trees share, still works.</summary>
+internal sealed class RemoteRefusalException(string message) : IOException(message);

@@ -63,6 +63,37 @@ public class StandbyEnsembleTests
         static bool IsQuestionForCopy(ReplicaEffect effect) => effect is ReplicaEffect.AskRemote asked && StandbyQuestion.Decode(asked.Question.Span) is StandbyQuestion.Copy;
     }
 
+    [Fact]
+    public void Late_slice_of_an_abandoned_copy_is_not_part_of_the_next_copy()
+    {
+        var ensemble = new TestEnsemble(1);
+        var standby = Follow(ensemble, needsCopy: true);
+        var zxid = new Zxid(standby.Peer.LastLogged.Value + 10);
+        var first = new ArrayBufferWriter<byte>();
+        new TestEnsemble(1).Leader.Core.OpenState().ReadNext(first, 1);
+        Respond(Asked(0), new StandbyAnswer.Slice(1, 0, zxid, false, first.WrittenMemory));
+        var late = Asked(1);
+        Respond(Asked(2), new StandbyAnswer.Refused(0, null, "this server does not lead"));
+        ensemble.Advance(1_000);
+
+        // The next leader also numbers its first copy 1.
+        Respond(Asked(0), new StandbyAnswer.Slice(1, 0, zxid.Next(), false, first.WrittenMemory));
+        standby.StandbyEffects.Clear();
+        Respond(late, new StandbyAnswer.Slice(1, 1, zxid, false, default));
+        ensemble.Advance(1_000);
+
+        // The copier still waits for the slices of its second attempt.
+        Assert.DoesNotContain(standby.StandbyEffects.OfType<ReplicaEffect.AskRemote>(), a => StandbyQuestion.Decode(a.Question.Span) is StandbyQuestion.Copy);
+
+        long Asked(int index) => standby.StandbyEffects.OfType<ReplicaEffect.AskRemote>().Last(a => StandbyQuestion.Decode(a.Question.Span) is StandbyQuestion.Copy copy && copy.Index == index).Ticket;
+
+        void Respond(long ticket, StandbyAnswer answer)
+        {
+            standby.Step(new ReplicaInput.RemoteAnswered(ticket, answer.Encode()));
+            ensemble.Run();
+        }
+    }
+
     /// <summary>Answers the question for the transactions after one. The other ensemble has committed two after the standby's last one.</summary>
     private static void Answer(TestServer standby, Zxid after, Txn txn)
     {

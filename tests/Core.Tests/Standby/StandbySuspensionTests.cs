@@ -58,6 +58,22 @@ public class StandbySuspensionTests
         Assert.Equal((1, StandbyMode.Active, false), Describe(follower));
     }
 
+    [Fact]
+    public void End_of_the_pair_releases_the_log_that_was_kept_for_a_copy()
+    {
+        var leader = new TestEnsemble(1).Leader;
+        Pair(leader, isSecond: false);
+        leader.Step(new ReplicaInput.RemoteAsked(1, new StandbyQuestion.Copy(7, 1, 0, 0, default).Encode()));
+        leader.Ensemble.Run();
+        Assert.NotNull(Assert.Single(leader.StandbyEffects.OfType<ReplicaEffect.KeepLog>()).After);
+        leader.StandbyEffects.Clear();
+
+        leader.Step(new ReplicaInput.StandbyCommanded(2, new StandbyCommand.SetRecord(null)));
+        leader.Ensemble.Run();
+
+        Assert.Null(Assert.Single(leader.StandbyEffects.OfType<ReplicaEffect.KeepLog>()).After);
+    }
+
     private static (int Generation, StandbyMode Mode, bool IsPermitted) Describe(TestServer server) =>
         (server.Core.Status.Standby!.Record.Generation, server.Core.Status.Standby.Mode, server.Core.Status.Standby.IsPermitted);
 

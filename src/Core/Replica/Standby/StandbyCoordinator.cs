@@ -411,7 +411,7 @@ internal sealed class StandbyCoordinator
     public void OnRootChanged(RootStandbyState state)
     {
         var before = _root;
-        _root = state;
+        (_root, _higherGeneration) = (state, state.Record?.Pair == before.Record?.Pair ? _higherGeneration : 0);
         _certainAt = before.Record is not null ? _now.Monotonic : _certainAt;
         if (state.Record?.Pair != before.Record?.Pair || state.Record?.Generation != before.Record?.Generation || state.Generation > before.Generation)
         {
@@ -463,10 +463,10 @@ internal sealed class StandbyCoordinator
 
         if (CurrentPromotion is { } generation)
         {
-            return Max(next, record.PromotionEpoch(generation));
+            return Epoch.Max(next, record.PromotionEpoch(generation));
         }
 
-        next = Max(next, Mode == StandbyMode.Following ? record.FollowingEpoch(Generation) : record.ActiveEpoch(record.Generation));
+        next = Epoch.Max(next, Mode == StandbyMode.Following ? record.FollowingEpoch(Generation) : record.ActiveEpoch(record.Generation));
         next = _remoteEpoch >= next ? _remoteEpoch.Next() : next;
 
         // A promotion that has failed may have used epochs that are reserved for it.
@@ -526,8 +526,6 @@ internal sealed class StandbyCoordinator
 
     private int? CurrentPromotion => _ticket.GetPromotion(_now.Monotonic);
 
-    private static Epoch Max(Epoch a, Epoch b) => a > b ? a : b;
-
     private void ContinueLeading(bool isServing)
     {
         _commands.OnApplied(_state.LastApplied);
@@ -539,6 +537,8 @@ internal sealed class StandbyCoordinator
 
         if (Record is not { } record)
         {
+            _source?.End(_effects);
+            _source = null;
             if (!_isRoot && _state.Standby is not null && isServing && !_commands.HasProposals && CanPropose)
             {
                 // The pair has ended.
@@ -609,7 +609,7 @@ internal sealed class StandbyCoordinator
         _copier.Continue(record, Generation, _treesCopied && _copier.IsCaughtUp, _now, _effects);
         _ages.Update(_copier);
         _higherGeneration = Math.Max(_higherGeneration, _copier.HigherGeneration);
-        _remoteEpoch = Max(_remoteEpoch, _copier.RemoteEpoch);
+        _remoteEpoch = Epoch.Max(_remoteEpoch, _copier.RemoteEpoch);
         _stepDownReason ??= _copier.MustStepDown;
     }
 

@@ -30,7 +30,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     /// <summary>The maximum number of tracked positions that the standby has not reached yet. Beyond that, the standby is so far behind that newer positions add no information.</summary>
     private const int MaxPositions = 1_000;
 
-    /// <summary>The number of lost responses after which a copy of the state is abandoned.</summary>
+    /// <summary>The number of lost responses without progress after which a copy of the state is abandoned.</summary>
     private const int MaxLostSlices = 100;
 
     /// <summary>The maximum number of state slices in flight, 4 MiB in total.</summary>
@@ -56,6 +56,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     private long _aloneTicket;
     private Zxid _saved;
     private int _lostSlices;
+    private int _copyAttempts;
     private bool _isConnected;
 
     /// <summary>The latest time, in monotonic ms, such that the standby has all writes that the active ensemble acknowledged before it; null if unknown.</summary>
@@ -385,17 +386,22 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     {
         DiscardReceived();
         _copy = (0, 1, 0);
+        _copyAttempts++;
         _lostSlices = 0;
         _early.Clear();
         AskForSlice(0);
     }
 
-    private void AskForSlice(int index) => calls.Ask(
-        _server, new StandbyQuestion.Copy(_record!.Pair, _generation, _copy!.Value.Id, index, peer.LastLogged), _now.Monotonic, answer => OnSlice(answer, index));
-
-    private void OnSlice(StandbyAnswer? answer, int index)
+    private void AskForSlice(int index)
     {
-        if (_copy is not { } copy)
+        var attempt = _copyAttempts;
+        calls.Ask(_server, new StandbyQuestion.Copy(_record!.Pair, _generation, _copy!.Value.Id, index, peer.LastLogged), _now.Monotonic, answer => OnSlice(answer, attempt, index));
+    }
+
+    private void OnSlice(StandbyAnswer? answer, int attempt, int index)
+    {
+        // The id does not identify a late slice of an earlier attempt, because each leader numbers its copies from 1.
+        if (_copy is not { } copy || attempt != _copyAttempts)
         {
             return;
         }
@@ -449,6 +455,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
             while (_early.Remove(copy.Taken, out var next))
             {
                 copy.Taken++;
+                _lostSlices = 0;
                 if (StandbyTranslation.Of(next.Data) is { } data)
                 {
                     peer.AddCopiedState(data, _effects);

@@ -7,8 +7,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <param name="calls">Sends requests to the standby's servers.</param>
 internal sealed class StandbyLease(RemoteCalls calls)
 {
-    private int _grants;
-    private long _round;
+    private long _grantedFrom = long.MinValue;
 
     /// <summary>Monotonic ms at which the lease ends.</summary>
     public long End { get; private set; }
@@ -23,17 +22,17 @@ internal sealed class StandbyLease(RemoteCalls calls)
     /// <param name="answered">Receives each response.</param>
     public void Renew(StandbyRecord record, long now, Func<int, bool> isCurrent, Action<StandbyAnswer?> answered)
     {
-        var round = ++_round;
         NextRenewal = now + Math.Max(1, record.Lease / 4);
-        _grants = 0;
+        var grants = 0;
         for (var i = 0; i < record.Remote.Servers.Count; i++)
         {
             // Only the initial permission depends on this server's history, so a renewal sends the maximum zxid.
             calls.Ask(i, new StandbyQuestion.Permission(record.Pair, record.Generation, new Zxid(long.MaxValue), record.LastPromotion), now, answer =>
             {
-                if (answer is StandbyAnswer.Permitted && round == _round && isCurrent(record.Generation) && ++_grants > record.Remote.Servers.Count / 2)
+                // A response may take longer than the interval of renewals. It counts unless a later renewal was granted.
+                if (answer is StandbyAnswer.Permitted && now >= _grantedFrom && isCurrent(record.Generation) && ++grants > record.Remote.Servers.Count / 2)
                 {
-                    End = now + record.Lease;
+                    (End, _grantedFrom) = (now + record.Lease, now);
                 }
 
                 answered(answer);

@@ -177,7 +177,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         _effects.Clear();
     }
 
-    /// <summary>Stops retaining the log for the standby, because this leadership ends.</summary>
+    /// <summary>Stops retaining the log for the standby, because this leadership or the pair ends.</summary>
     public void End(List<Effect> effects)
     {
         if (_kept is not null)
