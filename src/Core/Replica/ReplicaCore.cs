@@ -23,7 +23,7 @@ namespace GrainKeeper.Core.Replica;
 /// <para>Its host calls <see cref="Step"/> with one input after another and carries out the effects in their order. It is not thread-safe. A step has these phases:</para>
 /// <list type="number">
 /// <item>The input goes to the part that it concerns: client frames to <see cref="ClientRequestProcessor"/>, messages of other replicas and confirmations of the disk to <see cref="ZabPeer"/>.</item>
-/// <item>ZAB delivers the transactions that the input commits. Each is applied to <see cref="ReplicaState"/>, sends its watch events, and then answers the client that asked for it.</item>
+/// <item>ZAB delivers the transactions that the input commits. The replica applies each one to <see cref="ReplicaState"/>, sends the watch events, and then answers the client that requested it.</item>
 /// <item>On the leader, <see cref="LeaderRequestProcessor"/> prepares the requests that have arrived, and reports their outcomes to the learners. Then ZAB proposes the transactions.
 /// On a learner, <see cref="LeaderLink"/> sends the clients' requests to the leader.</item>
 /// <item>All frames for one client become one effect.</item>
@@ -176,7 +176,10 @@ public sealed class ReplicaCore : IZabApplication
     /// <summary>The atomic commit records in the applied state. Between steps only.</summary>
     public IReadOnlyList<TransactionRecordSet> StoredTransactionRecords => _state.TransactionRecordTable.ToArray();
 
-    /// <summary>The number of unfinished atomic commit roles in the applied state: those that may have voted Yes and know no decision, and those that must still send their decision to other roles. Between steps only.</summary>
+    /// <summary>
+    /// The number of coordinators and participants of atomic commit that are unfinished in the applied state. One is unfinished if it may have voted Yes and does not know the decision, or if it must still send its
+    /// decision to others. Between steps only.
+    /// </summary>
     public int UnfinishedTransactionCount => _state.TransactionRecordTable.UnfinishedCount;
 
     /// <summary>How much more data is accepted while this server leads: see <see cref="ReplicaInput.DataCapacityChanged"/>.</summary>
@@ -234,7 +237,7 @@ public sealed class ReplicaCore : IZabApplication
     /// <param name="effects">Receives the effects.</param>
     /// <param name="moreFollows">
     /// Whether the host already has further inputs. A leader then waits for them, and proposes the requests of all inputs together. The host must call <see cref="Step"/> with the next input before it does anything else,
-    /// and with false for the last one. While proposals wait for that, <see cref="NextDeadline"/> is already due.
+    /// and with false for the last one. While proposals wait for that last call, <see cref="NextDeadline"/> is already due.
     /// </param>
     /// <exception cref="InvariantViolationException">This server's state can no longer be trusted: the host must end the process.</exception>
     public void Step(ReplicaInput input, Now now, List<Effect> effects, bool moreFollows = false)
@@ -249,7 +252,7 @@ public sealed class ReplicaCore : IZabApplication
         Begin(now, moreFollows, effects);
         if (_standby.IsPaired)
         {
-            // This ensemble's lease from the other ensemble of a pair may have expired. If so, stop serving before this input is handled.
+            // The lease that a standby ensemble has granted to this one may have expired. If so, stop serving before this input is handled.
             UpdateService(effects);
         }
 
@@ -354,7 +357,7 @@ public sealed class ReplicaCore : IZabApplication
         }
         else if (_standby.TryReceive(payload))
         {
-            // The message was for the pair of ensembles. If it permits this server to serve clients, UpdateService starts the service after this input.
+            // StandbyCoordinator has handled the message. If the message permits this server to serve clients, UpdateService starts the service after this input.
         }
         else if (_peer.Role == ReplicaRole.Leading)
         {
@@ -557,7 +560,7 @@ public sealed class ReplicaCore : IZabApplication
         }
     }
 
-    /// <summary>Starts or stops serving clients when the state of the pair of ensembles has changed.</summary>
+    /// <summary>Starts or stops serving clients when this ensemble's role as active or standby ensemble has changed.</summary>
     private void UpdateService(List<Effect> effects)
     {
         if (_peer.Phase == ZabPhase.Broadcast && _standby.MayServe(_isServing) != _isServing)
@@ -570,7 +573,7 @@ public sealed class ReplicaCore : IZabApplication
             }
             else if (_standby.HasMissedRequests)
             {
-                _standby.Leave("it has ignored requests before it could serve");
+                _standby.Leave("this leader ignored forwarded requests before it could serve clients, and the learners expect an outcome for each");
             }
             else if (_peer.OutstandingCount == 0)
             {
@@ -683,7 +686,7 @@ public sealed class ReplicaCore : IZabApplication
 
         leader.ProposeWaiting();
 
-        // A learner must know which of its requests a transaction answers before it gets the transaction.
+        // Send outcomes before proposals: when a learner receives a transaction, it must already know which of its requests produced it.
         if (leader.Flush(effects))
         {
             _peer.Flush(_now, effects);

@@ -225,7 +225,7 @@ internal sealed class LeaderRole : PeerRole
                 OnAckEpoch(link, m, now, effects);
                 break;
             case ZabMessage.AckEpoch m when link.State == LearnerProgress.Stage.EpochSent && m.Promised < History.AcceptedEpoch:
-                // This late reply, like the message that opened the channel, was meant for this server's previous leadership. The learner is not at fault.
+                // The learner sent both its FOLLOWERINFO and this late ACKEPOCH to this server's previous leadership. The learner is not at fault.
                 Learners.Drop(link, $"epoch {m.Promised} is promised, but {History.AcceptedEpoch} was proposed", now, effects);
                 break;
             case ZabMessage.SnapshotChunkReceived when link.Chunks is { IsAwaited: true }:
@@ -260,7 +260,7 @@ internal sealed class LeaderRole : PeerRole
                 or ZabMessage.FollowerInfo or ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot
                 or ZabMessage.SnapshotChunk or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Proposals or ZabMessage.Commit
                 or ZabMessage.Ping or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
-                Learners.DropForFault(link, $"{message} is out of place in {link.State}, after {link.Sent} was sent", now, effects);
+                Learners.DropForFault(link, $"unexpected {message} in stage {link.State}; the last zxid sent was {link.Sent}", now, effects);
                 break;
             default:
                 throw new UnreachableException($"unknown message {message.GetType().Name}");

@@ -8,8 +8,9 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// Hosts transaction roles over one log while that log belongs to this server: the coordinators and participants of a tree that this server leads, or its acceptor and the Paxos Commit leaders beside it. The host
-/// runs in one executor, so its roles see one input after the other. When another server takes over the log, the host drops all roles without a message, and the other server's host continues from the records.
+/// Hosts the transaction roles that use one log, while this server owns that log. For a tree that this server leads, these are the tree's coordinators and participants. For the acceptor's log, they are this
+/// server's acceptor and its Paxos Commit leaders.
+/// The host runs in one executor, so its roles see one input after the other. When another server takes over the log, the host drops all roles without a message, and the other server's host continues from the records.
 /// </summary>
 /// <remarks>
 /// A state machine without records answers that it knows nothing of its transaction. That is only true if no later leader has written records. So the host reads the log before it creates a
@@ -18,7 +19,7 @@ namespace GrainKeeper.Grains.Transactions;
 /// </remarks>
 internal sealed class TransactionHost : IAsyncDisposable
 {
-    /// <summary>The rate at which restored roles are forgotten. Their retention ends at the same time, and the log would refuse so many requests.</summary>
+    /// <summary>Limits how fast restored roles are forgotten. Their retention periods all end together, so without a limit the log would refuse the burst of requests.</summary>
     private const int CleanupsPerMillisecond = 4;
 
     private readonly SerialExecutor _executor;
@@ -60,7 +61,7 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <summary>Starts an incarnation, because the log now belongs to this server. Thread-safe.</summary>
     /// <param name="log">The log.</param>
     /// <param name="incarnation">The number of the new incarnation: greater than that of every earlier one, on whichever server.</param>
-    /// <param name="stored">The records in the log. Nothing written earlier can appear later.</param>
+    /// <param name="stored">The records in the log. The list is complete: no write of an earlier incarnation can appear after this call.</param>
     /// <param name="firstId">The first sequence number of ids, see <see cref="TransactionIdSequence"/>.</param>
     /// <param name="clockBefore">The clock of the previous leader, see <see cref="Core.Replica.Transactions.TransactionLogEvent.LeadershipStarted"/>.</param>
     public void Lead(ITransactionRecordLog log, long incarnation, IReadOnlyList<StoredTransactionRole> stored, long firstId = 0, long? clockBefore = null) => _executor.Post(() =>
@@ -210,7 +211,8 @@ internal sealed class TransactionHost : IAsyncDisposable
             return;
         }
 
-        // A later incarnation has the coordinator's newest state, and a coordinator with only an allocated id has sent nothing that could be answered.
+        // A message for a coordinator is ignored in two cases. If the id is from a later incarnation, that incarnation has the newest state. If the transaction has not started, the coordinator has sent nothing,
+        // so the message cannot be a reply.
         var isCoordinator = key.Role.Kind == TransactionRoleKind.Coordinator;
         if (!Context.Owns(delivery, TransactionRoleInfo.GetDescriptor(message))
             || (isCoordinator && (id.Incarnation > incarnation.Number || incarnation.Ids?.MayStart(id) == true))
@@ -219,7 +221,7 @@ internal sealed class TransactionHost : IAsyncDisposable
             return;
         }
 
-        // New transactions may create roles up to the limit, running ones up to twice the limit. Phase1a recovers a running one.
+        // A new transaction may create a role while the host has fewer than MaxParties. For a running transaction the limit is twice as high. Phase1a gets the higher limit, because it recovers a running transaction.
         var startsRole = message is TransactionMessage.Prepare or TransactionMessage.CanCommit or TransactionMessage.Phase1A or TransactionMessage.Phase2A;
         if (incarnation.Roles.Count >= (startsRole && message is not TransactionMessage.Phase1A ? Context.Options.MaxParties : (long)Context.Options.MaxParties * 2))
         {
@@ -229,7 +231,7 @@ internal sealed class TransactionHost : IAsyncDisposable
         var role = incarnation.Add(new HostedTransactionRole(this, incarnation, key, delivery.Protocol));
         if (key.Role.Kind is TransactionRoleKind.Participant or TransactionRoleKind.Coordinator && !startsRole)
         {
-            // Without its records the role would acknowledge a commit, or answer that the transaction is aborted.
+            // Read the log first. Without its records, a participant could wrongly acknowledge a commit, and a coordinator could wrongly answer that the transaction is aborted.
             role.Read();
         }
         else
@@ -279,13 +281,13 @@ internal sealed record TransactionHostContext(
     Action<string, Exception> Fail,
     ILogger Logger)
 {
-    /// <summary>Called when an incarnation starts, before its roles continue, with its number.</summary>
+    /// <summary>Called when an incarnation starts, before its roles resume. Receives the incarnation's number.</summary>
     public Action<TransactionHost, long>? LeadershipStarted { get; init; }
 
-    /// <summary>Called when it has ended.</summary>
+    /// <summary>Called after an incarnation has ended.</summary>
     public Action<long>? LeadershipEnded { get; init; }
 
-    /// <summary>Finds out whether a participant was deleted, and returns how that is known; null when it exists, or when that is unknown at present.</summary>
+    /// <summary>Returns a description of the evidence that a participant was deleted. Returns null if the participant exists or its state is currently unknown.</summary>
     public Func<ParticipantId, Task<string?>>? FindRemovalReason { get; init; }
 
     /// <summary>Whether new transactions must use two-phase commit. A standby ensemble copies trees, not acceptors, and only two-phase commit writes the outcome to a tree before it informs the caller.</summary>
