@@ -90,7 +90,7 @@ public sealed class StandbyTests
         Assert.IsType<TransactionOutcome.Committed>(await transaction.Tree(home, new TreeOperation.Create("/a", default)).Tree("gone", new TreeOperation.Create("/a", default)).CommitAsync());
         await Eventually.Is(async () => (await client.Transactions.ListAsync()).Transactions.All(t => t.IsFinished), "the transaction to finish");
         await trees.DeleteAsync("gone");
-        await second.StartAsync();
+        await second.StartAsync(isStandby: true);
 
         await using var reader = await GrainKeeperClient.ConnectAsync(second.ClientOptions with { Tree = home, ReadConsistency = ReadConsistency.Eventual });
         await Eventually.Is(async () => await reader.ExistsAsync("/a") is not null, "the copy of the transaction");

@@ -143,20 +143,22 @@ public sealed class DashboardTests
     }
 
     [Theory]
-    [InlineData("sasl", null, 401)]
-    [InlineData("sasl", "digest joe:secret", 401)]
-    [InlineData("sasl", "Bearer a token of this test", 200)]
-    [InlineData("digest", null, 401)]
-    [InlineData("digest", "digest joe:secret", 200)]
-    public async Task Nodes_and_sessions_need_the_authentication_that_clients_need(string scheme, string? authorization, int status)
+    [InlineData("sasl", null, 401, 401)]
+    [InlineData("sasl", "digest joe:secret", 401, 401)]
+    [InlineData("sasl", "Bearer a token of this test", 200, 200)]
+    [InlineData("digest", null, 401, 401)]
+    [InlineData("digest", "digest joe:secret", 200, 403)]
+    public async Task Nodes_and_sessions_need_the_authentication_that_clients_need(string scheme, string? authorization, int status, int dataStatus)
     {
         await using var port = await AdminServerHarness.OpenAsync(AdminServerHarness.Configuration with { Replica = AdminServerHarness.Configuration.Replica with { RequiredSchemes = [scheme] } });
         port.Client.DefaultRequestHeaders.TryAddWithoutValidation("Authorization", authorization);
-        foreach (var route in new[] { "node?path=/a", "node/data?path=/a", "node/history?path=/a", "sessions" })
+        foreach (var route in new[] { "node?path=/a", "node/history?path=/a", "sessions" })
         {
             Assert.Equal((route, status), (route, (await port.GetAsync("api/" + route)).Status));
         }
 
+        // The node's ACL lets only the administrator read its data.
+        Assert.Equal(dataStatus, (await port.GetAsync("api/node/data?path=/a")).Status);
         Assert.Equal(200, (await port.GetAsync("api/ensemble")).Status);
     }
 

@@ -2,6 +2,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
@@ -84,14 +85,15 @@ public sealed class TestSilo : IAsyncDisposable
     }
 
     /// <summary>Starts the server again with its data and ports.</summary>
-    public async Task StartAsync()
+    /// <param name="isStandby">Whether it is a standby, which has a leader but serves no sessions.</param>
+    public async Task StartAsync(bool isStandby = false)
     {
         _host = ServerHost.Build(_configuration, new ServerHostOptions { LogLevel = LogLevel.Warning, ConfigureServices = _orleansClientsOnly ? CloseAllButOrleansClients : null });
         await _host.StartAsync();
 
         // An earlier client could write a message about the wait, where a test expects no output or another one.
         var replicas = _host.Services.GetRequiredService<IReplicaConnections>();
-        await Eventually.Is(async () => await replicas.InspectAsync("root", ReplicaReportParts.None, 0, CancellationToken.None) is { Status.Serving: true }, "the server to serve");
+        await Eventually.Is(async () => await replicas.InspectAsync("root", ReplicaReportParts.None, 0, CancellationToken.None) is { Status: var status } && (isStandby ? status.Phase == ZabPhase.Broadcast : status.Serving), "the server to serve");
     }
 
     private static void CloseAllButOrleansClients(IServiceCollection services)

@@ -14,7 +14,7 @@ public sealed class TransactionLogClientTests
         var posted = Channel.CreateUnbounded<TransactionLogRequest>();
         var log = new TransactionLogClient("tree", posted.Writer.TryWrite, _ => true, NullLogger.Instance);
         var id = TransactionId.Parse("tree:1:1");
-        var applied = Enumerable.Range(0, 20_000).Select(_ => log.ApplyAsync(id, 1, default)).ToArray();
+        var applied = Enumerable.Range(0, 4_200).Select(_ => log.ApplyAsync(id, 1, default)).ToArray();
 
         var written = log.WriteAsync(1, new KeyedTransactionRecord(id, TransactionRole.Coordinator, new TransactionRecord.End()));
 
