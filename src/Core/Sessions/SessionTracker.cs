@@ -24,6 +24,9 @@ public sealed class SessionTracker(int tick)
     /// <summary>The monotonic time in ms at which <see cref="CollectExpired"/> is due, or null.</summary>
     public long? NextDeadline => _dueBuckets.TryPeek(out _, out var due) ? due : null;
 
+    /// <summary>Returns the monotonic ms before which a session must not expire, or null. The arguments are its owner, its timeout and the time.</summary>
+    internal Func<ServerId, int, long, long?>? FindEarliestExpiry { get; init; }
+
     /// <summary>Whether a server owns sessions.</summary>
     public bool IsAnyAt(ServerId server) => _owned.ContainsKey(server);
 
@@ -170,6 +173,11 @@ public sealed class SessionTracker(int tick)
                 if (entry.Closing || entry.Bucket != due)
                 {
                     continue;
+                }
+
+                if (entry.Expires <= now && entry.Owner is { } owner && FindEarliestExpiry?.Invoke(owner, entry.Timeout, now) is { } earliest && earliest > now)
+                {
+                    entry.Expires = ExpiryOf(earliest, 0);
                 }
 
                 if (entry.Expires > now)

@@ -10,6 +10,7 @@ internal sealed class LearnerTable(ZabPeer peer)
     private readonly List<ServerId> _connected = [];
     private readonly HashSet<ServerId> _lost = [];
     private readonly Dictionary<ServerId, Zxid> _lastOfRemoved = [];
+    private readonly Dictionary<ServerId, long> _lastMessageOfLost = [];
 
     public int Count => _links.Count;
 
@@ -102,6 +103,20 @@ internal sealed class LearnerTable(ZabPeer peer)
         return max;
     }
 
+    /// <summary>
+    /// The monotonic time in ms until which a learner may still answer its clients, although it has been cut off from this leader. Null if it was not cut off.
+    /// </summary>
+    /// <param name="learner">The learner.</param>
+    /// <param name="minSilence">The silence in ms from which a connected learner counts as cut off.</param>
+    /// <param name="now">Monotonic ms.</param>
+    public long? CutOffServesUntil(ServerId learner, long minSilence, long now)
+    {
+        long? last = _links.TryGetValue(learner, out var link) && IsCutOff(link, minSilence, now) ? link.LastMessageAt
+            : _lastMessageOfLost.TryGetValue(learner, out var lost) ? lost
+            : null;
+        return last + peer.Options.SyncTimeout + peer.Options.HeartbeatInterval;
+    }
+
     public void Drop(LearnerProgress link, string reason, Now now, List<Effect> effects)
     {
         link.Channel.Send(new ZabMessage.Leaving(reason), effects);
@@ -127,6 +142,12 @@ internal sealed class LearnerTable(ZabPeer peer)
         }
 
         _lastOfRemoved[learner] = LastKnown(link);
+        if (IsCutOff(link, 0, now.Monotonic))
+        {
+            // A learner that has left or was killed is not silent before that, and its clients notice at once.
+            _lastMessageOfLost[learner] = link.LastMessageAt;
+        }
+
         if (link.State == LearnerProgress.Stage.UpToDate)
         {
             peer.Application.LearnerLost(learner, now, effects);
@@ -174,6 +195,9 @@ internal sealed class LearnerTable(ZabPeer peer)
             peer.Leave($"only servers {string.Join(", ", _connected)} are connected: no quorum");
         }
     }
+
+    private bool IsCutOff(LearnerProgress link, long minSilence, long now) =>
+        link.State == LearnerProgress.Stage.UpToDate && now - link.LastMessageAt > Math.Max(minSilence, 2L * peer.Options.HeartbeatInterval);
 
     /// <summary>The last transaction that a server is known to have. A server that has not joined in this epoch has no transaction of this epoch.</summary>
     private Zxid LastKnown(ServerId server) =>

@@ -40,6 +40,7 @@ public sealed class ZabPeer
     private Epoch _acceptedBefore;
     private Epoch _currentBefore;
     private Zxid _committedBefore;
+    private Zxid _reportedVersion;
 
     /// <summary>Creates the core of a server that has just started. The server looks for a leader; no effect reports that initial role.</summary>
     /// <param name="self">This server.</param>
@@ -132,6 +133,9 @@ public sealed class ZabPeer
 
     /// <summary>On a leader: the number of transactions that the slowest voter has not acknowledged. Voters that do not serve, or have a hanging disk, are ignored. Elsewhere 0.</summary>
     public long LargestBacklog(Now now) => _role is LeaderRole leader ? leader.Learners.LargestBacklog(now) : 0;
+
+    /// <inheritdoc cref="LearnerTable.CutOffServesUntil"/>
+    internal long? CutOffServesUntil(ServerId learner, long minSilence, long now) => (_role as LeaderRole)?.Learners.CutOffServesUntil(learner, minSilence, now);
 
     /// <summary>Whether <see cref="Propose"/> may be called: this server leads, its epoch is established, and the limits allow another proposal.</summary>
     public bool CanPropose => _leaving is null && !_restarting && _role is LeaderRole { Broadcast.HasCapacity: true };
@@ -502,6 +506,11 @@ public sealed class ZabPeer
                 Refuse(from, first, effects);
             }
         }
+        else if (_reportedVersion > Configuration.Version && _reportedVersion > LastLogged)
+        {
+            // The election uses the newer list of servers. This server would wait for a quorum of the older one.
+            Restart($"this server was elected in configuration {_reportedVersion}, which its log lacks", effects);
+        }
         else if (Configuration.CanLead(Self) && !Options.IsWitness)
         {
             Become(new LeaderRole(this, looking.Waiting), ZabPhase.Discovery, "this server was elected", now, effects);
@@ -529,6 +538,7 @@ public sealed class ZabPeer
 
     private void HandleConfigurationCommitted(Zxid version)
     {
+        _reportedVersion = version;
         if (Role == ReplicaRole.Leading && version > LastLogged)
         {
             // The log of every later leader contains what a quorum has committed. So this leader is an earlier one, or belongs to an ensemble that

@@ -124,6 +124,16 @@ public sealed class LearnerSynchronizationTests
     }
 
     [Fact]
+    public void Elected_server_reloads_if_it_has_missed_a_committed_reconfiguration()
+    {
+        var server = new ZabProbe(3, 3).Seed(3, Log).Start().Step(new ZabInput.ConfigurationCommitted(Z(3, 9)));
+
+        server.Elect(3);
+
+        Assert.Equal(1, server.Restarts);
+    }
+
+    [Fact]
     public void Observer_synchronizes_after_the_epoch_is_established_and_gets_only_committed_txns()
     {
         var leader = new ZabProbe(3, ZabNetwork.Majority(3, observers: 1)).Seed(3, Log).Start().Elect(3).Join(4, accepted: 3, observer: true).Join(2, accepted: 3).FlushAll();

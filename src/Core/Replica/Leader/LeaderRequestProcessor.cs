@@ -57,7 +57,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _state = state;
         _peer = peer;
         _since = now.Monotonic;
-        _sessions = new SessionTracker(options.TickTime);
+
+        // A client relies on its session for two thirds of the timeout after its last reply. That reply may come from a learner that has not noticed the loss of its leader.
+        _sessions = new SessionTracker(options.TickTime) { FindEarliestExpiry = (owner, timeout, at) => peer.CutOffServesUntil(owner, timeout / 3, at) + (2L * timeout / 3) };
         _guard = new SessionRequestValidator(_sessions);
         _proposals = new ProposalFlowControl(peer, now);
         _queue = new LeaderRequestQueue(options, servers, _proposals);

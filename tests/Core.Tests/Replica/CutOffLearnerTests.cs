@@ -1,0 +1,61 @@
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Tests.Replica;
+
+/// <summary>Tests the sessions of a follower that loses its leader, with ZooKeeper's usual sync timeout of 10 s.</summary>
+public sealed class CutOffLearnerTests
+{
+    private const int Timeout = 9_000;
+
+    private readonly TestEnsemble _ensemble = new(3, new ReplicaOptions { Zab = new ZabOptions { SyncTimeout = 10_000 } });
+
+    [Fact]
+    public void Session_outlives_the_lease_that_a_silent_follower_has_renewed()
+    {
+        var (leader, follower) = (_ensemble.Leader, _ensemble.Follower);
+        var holder = new TestClient(follower).Connect(timeout: Timeout);
+        holder.Create("/lock", flags: 1);
+        _ensemble.Hold(leader, follower);
+        _ensemble.Hold(follower, leader);
+        var (start, answeredAt) = (_ensemble.Now.Monotonic, 0L);
+
+        var expiredAt = AdvanceUntilExpiry(leader, () =>
+        {
+            if (holder.CloseReason is null)
+            {
+                holder.TakeReceived();
+                holder.SendRaw([Frames.Request(ReservedXid.Ping, OpCode.Ping, [])]);
+                _ensemble.Run();
+                answeredAt = holder.Received.Count > 0 ? _ensemble.Now.Monotonic : answeredAt;
+            }
+        });
+
+        Assert.InRange(answeredAt - start, 9_500, 10_250);
+        Assert.InRange(expiredAt - answeredAt, 2 * Timeout / 3, Timeout);
+    }
+
+    [Fact]
+    public void Session_of_a_follower_with_a_broken_connection_expires_after_its_timeout()
+    {
+        var (leader, follower) = (_ensemble.Leader, _ensemble.Follower);
+        new TestClient(follower).Connect(timeout: Timeout).Create("/lock", flags: 1);
+        var start = _ensemble.Now.Monotonic;
+
+        _ensemble.Cut(leader, follower);
+
+        Assert.InRange(AdvanceUntilExpiry(leader, () => { }) - start, Timeout, Timeout + _ensemble.Options.TickTime + 100);
+    }
+
+    private long AdvanceUntilExpiry(TestServer leader, Action each)
+    {
+        for (var step = 0; step < 300 && leader.Core.Status.Ephemerals > 0; step++)
+        {
+            each();
+            _ensemble.Advance(100);
+        }
+
+        return _ensemble.Now.Monotonic;
+    }
+}
