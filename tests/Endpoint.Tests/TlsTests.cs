@@ -138,9 +138,25 @@ public sealed class TlsTests : IDisposable
         using var own = between.Issue("CN=alice");
         using var root = X509Certificate2.CreateFromPem(_authority.Pem);
         using var middle = X509Certificate2.CreateFromPem(between.Pem);
-        await using var alice = await WireClient.DialSecureAsync(server.SecurePort, own, (_, shown, sent, _) => IsKnownTo(root, shown, sent), [middle]);
-        Assert.True(await alice.TryConnectAsync(4_000));
+        for (var connection = 1; connection <= 3; connection++)
+        {
+            // From the second connection on, the client offers to resume its TLS session.
+            await using var alice = await WireClient.DialSecureAsync(server.SecurePort, own, (_, shown, sent, _) => IsKnownTo(root, shown, sent), [middle]);
+            Assert.True(await alice.TryConnectAsync(4_000));
+        }
+
         Assert.False(await EntersAsync(server, own), "without its authority's certificate it cannot be judged");
+    }
+
+    [Fact]
+    public async Task Server_does_not_connect_to_the_issuer_address_in_a_clients_certificate()
+    {
+        await using var server = await StartAsync(ClientCertificateRule.Need);
+        using var issuer = new TcpListener(System.Net.IPAddress.Loopback, 0);
+        issuer.Start();
+        using var own = _authority.Issue("CN=alice", issuerUrl: $"http://{issuer.LocalEndpoint}/authority.cer");
+
+        Assert.Equal((true, false), (await EntersAsync(server, own), issuer.Pending()));
     }
 
     [Fact]

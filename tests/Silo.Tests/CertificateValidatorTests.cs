@@ -49,6 +49,28 @@ public sealed class CertificateValidatorTests
     }
 
     [Fact]
+    public void Trusted_certificate_need_not_be_a_root_even_if_the_peer_sends_its_whole_chain()
+    {
+        using var root = new CertificateAuthority("CN=root");
+        using var between = new CertificateAuthority("CN=between", root);
+        using var impostor = new CertificateAuthority("CN=between");
+        using var trusted = X509Certificate2.CreateFromPem(between.Pem);
+        using var sent = new X509Chain();
+        sent.ChainPolicy.ExtraStore.ImportFromPem(between.Pem + root.Pem);
+        using var alice = between.Issue("CN=alice");
+        using var bob = between.Issue("CN=bob");
+        using var expired = between.Issue("CN=alice", isExpired: true);
+        using var forged = impostor.Issue("CN=alice");
+        using var outside = root.Issue("CN=alice");
+
+        Assert.Equal([true, false, false, false], new[] { alice, expired, forged, outside }.Select(c => CertificateValidator.Validate(c, sent, [trusted]) is null));
+        foreach (var chain in new[] { null, sent })
+        {
+            Assert.Equal([true, false, false, false], new[] { alice, bob, expired, forged }.Select(c => CertificateValidator.Validate(c, chain, [alice, expired]) is null));
+        }
+    }
+
+    [Fact]
     public void Expired_certificate_is_refused_with_its_date()
     {
         using var expired = SelfSigned("CN=kafka", -3, -1);

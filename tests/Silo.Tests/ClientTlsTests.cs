@@ -53,6 +53,8 @@ public sealed class ClientTlsTests : IDisposable
         Assert.Equal(("opensesame", "unused"), (direct.CertificatePassword, direct.TrustPassword));
         var byFile = _temporaryConfiguration.Load(With("ssl.trustStore.passwordPath=" + _password)).Clients.Tls!;
         Assert.Equal(("opensesame", "opensesame"), (byFile.CertificatePassword, byFile.TrustPassword));
+        Assert.Equal("opensesame", _temporaryConfiguration.Load(With("ssl.keyStore.password=outdated")).Clients.Tls!.CertificatePassword);
+        Assert.Equal("opensesame", _temporaryConfiguration.Load(With("ssl.keyStore.password=opensesame", "ssl.keyStore.passwordPath=/no-such-file")).Clients.Tls!.CertificatePassword);
         Assert.DoesNotContain("opensesame", byFile.ToString(), StringComparison.Ordinal);
     }
 

@@ -28,7 +28,7 @@ public static class CertificateValidator
         for (var attempt = 1; ; attempt++)
         {
             using var chain = Create(Except(authorities, rejected), sent is null ? [] : Except(sent.ChainPolicy.ExtraStore, rejected));
-            if (chain.Build(certificate) || EndsAtAuthority(chain, authorities))
+            if (chain.Build(certificate) || ReachesAuthority(chain, authorities))
             {
                 return null;
             }
@@ -42,6 +42,11 @@ public static class CertificateValidator
             rejected.AddRange(namesakes);
         }
     }
+
+    /// <summary>
+    /// Creates the policy for the chain that TLS builds before it calls <see cref="Validate"/>. By default TLS downloads missing issuers from the address in the certificate, which the peer chooses, and waits for that.
+    /// </summary>
+    internal static X509ChainPolicy CreateHandshakePolicy() => new() { DisableCertificateDownloads = true, RevocationMode = X509RevocationMode.NoCheck };
 
     /// <summary>Removes certificates from a chain that have the name of an issuer but have not signed the certificate below. TLS would send them instead of the actual issuer.</summary>
     /// <param name="certificate">The certificate at the start of the chain.</param>
@@ -98,11 +103,24 @@ public static class CertificateValidator
 
     private static string Date(DateTime time) => time.ToString("yyyy-MM-dd", CultureInfo.InvariantCulture);
 
-    // Accepts a chain with a missing root as its only error, if it ends at a trusted intermediate authority.
-    private static bool EndsAtAuthority(X509Chain chain, X509Certificate2Collection authorities) =>
-        chain.ChainStatus.All(s => s.Status == X509ChainStatusFlags.PartialChain)
-        && chain.ChainElements is { Count: > 1 } elements
-        && Contains(authorities, elements[^1].Certificate);
+    /// <summary>Whether the chain is valid up to a trusted certificate that is not a root. The certificates above that one do not matter.</summary>
+    private static bool ReachesAuthority(X509Chain chain, X509Certificate2Collection authorities)
+    {
+        foreach (var element in chain.ChainElements)
+        {
+            if (Contains(authorities, element.Certificate))
+            {
+                return element.ChainElementStatus.All(s => s.Status == X509ChainStatusFlags.PartialChain);
+            }
+
+            if (element.ChainElementStatus.Length > 0)
+            {
+                return false;
+            }
+        }
+
+        return false;
+    }
 
     /// <summary>Finds certificates that were selected as issuers only because of their name: one that has not signed the certificate before it, or, if the chain ends at a trusted certificate, the other trusted ones with the same name.</summary>
     private static IEnumerable<X509Certificate2> FindNamesakes(X509Chain chain, X509Certificate2Collection authorities)

@@ -63,7 +63,7 @@ internal sealed record IgnoredZooKeeperKeys(string ActualBehavior, string Altern
             "quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl", "quorum.auth.kerberos.servicePrincipal",
             "quorum.auth.server.loginContext", "quorum.auth.learner.loginContext", "kerberos.canonicalizeHostNames"),
         new("TLS between servers is always mutual", Nothing, "ssl.quorum.clientAuth"),
-        new("one key controls both directions", "set ssl.quorum.hostnameVerification", "ssl.quorum.clientHostnameVerification"),
+        new("only the dialled server's name is checked", "set ssl.quorum.hostnameVerification", "ssl.quorum.clientHostnameVerification"),
         new("either all silo ports use TLS or none", "stop all servers, set sslQuorum everywhere, and start them", "portUnification"),
         new("transactions are always flushed before they are acknowledged", Nothing, "forceSync"),
         new("a flush includes all pending transactions, without delay", Nothing, "flushDelay", "maxWriteQueuePollTime", "maxBatchSize"),

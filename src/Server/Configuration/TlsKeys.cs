@@ -122,7 +122,7 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
     public (string? File, string? Password) Read(ValueReader values, string? neededWith)
     {
         var file = neededWith is null && !values.Has(Location) ? null : FindFile(values, neededWith);
-        var password = ReadPassword(values);
+        var password = ReadPassword(values, file);
         return (file is not null && CanBeLoaded(values, file, password) ? file : null, password);
     }
 
@@ -145,34 +145,46 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
 
     private bool CanBeLoaded(ValueReader values, string file, string? password)
     {
+        if (FindLoadProblem(file, password) is not { } problem)
+        {
+            return true;
+        }
+
+        var content = isOwn ? "the server's certificate and its private key" : "the authorities' certificates";
+        values.Error(Location, $"the file cannot be loaded: {problem}", $"use a {Forms} file with {content}, and set its password if it has one");
+        return false;
+    }
+
+    private string? FindLoadProblem(string file, string? password)
+    {
         try
         {
             _ = isOwn ? (object)CertificateFileLoader.LoadWithChain(file, password) : CertificateFileLoader.LoadAuthorities(file, password);
-            return true;
+            return null;
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
         {
-            var content = isOwn ? "the server's certificate and its private key" : "the authorities' certificates";
-            values.Error(Location, $"the file cannot be loaded: {e.Message}", $"use a {Forms} file with {content}, and set its password if it has one");
-            return false;
+            return e.Message;
         }
     }
 
-    private string? ReadPassword(ValueReader values)
+    private string? ReadPassword(ValueReader values, string? file)
     {
-        if (values.Text(Password) is { } password)
+        var password = values.Text(Password);
+        if (values.Text(PasswordPath) is not { } path)
         {
-            if (values.Has(PasswordPath))
-            {
-                values.Warn(PasswordPath, $"has no effect beside {Password}", "remove one of them");
-            }
-
             return password;
         }
 
-        if (values.Text(PasswordPath) is not { } path)
+        if (password is not null)
         {
-            return null;
+            // If both keys are set, ZooKeeper uses the file. Earlier versions of GrainKeeper used the password.
+            var isValid = file is null || FindLoadProblem(file, password) is null;
+            values.Warn(isValid ? PasswordPath : Password, $"has no effect beside {(isValid ? Password : PasswordPath)}", "remove one of them");
+            if (isValid)
+            {
+                return password;
+            }
         }
 
         try

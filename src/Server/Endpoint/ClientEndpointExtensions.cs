@@ -233,6 +233,10 @@ internal sealed partial class ClientCertificates
     {
         ServerCertificateContext = Own.Chain,
         ClientCertificateRequired = rule != ClientCertificateRule.None,
+        CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy(),
+
+        // A resumed session lacks the intermediate certificates that the client has sent.
+        AllowTlsResume = rule == ClientCertificateRule.None,
         RemoteCertificateValidationCallback = (_, shown, sent, _) =>
         {
             var problem = shown is X509Certificate2 certificate ? CertificateValidator.Validate(certificate, sent, _authorities)

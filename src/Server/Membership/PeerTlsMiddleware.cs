@@ -32,7 +32,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         string? problem = null;
         var certificates = files.Current;
         await using var stream = Open(context, (_, certificate, chain, _) => (problem = ProblemOf(certificates, certificate, chain, hosts: null)) is null);
-        var options = new SslServerAuthenticationOptions { ServerCertificateContext = certificates.Own.Chain, ClientCertificateRequired = true };
+        var options = new SslServerAuthenticationOptions { ServerCertificateContext = certificates.Own.Chain, ClientCertificateRequired = true, AllowTlsResume = false, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() };
         await AuthenticateAsync(context, token => stream.AuthenticateAsServerAsync(options, token), () => problem);
         context.Items[Shown] = Fingerprint(stream.RemoteCertificate!);
         await RunAsync(context, next, stream);
@@ -45,7 +45,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         var (hosts, known) = TargetOf(context);
         await using var stream = Open(
             context, (_, certificate, chain, _) => (problem = ProblemOf(certificates, certificate, chain, verifyHost && (known is null || certificate is null || Fingerprint(certificate) != known) ? hosts : null)) is null);
-        var options = new SslClientAuthenticationOptions { TargetHost = hosts[0], ClientCertificateContext = certificates.Own.Chain };
+        var options = new SslClientAuthenticationOptions { TargetHost = hosts[0], ClientCertificateContext = certificates.Own.Chain, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() };
         await AuthenticateAsync(context, token => stream.AuthenticateAsClientAsync(options, token), () => problem);
         await RunAsync(context, next, stream);
     }

@@ -1,5 +1,6 @@
 using System.Net.Security;
 using System.Security.Authentication;
+using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Silo.Configuration;
 
@@ -17,7 +18,7 @@ internal sealed class QuorumTls(PeerTlsOptions options) : IQuorumTls
             stream, leaveInnerStreamOpen: false, (_, certificate, chain, _) => (problem = PeerTlsMiddleware.ProblemOf(certificates, certificate, chain, options.VerifyHostNames ? [host] : null)) is null);
         try
         {
-            await secure.AuthenticateAsClientAsync(new SslClientAuthenticationOptions { TargetHost = host, ClientCertificateContext = certificates.Own.Chain }, cancellationToken);
+            await secure.AuthenticateAsClientAsync(new SslClientAuthenticationOptions { TargetHost = host, ClientCertificateContext = certificates.Own.Chain, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() }, cancellationToken);
             return secure;
         }
         catch (AuthenticationException e)

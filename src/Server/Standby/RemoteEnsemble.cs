@@ -228,8 +228,8 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         });
         try
         {
-            await secure.AuthenticateAsClientAsync(
-                new SslClientAuthenticationOptions { TargetHost = host, ClientCertificateContext = CertificateFileLoader.LoadWithChain(tls.CertificateFile, tls.CertificatePassword).Chain }, cancellationToken);
+            var own = CertificateFileLoader.LoadWithChain(tls.CertificateFile, tls.CertificatePassword).Chain;
+            await secure.AuthenticateAsClientAsync(new SslClientAuthenticationOptions { TargetHost = host, ClientCertificateContext = own, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() }, cancellationToken);
             return secure;
         }
         catch (AuthenticationException e)

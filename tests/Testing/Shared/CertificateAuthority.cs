@@ -38,7 +38,8 @@ public sealed class CertificateAuthority : IDisposable
     /// <param name="subject">The subject, as a distinguished name.</param>
     /// <param name="address">An address for which the certificate is valid.</param>
     /// <param name="isExpired">Whether it is no longer valid.</param>
-    public X509Certificate2 Issue(string subject, IPAddress? address = null, bool isExpired = false)
+    /// <param name="issuerUrl">An address from which the authority's certificate can be downloaded.</param>
+    public X509Certificate2 Issue(string subject, IPAddress? address = null, bool isExpired = false, string? issuerUrl = null)
     {
         using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         var request = new CertificateRequest(new X500DistinguishedName(subject, X500DistinguishedNameFlags.None), key, HashAlgorithmName.SHA256);
@@ -47,6 +48,11 @@ public sealed class CertificateAuthority : IDisposable
             var names = new SubjectAlternativeNameBuilder();
             names.AddIpAddress(address);
             request.CertificateExtensions.Add(names.Build());
+        }
+
+        if (issuerUrl is not null)
+        {
+            request.CertificateExtensions.Add(new X509AuthorityInformationAccessExtension(null, [issuerUrl]));
         }
 
         using var bare = request.Create(_root, DateTimeOffset.UtcNow.AddDays(isExpired ? -2 : -1), DateTimeOffset.UtcNow.AddDays(isExpired ? -1 : 1), RandomNumberGenerator.GetBytes(12));

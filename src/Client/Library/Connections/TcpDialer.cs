@@ -243,7 +243,7 @@ internal static class TlsClient
             var authorities = tls.TrustFile is { } trust ? CertificateFileLoader.LoadAuthorities(trust, tls.TrustPassword) : null;
             refusal = own is null ? null : DescribeRefusal(own.Certificate, tls.CertificateFile);
             secure = new SslStream(plain, leaveInnerStreamOpen: false, (_, certificate, chain, errors) => (problem = Problem(certificate as X509Certificate2, chain, errors, authorities, name)) is null);
-            var handshake = new SslClientAuthenticationOptions { TargetHost = name, ClientCertificateContext = own?.Chain };
+            var handshake = new SslClientAuthenticationOptions { TargetHost = name, ClientCertificateContext = own?.Chain, CertificateChainPolicy = authorities is null ? null : CertificateValidator.CreateHandshakePolicy() };
             if (own is null)
             {
                 // Called again, with the server's certificate, if the server requests a client certificate.
