@@ -38,7 +38,6 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     private TransactionRequest? _submitted;
     private int _cleanupDelay;
     private bool _isReading;
-    private bool _isRestarting;
     private bool _isCheckingParticipants;
     private bool _hasNoRecords;
     private bool _wasDecided;
@@ -51,6 +50,9 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
 
     /// <summary>Null while the records are being read, or the protocol is unknown.</summary>
     public TransactionStateMachine? Machine { get; private set; }
+
+    /// <summary>Whether the role reads its records again after a failed write. It may hold locks although it has no state machine.</summary>
+    public bool IsRestarting { get; private set; }
 
     /// <summary>Whether the role no longer exists here.</summary>
     public bool IsRemoved { get; private set; }
@@ -278,6 +280,9 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
             case TransactionEffect.ForceLog force:
                 Await(ForceAsync(force));
                 break;
+            case TransactionEffect.AppendLog append when machine is ParticipantStateMachine { LogsCompletion: true }:
+                host.Observe(AppendUntilDurableAsync(append.Entry));
+                break;
             case TransactionEffect.AppendLog append:
                 incarnation.Log.Append(incarnation.Number, append.Entry);
                 break;
@@ -321,7 +326,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
             case TransactionEffect.Restart restart:
                 Logger.LogWarning("Transaction {Id}: {Role} restarts: {Reason}", key.Id, key.Role, restart.Reason);
                 Machine = null;
-                _isRestarting = true;
+                IsRestarting = true;
                 Read();
                 break;
             case TransactionEffect.Forget:
@@ -362,6 +367,15 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         return isDurable ? new TransactionInput.Logged(force.Token) : new TransactionInput.LogOutcomeUnknown(force.Token);
     }
 
+    /// <summary>Without its record of the completion, the next leader would apply a transaction again, and a grain recognizes only its last ones.</summary>
+    private async Task AppendUntilDurableAsync(KeyedTransactionRecord entry)
+    {
+        for (var pause = 20; !IsRemoved && !await incarnation.Log.WriteAsync(incarnation.Number, entry); pause = Math.Min(pause * 2, MaxRetryPause))
+        {
+            await Task.Delay(pause, host.Stopping).ConfigureAwait(EvenIfStopping);
+        }
+    }
+
     private async Task ReadAsync()
     {
         IReadOnlyList<TransactionRecord>? records;
@@ -376,7 +390,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
             return;
         }
 
-        (_isReading, _isRestarting, _records) = (false, false, records!);
+        (_isReading, IsRestarting, _records) = (false, false, records!);
         Start(isNew: false);
         if (_submitted is { } request)
         {
@@ -402,7 +416,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         try
         {
             records = await incarnation.Log.ReadAsync(incarnation.Number, key).WaitAsync(LogPatience);
-            if (_isRestarting && key.Role.Kind == TransactionRoleKind.Participant && records?.Any(r => r is TransactionRecord.Prepared) == false && Resource is { } resource)
+            if (IsRestarting && key.Role.Kind == TransactionRoleKind.Participant && records?.Any(r => r is TransactionRecord.Prepared) == false && Resource is { } resource)
             {
                 // The earlier state machine may have prepared the resource. Its locks must be released before a new one prepares again, or the release would free the new locks.
                 await resource.UndoAsync(key.Id, incarnation.Number, ReadOnlyMemory<byte>.Empty);

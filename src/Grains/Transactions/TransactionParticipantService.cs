@@ -27,6 +27,11 @@ internal sealed class TransactionParticipantService(TransactionHost host)
             return ParticipantClaimResult.Of(TransactionStatus.Refused, "another activation of the grain has claimed since");
         }
 
+        if (incarnation.RolesOf(participant).FirstOrDefault(r => r.IsRestarting) is { } restarting)
+        {
+            return ParticipantClaimResult.Of(TransactionStatus.NotLeader, $"this server is still reading its records of {restarting.Key.Id}, which may have locked {participant}: try again");
+        }
+
         var limit = host.Context.Options.MaxParties;
         if (incarnation.Claims.Count >= limit && !isKnown && !incarnation.RemoveIdleClaims())
         {

@@ -1,7 +1,6 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Grains.EventLoops;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -120,9 +119,10 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         {
             return TransactionAnswer.Of(TransactionStatus.Refused, id.ToString(), "another transaction was submitted under this id: allocate one for each");
         }
-        else if (role.Machine is PaxosLeader { State: CoordinatorState.WithoutRecords } && FindRefusal(id, until, incarnation, ids) is { } expired)
+        else if (role.Machine is CoordinatorStateMachine { State: CoordinatorState.WithoutRecords } && (role.Protocol == CommitProtocol.PaxosCommit || (role.Protocol == CommitProtocol.ThreePhase && id.Incarnation < incarnation.Number))
+            && FindRefusal(id, until, incarnation, ids) is { } expired)
         {
-            // The acceptors may have forgotten the votes. A ballot would then report a committed transaction as aborted.
+            // The acceptors or participants may have forgotten their votes. Asking them would then report a committed transaction as aborted.
             return expired;
         }
 
@@ -159,8 +159,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     /// <summary>Returns which limit prevents another transaction; null if none does.</summary>
     private TransactionAnswer? FindOverload(TransactionId id, TransactionRequest request, HostIncarnation incarnation)
     {
-        // Full acceptors would ignore the votes, and the participants would keep their locks.
-        if (request.Descriptor.Protocol == CommitProtocol.PaxosCommit && host.Context.CountAcceptorRoles?.Invoke() is { } kept && kept >= Options.MaxParties)
+        // Full acceptors would ignore the votes of a new transaction, and the participants would keep their locks.
+        if (request.Descriptor.Protocol == CommitProtocol.PaxosCommit && id.Incarnation == incarnation.Number && host.Context.CountAcceptorRoles?.Invoke() is { } kept && kept >= Options.MaxParties)
         {
             return TransactionAnswer.Of(
                 TransactionStatus.Overloaded,

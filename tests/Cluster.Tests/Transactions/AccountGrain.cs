@@ -20,7 +20,8 @@ internal sealed class AccountGrain([PersistentState("account", SharedGrainStorag
     public Task<string?> GetHolder() => Task.FromResult(Holder);
 
     protected override ParticipantVote Validate(string transaction, Account state, ReadOnlyMemory<byte> operations) =>
-        state.Balance + Amount(operations) >= 0 ? ParticipantVote.Yes(operations) : ParticipantVote.No($"balance {state.Balance} is too low for {Amount(operations)}");
+        Amount(operations) == 0 ? ParticipantVote.ReadOnly
+        : state.Balance + Amount(operations) >= 0 ? ParticipantVote.Yes(operations) : ParticipantVote.No($"balance {state.Balance} is too low for {Amount(operations)}");
 
     protected override void Apply(Account state, ReadOnlyMemory<byte> redo) => state.Balance += Amount(redo);
 

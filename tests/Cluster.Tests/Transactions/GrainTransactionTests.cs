@@ -20,8 +20,9 @@ public sealed class GrainTransactionTests
         await using var bankCluster = await BankCluster.OpenAsync();
         foreach (var protocol in Enum.GetValues<CommitProtocol>())
         {
+            // An account votes ReadOnly for the amount 0.
             var before = bankCluster.BalanceOf("alice");
-            var done = await bankCluster.RunAsync(BankCluster.Transfer(await bankCluster.AllotAsync(), protocol, ("alice", -10), ("bob", 10)));
+            var done = await bankCluster.RunAsync(BankCluster.Transfer(await bankCluster.AllotAsync(), protocol, ("alice", -10), ("bob", 10), ("carol", 0)));
             Assert.Equal(TransactionStatus.Committed, done.Status);
             await bankCluster.SettleAsync();
             Assert.Equal(before - 10, bankCluster.BalanceOf("alice"));

@@ -267,14 +267,45 @@ public sealed class TransactionHostTests
     }
 
     [Fact]
+    public async Task Claim_is_not_answered_while_a_prepared_role_reads_its_records_again()
+    {
+        await using var rig = new TransactionHostHarness();
+        var reads = 0;
+        rig.LogOf("a").Trouble = e => e.Record is TransactionRecord.Decided ? LogFault.Refused : LogFault.None;
+        rig.LogOf("a").FailsRead = () => Interlocked.Increment(ref reads) > 0;
+        await rig.Home.Submissions.SubmitAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)), 0);
+        await Eventually.Is(() => Volatile.Read(ref reads) > 0, () => "the participant does not restart");
+
+        var claim = await rig["a"].Participants.ClaimAsync(new ParticipantId("account.a"), Guid.NewGuid(), fresh: true, []);
+
+        Assert.Equal(TransactionStatus.NotLeader, claim.Status);
+    }
+
+    [Fact]
+    public async Task Refused_record_of_the_completion_is_written_again()
+    {
+        await using var rig = new TransactionHostHarness();
+        var completions = 0;
+        rig.LogOf("a").Trouble = e => e.Record is TransactionRecord.Decided { Descriptor: null } && Interlocked.Increment(ref completions) == 1 ? LogFault.Refused : LogFault.None;
+        await rig.RunAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)));
+        await Eventually.Is(() => Volatile.Read(ref completions) == 2, () => "the record is not written again");
+
+        rig.Replace("a");
+        await rig.WaitUntilIdleAsync();
+
+        Assert.Equal(1, rig.Account("a").Calls.Count(c => c.StartsWith("apply", StringComparison.Ordinal)));
+    }
+
+    [Fact]
     public async Task Paxos_transactions_are_refused_without_locks_when_a_missing_acceptor_has_filled_the_others()
     {
-        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { MaxParties = 4 });
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { MaxParties = 16 });
         var request = TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("a", -1), ("b", 1));
         rig.DropsMessage = m => m.Envelope.To == TransactionRole.Acceptor(3);
-        for (var i = 0; i < 4; i++)
+        var last = default(TransactionId);
+        for (var i = 0; i < 16; i++)
         {
-            Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(await rig.AllotAsync(), request)).Status);
+            Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(last = await rig.AllotAsync(), request)).Status);
         }
 
         // Paxos coordinators have no records, so the new leader has none of them.
@@ -282,20 +313,24 @@ public sealed class TransactionHostTests
         var answer = await rig.Home.Submissions.SubmitAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("c", 1)), 1_000);
 
         Assert.Equal((TransactionStatus.Overloaded, null), (answer.Status, rig.Account("c").Holder));
-        Assert.StartsWith("this server's acceptor has 4 parties, the limit is 4", answer.Reason, StringComparison.Ordinal);
+        Assert.StartsWith("this server's acceptor has 16 parties, the limit is 16", answer.Reason, StringComparison.Ordinal);
+        Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(last, request)).Status);
     }
 
-    [Fact]
-    public async Task Paxos_coordinator_that_has_stopped_its_recovery_does_not_report_a_forgotten_commit_as_aborted()
+    [Theory]
+    [InlineData(CommitProtocol.ThreePhase)]
+    [InlineData(CommitProtocol.PaxosCommit)]
+    public async Task Coordinator_that_has_stopped_its_recovery_does_not_report_a_forgotten_commit_as_aborted(CommitProtocol protocol)
     {
-        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 3_000 } });
-        var (id, request) = (await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("a", -30), ("b", 30)));
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { CallTimeout = 200, Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 3_000 } });
+        var (id, request) = (await rig.AllotAsync(), TransactionHostHarness.Request(protocol, ("a", -30), ("b", 30)));
         Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(id, request)).Status);
-        await Eventually.Is(() => Enumerable.Range(1, 3).All(n => rig[$"acceptor {n}"].RoleCount == 0), () => "the acceptors remember the transaction");
+        string[] hosts = ["home", "a", "b", "acceptor 1", "acceptor 2", "acceptor 3"];
+        await Eventually.Is(() => hosts.All(name => rig[name].RoleCount == 0), () => "the transaction is still remembered");
         rig.DropsMessage = _ => true;
         rig.Replace("home");
         await rig.Home.Submissions.SubmitAsync(id, request, 0);
-        await Eventually.Is(async () => (await rig.Home.ListAsync(10)).All(r => r.Finished), () => "the coordinator does not stop");
+        await Eventually.Is(async () => (await rig.Home.ShowAsync(id)).Any(line => line.What.Contains("stops:", StringComparison.Ordinal)), () => "the coordinator does not stop");
         rig.DropsMessage = null;
 
         var answer = await rig.RunAsync(id, request);
@@ -307,7 +342,7 @@ public sealed class TransactionHostTests
     [Fact]
     public async Task Participant_that_a_late_commit_has_created_is_forgotten()
     {
-        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 500 } });
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { CallTimeout = 200, Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 500 } });
         var id = await rig.AllotAsync();
         rig.Send(new TransactionDelivery(CommitProtocol.TwoPhase, new TransactionEnvelope(id, TransactionRole.Coordinator, TransactionRole.Of(new ParticipantId("account.a")), new TransactionMessage.Decide(Decision.Commit))), null);
 

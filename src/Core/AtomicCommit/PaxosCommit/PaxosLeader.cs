@@ -119,6 +119,7 @@ public sealed class PaxosLeader : CoordinatorStateMachine
             {
                 Note("stops: others may have finished the transaction and removed their records");
                 State = CoordinatorState.WithoutRecords;
+                Clear(TransactionTimer.Inquiry);
             }
             else
             {

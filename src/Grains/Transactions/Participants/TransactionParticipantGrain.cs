@@ -47,6 +47,9 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     /// <summary>The transaction that has locked the grain, or null.</summary>
     protected string? Holder => _held.Keys.FirstOrDefault();
 
+    /// <summary>The redo data of a ReadOnly vote. 3PC and Paxos Commit log such a vote like a Yes, and a user's own redo data may be empty.</summary>
+    private static ReadOnlySpan<byte> ReadOnlyRedo => "\0GrainKeeper: read only\0"u8;
+
     /// <inheritdoc/>
     public override Task OnActivateAsync(CancellationToken cancellationToken)
     {
@@ -96,7 +99,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
         }
 
         var vote = Validate(id, State, operations);
-        var answer = new ParticipantAnswer((int)vote.Kind, vote.Reason, vote.Redo.ToArray(), vote.Undo.ToArray(), _activation);
+        var answer = new ParticipantAnswer((int)vote.Kind, vote.Reason, (vote.Kind == VoteKind.ReadOnly ? ReadOnlyRedo : vote.Redo.Span).ToArray(), vote.Undo.ToArray(), _activation);
         if (vote.Kind == VoteKind.Yes)
         {
             Hold(id, answer, call.Life);
@@ -106,7 +109,11 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     }
 
     /// <inheritdoc/>
-    public Task ApplyTransaction(ParticipantCall call, byte[] redo) => FinishAsync(Check(call), state => Apply(state, redo));
+    public Task ApplyTransaction(ParticipantCall call, byte[] redo)
+    {
+        var id = Check(call);
+        return ReadOnlyRedo.SequenceEqual(redo) ? Task.CompletedTask : FinishAsync(id, state => Apply(state, redo));
+    }
 
     /// <inheritdoc/>
     public Task UndoTransaction(ParticipantCall call, byte[] undo)
@@ -199,6 +206,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
 
         try
         {
+            var epochs = _held.ToDictionary(h => h.Key, h => h.Value.Life, StringComparer.Ordinal);
             var claim = new ParticipantClaim(_signer.Call(_participant.Name, string.Empty), _activation, !_claimed, [.. _held.Keys]);
             var holdings = await GrainFactory.GetGrain<ITransactionGrain>(ServerGrainKey.Format(tree, leader)).HoldTransactions(claim).WaitAsync(_servers.CallTimeout);
             if (holdings.Status == TransactionStatus.Refused)
@@ -212,7 +220,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
                 return holdings.Reason;
             }
 
-            await _storing.RunAsync(() => TakeAsync(holdings));
+            await _storing.RunAsync(() => TakeAsync(holdings, epochs));
             _claimed = true;
             return null;
         }
@@ -222,13 +230,15 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
         }
     });
 
-    private async Task<bool> TakeAsync(ParticipantClaimResult holdings)
+    /// <param name="holdings">The answer to a claim.</param>
+    /// <param name="epochs">The epoch in which each held transaction had been prepared when the claim was sent.</param>
+    private async Task<bool> TakeAsync(ParticipantClaimResult holdings, Dictionary<string, long> epochs)
     {
         // Another activation may have stored a newer state, including transactions that have ended.
         await storage.ReadStateAsync();
         foreach (var prepared in holdings.PreparedTransactions)
         {
-            if (!storage.State.Finished.Contains(prepared.Transaction))
+            if (!storage.State.Finished.Contains(prepared.Transaction) && !ReadOnlyRedo.SequenceEqual(prepared.Redo))
             {
                 Hold(prepared.Transaction, new ParticipantAnswer((int)VoteKind.Yes, string.Empty, prepared.Redo, prepared.Undo, _activation), holdings.LeaderEpoch);
             }
@@ -236,7 +246,11 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
 
         foreach (var over in holdings.FinishedTransactions)
         {
-            Free(over);
+            // A new leader may have prepared the transaction again after it answered the claim.
+            if (!_held.TryGetValue(over, out var held) || held.Life == epochs.GetValueOrDefault(over))
+            {
+                Free(over);
+            }
         }
 
         return true;
