@@ -9,6 +9,40 @@ public sealed class WatchRegistryTests
     private readonly WatchRegistry _registry = new();
     private long _zxid;
 
+    [Fact]
+    public void One_shot_watch_stays_registered_until_its_callback_is_queued()
+    {
+        var calls = new List<string>();
+        var change = new WatchEvent(WatchEventType.NodeDeleted, "/a", 1);
+        _registry.Add(ClientWatchKind.Data, "/a", _ => calls.Add("first"));
+        _registry.Add(ClientWatchKind.Data, "/a", _ => calls.Add("second"));
+
+        Assert.False(_registry.Deliver(change, callback => calls.Count == 0 && Call(callback)));
+        Assert.Equal(["/a"], _registry.Paths(ClientWatchKind.Data));
+        Assert.True(_registry.Deliver(change, Call));
+
+        Assert.Equal(["first", "second"], calls);
+        Assert.Empty(_registry.Paths(ClientWatchKind.Data));
+
+        bool Call(Action<WatchEvent> callback)
+        {
+            callback(change);
+            return true;
+        }
+    }
+
+    [Fact]
+    public void Event_of_a_server_without_a_quorum_does_not_reach_persistent_watches()
+    {
+        var queued = 0;
+        AddLive(ClientWatchKind.Recursive, "/", _ => { });
+        _registry.Add(ClientWatchKind.Data, "/a", _ => { });
+
+        _registry.Deliver(new WatchEvent(WatchEventType.NodeDataChanged, "/a", 150), _ => ++queued > 0, oneTimeOnly: true);
+
+        Assert.Equal(1, queued);
+    }
+
     [Theory]
     [InlineData(WatchEventType.NodeCreated, new[] { "data", "exist", "persistent", "recursive", "above" }, new[] { "child" })]
     [InlineData(WatchEventType.NodeDataChanged, new[] { "data", "exist", "persistent", "recursive", "above" }, new[] { "child" })]

@@ -16,7 +16,7 @@ internal sealed partial class ClientSession
             if (header.Xid == ReservedXid.Notification)
             {
                 // Does not update the last zxid: the same transaction may still trigger events of other watches.
-                Notify(ref reader, header.Zxid);
+                Notify(ref reader, header.Zxid, sessionConnection.WithoutQuorum);
                 continue;
             }
 
@@ -26,9 +26,11 @@ internal sealed partial class ClientSession
                 throw new AuthFailedException("the servers accept only authenticated clients (enforce.auth.schemes): specify credentials of a scheme that they require");
             }
 
-            if (!sessionConnection.WithoutQuorum)
+            // A ping follows the requests that restore identities and watches. Until its reply, events of earlier changes may be missing.
+            if (!sessionConnection.WithoutQuorum && header.Xid is not (ReservedXid.Auth or ReservedXid.SetWatches))
             {
                 UpdateLastZxid(header.Zxid);
+                _oldestWatchedRead = long.MaxValue;
             }
 
             switch (header.Xid)
@@ -57,6 +59,11 @@ internal sealed partial class ClientSession
             // The error concerns only the last time the request was sent; an earlier send may have been applied.
             request.Fail(CreateUnknownOutcomeError(request, GrainKeeperException.Of(error, request.Type.ToString(), request.Path)));
             return;
+        }
+
+        if (source.WithoutQuorum && request.SetsWatch)
+        {
+            _oldestWatchedRead = Math.Min(_oldestWatchedRead, source.Zxid);
         }
 
         request.Complete(error, source, body);

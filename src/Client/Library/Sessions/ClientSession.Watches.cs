@@ -76,12 +76,12 @@ internal sealed partial class ClientSession
         }
     }
 
-    private void Notify(ref JuteReader reader, long zxid)
+    private void Notify(ref JuteReader reader, long zxid, bool withoutQuorum)
     {
         var happened = WatcherEvent.Read(ref reader);
         var change = new WatchEvent((WatchEventType)happened.Type, Chroot.FromServer(happened.Path), zxid) { Index = zxid < 0 || reader.Remaining == 0 ? 0 : reader.ReadInt() };
         ClientTelemetry.RecordWatchEvent(change);
-        if (!Watches.Deliver(change, callback => _callbacks.TryAdd(() => callback(change))))
+        if (!Watches.Deliver(change, callback => _callbacks.TryAdd(() => callback(change)), oneTimeOnly: withoutQuorum))
         {
             throw new ServerConnectionException(
                 $"{_options.MaxPendingEvents} watch events wait for their callbacks, which are too slow: move their work to other threads, or raise MaxPendingEvents");

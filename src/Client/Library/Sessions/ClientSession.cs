@@ -42,6 +42,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
     private SessionCredentials _session = SessionCredentials.None;
     private ClientState _state = ClientState.Connecting;
     private long _lastZxid;
+
+    /// <summary>The lowest zxid at which a server without a quorum has set a watch since the last attachment. That server may be behind <see cref="LastZxid"/>.</summary>
+    private long _oldestWatchedRead = long.MaxValue;
     private bool _closing;
     private volatile PendingRequest<bool>? _close;
     private int _connectionsWithoutAnswer;
@@ -422,7 +425,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
     {
         var frames = new FrameWriter();
         _identities.WriteAll(frames);
-        WatchRestorer.Write(frames, Watches, Chroot, LastZxid);
+        WatchRestorer.Write(frames, Watches, Chroot, Math.Min(LastZxid, _oldestWatchedRead));
         frames.Request(ReservedXid.Ping, OpCode.Ping, default);
         return frames.Written;
     }

@@ -13,6 +13,8 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
     /// <summary>Runs when the answer has arrived, before the caller receives the result, unless the caller has cancelled; registers the watch.</summary>
     internal Action<ErrorCode>? Answered { get; init; }
 
+    internal override bool SetsWatch => Answered is not null;
+
     /// <summary>An error code that is a valid answer; the result is then <see cref="Otherwise"/>.</summary>
     internal ErrorCode? Accepted { get; init; }
 

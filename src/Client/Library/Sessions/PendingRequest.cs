@@ -28,6 +28,9 @@ internal abstract class PendingRequest(OpCode type, ReadOnlyMemory<byte> body, s
 
     internal long QueuedAt { get; set; }
 
+    /// <summary>Whether its answer registers a one-time watch.</summary>
+    internal virtual bool SetsWatch => false;
+
     /// <summary>Whether it can be sent again after a lost connection: it changes only watches on the server, and the client registers those only after the answer.</summary>
     internal bool IsRead => type is OpCode.Exists or OpCode.GetData or OpCode.GetAcl or OpCode.GetChildren or OpCode.GetChildren2 or OpCode.Sync or OpCode.MultiRead
         or OpCode.GetEphemerals or OpCode.GetAllChildrenNumber or OpCode.WhoAmI or OpCode.AddWatch or OpCode.CheckWatches

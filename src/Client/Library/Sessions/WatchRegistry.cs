@@ -93,21 +93,29 @@ internal sealed class WatchRegistry
     /// <summary>Delivers a new event to the watches that cover it, and removes the one-time watches among them. For a persistent watch an event counts as delivered once its callback was queued.</summary>
     /// <param name="change">The event.</param>
     /// <param name="enqueue">Queues a callback; returns false if the queue is full.</param>
-    /// <returns>False if a callback could not be queued.</returns>
-    internal bool Deliver(WatchEvent change, Func<Action<WatchEvent>, bool> enqueue)
+    /// <param name="oneTimeOnly">Whether the event comes from a connection that has no persistent watches. It must not advance their positions.</param>
+    /// <returns>False if a callback could not be queued. Its watch stays registered, so the next connection restores it.</returns>
+    internal bool Deliver(WatchEvent change, Func<Action<WatchEvent>, bool> enqueue, bool oneTimeOnly = false)
     {
         lock (_lock)
         {
-            var once = new List<Action<WatchEvent>>();
+            var queued = new HashSet<Action<WatchEvent>>();
+            var isFull = false;
             foreach (var slot in OneShotSlots(change.Type))
             {
-                if (_callbacks.Remove((slot, change.Path), out var removed))
+                if (_callbacks.TryGetValue((slot, change.Path), out var callbacks))
                 {
-                    once.AddRange(removed);
+                    var taken = callbacks.TakeWhile(callback => queued.Contains(callback) || (enqueue(callback) && queued.Add(callback))).Count();
+                    callbacks.RemoveRange(0, taken);
+                    isFull |= callbacks.Count > 0;
+                    if (callbacks.Count == 0)
+                    {
+                        _callbacks.Remove((slot, change.Path));
+                    }
                 }
             }
 
-            return once.Distinct().All(enqueue) && (_persistent.Count == 0 || DeliverTo(LiveWatches(change), change, enqueue));
+            return !isFull && (oneTimeOnly || _persistent.Count == 0 || DeliverTo(LiveWatches(change), change, enqueue));
         }
     }
 

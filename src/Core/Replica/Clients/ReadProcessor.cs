@@ -398,7 +398,9 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     private ErrorCode SetWatches(ConnectedClient client, OpCode type, ref JuteReader reader)
     {
         var request = SetWatchesRequest.Read(ref reader, type);
-        var since = new Zxid(request.RelativeZxid);
+
+        // If a promotion has lost changes that the client has seen, any watched node may differ.
+        var since = state.Standby?.IsCutOff(new Zxid(request.RelativeZxid)) == true ? Zxid.Zero : new Zxid(request.RelativeZxid);
         return Resume(client, since, request.Data, ResumedWatchKind.Data)
             && Resume(client, since, request.Exist, ResumedWatchKind.Exist)
             && Resume(client, since, request.Child, ResumedWatchKind.Child)

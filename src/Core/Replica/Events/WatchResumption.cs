@@ -115,10 +115,13 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
         return behind < before ? new PendingLogRead(behind, before) : null;
     }
 
-    private bool IsUpToDate(in ResumeWatchesRequest request) => request.Zxid < 0 || PositionOf(request).LastCompleteZxid >= state.LastApplied;
+    private bool IsUpToDate(in ResumeWatchesRequest request) => request.Zxid < 0 || (PositionOf(request).LastCompleteZxid >= state.LastApplied && !IsCutOff(request));
 
-    /// <summary>Whether the ACLs at the request's position are no longer known, so that the client might get events that it must not see.</summary>
-    private bool IsUnknown(ConnectedClient client, in ResumeWatchesRequest request) => !SeesAll(client) && PositionOf(request).LastCompleteZxid < state.EventAclHistory.Since;
+    /// <summary>Whether the client has seen changes that were lost when a standby was promoted.</summary>
+    private bool IsCutOff(in ResumeWatchesRequest request) => state.Standby?.IsCutOff(new Zxid(request.Zxid)) == true;
+
+    /// <summary>Whether the request's position is not in this history, or its ACLs are no longer known. In the second case the client might get events that it must not see.</summary>
+    private bool IsUnknown(ConnectedClient client, in ResumeWatchesRequest request) => IsCutOff(request) || (!SeesAll(client) && PositionOf(request).LastCompleteZxid < state.EventAclHistory.Since);
 
     private bool SeesAll(ConnectedClient client) => skipAcl || client.Credentials.IsSuper;
 
