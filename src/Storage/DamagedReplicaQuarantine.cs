@@ -56,36 +56,22 @@ public static class DamagedReplicaQuarantine
             EpochFile.Write(files, directory, FileNames.AcceptedEpoch, promised);
         }
 
-        if (!ServerIdentity.IsSound(files, options))
-        {
-            ServerIdentity.Write(files, options);
-        }
-
         if (!files.FileExists(Path.Combine(directory, FileNames.Lost)) || IsEmptied(files, directory))
         {
             if (options.IsWitness)
             {
                 DeleteHistory(files, directory);
-                return;
             }
-
-            var set = NextSet(files, directory);
-            var isEmpty = !files.List(directory).Any(n => n == FileNames.CurrentEpoch || IsHistory(n));
-
-            // From here on no start treats the remaining files as complete.
-            Move(files, directory, FileNames.CurrentEpoch, set);
-            files.FlushDirectory(directory);
-            foreach (var name in files.List(directory).Where(IsHistory))
+            else
             {
-                Move(files, directory, name, set);
+                MoveHistory(files, directory, logger);
             }
+        }
 
-            files.FlushDirectory(directory);
-            MarkLost(files, directory);
-            if (!isEmpty)
-            {
-                logger.LogWarning("The damaged files of {Directory} are kept as {Set}*; remove them when they are no longer needed for analysis", directory, set);
-            }
+        // Last, because a missing identity may be the only sign that the history is incomplete.
+        if (!ServerIdentity.IsSound(files, options))
+        {
+            ServerIdentity.Write(files, options);
         }
     }
 
@@ -175,6 +161,27 @@ public static class DamagedReplicaQuarantine
         catch (StorageCorruptException)
         {
             return null;
+        }
+    }
+
+    private static void MoveHistory(IFileSystem files, string directory, ILogger logger)
+    {
+        var set = NextSet(files, directory);
+        var isEmpty = !files.List(directory).Any(n => n == FileNames.CurrentEpoch || IsHistory(n));
+
+        // From here on no start treats the remaining files as complete.
+        Move(files, directory, FileNames.CurrentEpoch, set);
+        files.FlushDirectory(directory);
+        foreach (var name in files.List(directory).Where(IsHistory))
+        {
+            Move(files, directory, name, set);
+        }
+
+        files.FlushDirectory(directory);
+        MarkLost(files, directory);
+        if (!isEmpty)
+        {
+            logger.LogWarning("The damaged files of {Directory} are kept as {Set}*; remove them when they are no longer needed for analysis", directory, set);
         }
     }
 

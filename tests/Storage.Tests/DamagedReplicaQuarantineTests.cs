@@ -66,6 +66,35 @@ public sealed class DamagedReplicaQuarantineTests
         }
     }
 
+    [Fact]
+    public void Crash_in_quarantine_does_not_make_a_history_without_identity_valid()
+    {
+        for (var at = 1; ; at++)
+        {
+            var files = new SimFileSystem();
+            using (var storageHarness = Open(files))
+            {
+                storageHarness.WriteEpochs(4, 1);
+                storageHarness.Append(1, 1, 12);
+            }
+
+            files.Delete(StorageHarness.Path(FileNames.Identity));
+            files.InjectFault(new SimFault(at));
+            if (Record.Exception(() => SetAside(files, PromisedEpoch)) is null)
+            {
+                return;
+            }
+
+            files.KillProcess();
+            var refusal = Record.Exception(() =>
+            {
+                using var storageHarness = Open(files);
+                Assert.True(storageHarness.History.IsLost, $"after a crash at call {at} the history counts as complete");
+            });
+            Assert.True(refusal is null or StorageException, refusal?.Message);
+        }
+    }
+
     [Theory]
     [InlineData(FileNames.AcceptedEpoch)]
     [InlineData(FileNames.Identity)]

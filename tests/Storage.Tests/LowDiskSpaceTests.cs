@@ -34,6 +34,26 @@ public sealed class LowDiskSpaceTests
         Assert.Equal(Range(1, 1, 33).Select(t => t.Zxid.Value), again.State.Applied.Keys);
     }
 
+    [Theory]
+    [InlineData(30u)]
+    [InlineData(30u, 31u, 32u, 33u)]
+    public void Snapshots_with_uncommitted_transactions_do_not_replace_the_last_one_that_survives_a_truncation(params uint[] counters)
+    {
+        using var storageHarness = Filled();
+        storageHarness.Storage.Snapshots.PurgeSuperseded(Z(1, 30));
+        storageHarness.Append(1, 31, 40);
+        foreach (var counter in counters)
+        {
+            storageHarness.Snapshot(zxid: Z(1, counter));
+        }
+
+        storageHarness.Truncate(Z(1, counters[^1]));
+        storageHarness.Dispose();
+
+        using var again = Open(_files, Options);
+        Assert.Equal(Range(1, 1, counters[^1]).Select(t => t.Zxid.Value), again.State.Applied.Keys);
+    }
+
     [Fact]
     public void Purge_deletes_nothing_when_the_newest_snapshot_is_damaged()
     {

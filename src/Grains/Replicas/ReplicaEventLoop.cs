@@ -576,7 +576,14 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _logger.LogWarning("Tree {Tree}: loading from disk again: {Reason}", _context.Tree, reason);
         Counters.Reloads++;
         _leadership.HandleInput(new QuorumPeerInput.Unloaded());
+        var listener = _storageListener;
         await CloseAsync();
+        if (listener?.Failure is { } failure)
+        {
+            // Closing carries out the last disk operations. The event of their failure would be ignored after the reload.
+            throw new ReplicaFailedException(failure.Message, failure);
+        }
+
         await OpenAsync();
     }
 

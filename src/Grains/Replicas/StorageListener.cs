@@ -15,6 +15,9 @@ internal sealed class StorageListener : IStorageListener
     /// <summary>Whether there is new progress. Called by the loop only.</summary>
     public bool HasProgress => Volatile.Read(ref _token) != _taken;
 
+    /// <summary>The first failure, or null.</summary>
+    public Exception? Failure => Volatile.Read(ref _failure);
+
     /// <summary>Sets the receiver, which is also notified of what happened before. Call it once.</summary>
     /// <param name="wake">Wakes the loop.</param>
     /// <param name="failed">Takes failures.</param>

@@ -76,6 +76,12 @@ internal sealed class PendingSnapshot(IFileSystem files, SnapshotStore store, st
                 return false;
             }
 
+            if (store.HasBetter(zxid, end))
+            {
+                files.Delete(_path);
+                return true;
+            }
+
             IsPublishing = true;
             store.Publish(_path, zxid, end);
             purged = store.Purge();

@@ -28,6 +28,9 @@ internal sealed class SnapshotStore(
     /// <summary>The zxid of the newest snapshot; null if none exists.</summary>
     public Zxid? Last => Volatile.Read(ref _last) is >= 0 and var last ? new Zxid(last) : null;
 
+    /// <summary>Whether a snapshot of this zxid exists that survives more truncations than one with this end. Called with <see cref="Gate"/> held.</summary>
+    public bool HasBetter(Zxid zxid, Zxid end) => _snapshots.Exists(s => s.Zxid == zxid && s.End < end);
+
     /// <summary>Renames a finished temporary file, durably. Called with <see cref="Gate"/> held.</summary>
     public void Publish(string temporary, Zxid zxid, Zxid end)
     {
@@ -89,7 +92,12 @@ internal sealed class SnapshotStore(
     /// leaves a gap. Called with <see cref="Gate"/> held.
     /// </summary>
     /// <returns>The files to erase after <see cref="Gate"/> is released, because that takes long.</returns>
-    public IReadOnlyList<string> Purge() => PurgeTo(options.IsWitness ? CountForWitness() : options.SnapshotsToRetain);
+    public IReadOnlyList<string> Purge()
+    {
+        // The latest snapshots may all have traces of uncommitted transactions. A truncation then needs an earlier one, or the log from its start.
+        var needed = _snapshots.Count - _snapshots.FindLastIndex(s => s.End <= _snapshots[^1].Zxid);
+        return PurgeTo(Math.Max(needed, options.IsWitness ? CountForWitness() : options.SnapshotsToRetain));
+    }
 
     /// <summary>
     /// Deletes all data before the newest snapshot that no truncation can invalidate, provided that this snapshot can be read completely. A witness deletes only the oldest part of that, because other servers may need
