@@ -15,7 +15,7 @@ internal static class AcceptLossCommand
 {
     private const string Loss =
         "Data that only this replica has acknowledged is lost permanently, unless another server that will run has it. This can include committed transactions. Bring the other servers back first; "
-        + "with a quorum of them the replica is rebuilt automatically, and nothing is lost.";
+        + "with a quorum of them the replica is rebuilt automatically, and nothing is lost. The root tree lists the other trees: if no server has it, their data is moved to trees/.deleted. Keep that directory.";
 
     public static Command Create()
     {
