@@ -24,8 +24,8 @@ public sealed class SessionTracker(int tick)
     /// <summary>The monotonic time in ms at which <see cref="CollectExpired"/> is due, or null.</summary>
     public long? NextDeadline => _dueBuckets.TryPeek(out _, out var due) ? due : null;
 
-    /// <summary>Returns the monotonic ms before which a session must not expire, or null. The arguments are its owner, its timeout and the time.</summary>
-    internal Func<ServerId, int, long, long?>? FindEarliestExpiry { get; init; }
+    /// <summary>Returns the monotonic ms before which a session must not expire, or null. The arguments are its owner if known, its timeout and the time.</summary>
+    internal Func<ServerId?, int, long, long?>? FindEarliestExpiry { get; init; }
 
     /// <summary>Whether a server owns sessions.</summary>
     public bool IsAnyAt(ServerId server) => _owned.ContainsKey(server);
@@ -175,9 +175,10 @@ public sealed class SessionTracker(int tick)
                     continue;
                 }
 
-                if (entry.Expires <= now && entry.Owner is { } owner && FindEarliestExpiry?.Invoke(owner, entry.Timeout, now) is { } earliest && earliest > now)
+                // Only once without a touch in between: a server that is cut off repeatedly must not keep a dead client's session.
+                if (entry.Expires <= now && entry.Expires != entry.PostponedTo && FindEarliestExpiry?.Invoke(entry.Owner, entry.Timeout, now) is { } earliest && earliest > now)
                 {
-                    entry.Expires = ExpiryOf(earliest, 0);
+                    entry.PostponedTo = entry.Expires = ExpiryOf(earliest, 0);
                 }
 
                 if (entry.Expires > now)
@@ -237,6 +238,8 @@ public sealed class SessionTracker(int tick)
         public ServerId? Owner { get; set; }
 
         public long Expires { get; set; }
+
+        public long PostponedTo { get; set; }
 
         /// <summary>
         /// The bucket in which it is checked next. After a change to a shorter timeout, the session is also in a later bucket, which is ignored.

@@ -118,6 +118,7 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
             else if (link.State == LearnerProgress.Stage.UpToDate && LatenessOf(link, now) is var late && late > Options.InitTimeout && learners.IsQuorumInTouch(acknowledged: true, except: link))
             {
                 learners.Drop(link, $"server {link.Id} has not answered a heartbeat sent {late} ms ago", now, effects);
+                learners.NoteLateDrop(link.Id, now.Monotonic + late);
             }
         }
     }

@@ -117,6 +117,9 @@ internal sealed class LearnerTable(ZabPeer peer)
         return last + peer.Options.SyncTimeout + peer.Options.HeartbeatInterval;
     }
 
+    /// <summary>Records that a dropped learner receives this leader's messages late, and so serves its clients until about a monotonic time.</summary>
+    public void NoteLateDrop(ServerId learner, long noticedAt) => _lastMessageOfLost[learner] = noticedAt;
+
     public void Drop(LearnerProgress link, string reason, Now now, List<Effect> effects)
     {
         link.Channel.Send(new ZabMessage.Leaving(reason), effects);

@@ -48,6 +48,42 @@ public sealed class CutOffLearnerTests
         Assert.InRange(AdvanceUntilExpiry(leader, () => { }) - start, Timeout, Timeout + _ensemble.Options.TickTime + 100);
     }
 
+    [Fact]
+    public void Session_of_a_dead_client_expires_although_its_follower_is_cut_off_repeatedly()
+    {
+        var (leader, follower) = (_ensemble.Leader, _ensemble.Follower);
+        var dead = new TestClient(follower).Connect(timeout: Timeout);
+        dead.Create("/lock", flags: 1);
+        dead.Disconnect();
+
+        for (var round = 0; round < 6; round++)
+        {
+            _ensemble.Hold(follower, leader);
+            _ensemble.Advance(2_000);
+            _ensemble.Cut(leader, follower);
+            _ensemble.Heal(leader, follower);
+            follower.Step(new ReplicaInput.Zab(new ZabInput.Elected(leader.Id)));
+            _ensemble.Advance(3_000);
+            Assert.True(follower.Core.Status.Serving);
+        }
+
+        Assert.Equal(0, leader.Core.Status.Ephemerals);
+    }
+
+    [Fact]
+    public void New_leader_keeps_sessions_while_a_server_of_the_previous_epoch_may_renew_their_leases()
+    {
+        var old = _ensemble.Leader;
+        new TestClient(old).Connect(timeout: Timeout).Create("/lock", flags: 1);
+        _ensemble.Kill(old);
+        _ensemble.Elect(_ensemble.Servers.Last(s => !s.IsDown).Id.Value);
+        var start = _ensemble.Now.Monotonic;
+
+        var expiredAt = AdvanceUntilExpiry(_ensemble.Leader, () => { });
+
+        Assert.InRange(expiredAt - start, 10_000 + (2 * Timeout / 3), 10_000 + Timeout);
+    }
+
     private long AdvanceUntilExpiry(TestServer leader, Action each)
     {
         for (var step = 0; step < 300 && leader.Core.Status.Ephemerals > 0; step++)

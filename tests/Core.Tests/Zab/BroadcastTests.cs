@@ -226,6 +226,7 @@ public sealed class BroadcastTests
             if (sent.Contains("1: LEAVING"))
             {
                 Assert.Equal("Leading/Broadcast", leader.State);
+                Assert.True(leader.Peer.CutOffServesUntil(new ServerId(1), 0, leader.Time) > leader.Time + 10_000, "the follower learns of this as late as of everything else");
                 return leader.Time - begun;
             }
 

@@ -58,8 +58,13 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _peer = peer;
         _since = now.Monotonic;
 
-        // A client relies on its session for two thirds of the timeout after its last reply. That reply may come from a learner that has not noticed the loss of its leader.
-        _sessions = new SessionTracker(options.TickTime) { FindEarliestExpiry = (owner, timeout, at) => peer.CutOffServesUntil(owner, timeout / 3, at) + (2L * timeout / 3) };
+        // A client relies on its session for two thirds of the timeout after its last reply. That reply may come from a server that has not noticed that it is cut off.
+        // A session without an owner may still be attached to a server of the previous epoch.
+        long? earlierEpochEnd = peer.Configuration.Members.Count > 1 ? _since + options.Zab.SyncTimeout + options.Zab.HeartbeatInterval : null;
+        _sessions = new SessionTracker(options.TickTime)
+        {
+            FindEarliestExpiry = (owner, timeout, at) => (owner is { } server ? peer.CutOffServesUntil(server, timeout / 3, at) : earlierEpochEnd) + (2L * timeout / 3),
+        };
         _guard = new SessionRequestValidator(_sessions);
         _proposals = new ProposalFlowControl(peer, now);
         _queue = new LeaderRequestQueue(options, servers, _proposals);
