@@ -154,7 +154,10 @@ internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
     }
 
     /// <summary>Sends a learner the transactions after the last one that was sent to it.</summary>
-    public void SendNewTransactions(LearnerProgress link, List<Effect> effects)
+    /// <param name="link">The learner.</param>
+    /// <param name="effects">Receives the messages.</param>
+    /// <param name="withHeartbeats">Whether heartbeats separate the messages. A learner that is synchronizing answers nothing else, and would seem silent on a slow link.</param>
+    public void SendNewTransactions(LearnerProgress link, List<Effect> effects, bool withHeartbeats = false)
     {
         var limit = ReceivesUncommitted(link) ? History.LastLogged : History.LastCommitted;
         if (link.Sent < limit)
@@ -164,9 +167,14 @@ internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
                 CreateMessages(link.Sent, limit);
             }
 
-            foreach (var message in _messages)
+            for (var i = 0; i < _messages.Count; i++)
             {
-                link.Channel.Send(message, effects);
+                if (withHeartbeats && i > 0)
+                {
+                    link.SendPing(History.LastCommitted, effects);
+                }
+
+                link.Channel.Send(_messages[i], effects);
             }
 
             link.Sent = limit;

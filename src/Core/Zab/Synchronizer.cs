@@ -315,7 +315,7 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
     {
         SendHeader(link, effects);
         link.State = LearnerProgress.Stage.NewLeaderSent;
-        broadcast.SendNewTransactions(link, effects);
+        broadcast.SendNewTransactions(link, effects, withHeartbeats: true);
         link.HistoryEnd = link.Sent;
         link.Channel.Send(new ZabMessage.NewLeader(History.AcceptedEpoch, link.Sent), effects);
     }

@@ -99,6 +99,17 @@ public sealed class LearnerSynchronizationTests
     }
 
     [Fact]
+    public void Heartbeats_separate_the_batches_from_memory_so_that_a_slow_learner_answers()
+    {
+        var leader = new ZabProbe(3, 3, new ZabOptions { MaxBatchBytes = 1 }).Seed(3, Ts(3, 1, 12)).Start(recent: 12).Elect(3).Join(2, accepted: 3).FlushAll();
+        leader.TakeSent();
+
+        leader.Receive(2, new ZabMessage.AckEpoch(new Epoch(3), Z(3, 10), Zxid.Zero, true));
+
+        Assert.Equal(["2: DIFF to 3.12", "2: PROPOSAL 3.11", "2: PING", "2: PROPOSAL 3.12", "2: NEWLEADER 4 at 3.12"], leader.TakeSent());
+    }
+
+    [Fact]
     public void Leader_drops_only_the_learner_if_the_log_is_purged_during_its_snapshot()
     {
         var leader = new ZabProbe(3, 3, new ZabOptions { MaxBatchBytes = 1, SnapshotWindow = 1, RecentBytes = 1 }).Lead(2);
