@@ -26,7 +26,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     private readonly SortedDictionary<ServerId, Peer> _peers = [];
     private readonly IPeerRegistry _table;
     private readonly ILogger<PeerTracker> _logger;
-    private readonly Channel<Func<Task>> _events = Channel.CreateBounded<Func<Task>>(
+    private readonly Channel<Action> _events = Channel.CreateBounded<Action>(
         new BoundedChannelOptions(MaxQueuedEvents) { SingleReader = true, FullMode = BoundedChannelFullMode.Wait });
 
     private readonly Task _dispatcher;
@@ -314,7 +314,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         peer.SetSilo(silo);
         peer.Period = period;
         _table.SetActive(peer.Id, silo);
-        Enqueue(() => AnnounceUpAsync(peer, period, reason));
+        _ = Task.Run(() => AnnounceWhenRoutedAsync(peer, period, reason));
     }
 
     private void End(Peer peer, Period period, string reason)
@@ -328,33 +328,37 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
                 LogDown(peer.Id, period.Silo.Generation, reason);
                 Raise(PeerDown, new PeerLivenessChange(peer.Id, period.Silo.Generation, period.Number, reason));
             }
-
-            return Task.CompletedTask;
         });
     }
 
-    private async Task AnnounceUpAsync(Peer peer, Period period, string reason)
+    /// <summary>Runs outside the dispatcher, so that the events of other peers do not wait for the membership store.</summary>
+    private async Task AnnounceWhenRoutedAsync(Peer peer, Period period, string reason)
     {
-        // Orleans never routes to a silo that the store lists as dead, although that silo may still run and connect.
-        using var limit = CancellationTokenSource.CreateLinkedTokenSource(period.Down);
-        limit.CancelAfter(RoutingTimeout);
-        try
+        while (!period.Down.IsCancellationRequested)
         {
-            await _table.WaitUntilRoutedAsync(peer.Id, period.Silo, limit.Token);
-        }
-        catch (OperationCanceledException) when (period.Down.IsCancellationRequested)
-        {
-            return;
-        }
-        catch (Exception e) when (e is not OutOfMemoryException)
-        {
-            // The retry is queued later, so that the events of other peers do not wait for the membership store.
-            LogNotRouted(peer.Id, limit.IsCancellationRequested ? $"no answer that lists its silo as active within {RoutingTimeout} ms" : e.Message);
-            _ = Task.Delay(RoutingRetryDelay, period.Down).ContinueWith(
-                _ => Enqueue(() => AnnounceUpAsync(peer, period, reason)), CancellationToken.None, TaskContinuationOptions.OnlyOnRanToCompletion, TaskScheduler.Default);
-            return;
-        }
+            // Orleans never routes to a silo that the store lists as dead, although that silo may still run and connect.
+            using var limit = CancellationTokenSource.CreateLinkedTokenSource(period.Down);
+            limit.CancelAfter(RoutingTimeout);
+            try
+            {
+                await _table.WaitUntilRoutedAsync(peer.Id, period.Silo, limit.Token);
+                Enqueue(() => AnnounceUp(peer, period, reason));
+                return;
+            }
+            catch (Exception e) when (e is not OutOfMemoryException)
+            {
+                if (!period.Down.IsCancellationRequested)
+                {
+                    LogNotRouted(peer.Id, limit.IsCancellationRequested ? $"no answer that lists its silo as active within {RoutingTimeout} ms" : e.Message);
+                }
+            }
 
+            await Task.Delay(RoutingRetryDelay, period.Down).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private void AnnounceUp(Peer peer, Period period, string reason)
+    {
         lock (_lock)
         {
             if (peer.Period != period)
@@ -369,7 +373,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         Raise(PeerUp, new PeerLivenessChange(peer.Id, period.Silo.Generation, period.Number, reason));
     }
 
-    private void Enqueue(Func<Task> work)
+    private void Enqueue(Action work)
     {
         if (!_events.Writer.TryWrite(work) && !_stop.IsCancellationRequested)
         {
@@ -384,7 +388,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         {
             try
             {
-                await work();
+                work();
             }
             catch (Exception e)
             {
