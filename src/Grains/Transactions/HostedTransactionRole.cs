@@ -280,7 +280,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
             case TransactionEffect.ForceLog force:
                 Await(ForceAsync(force));
                 break;
-            case TransactionEffect.AppendLog append when machine is ParticipantStateMachine { LogsCompletion: true }:
+            case TransactionEffect.AppendLog { Entry.Record: TransactionRecord.Decided { Descriptor: null } } append when machine is ParticipantStateMachine { LogsCompletion: true, Descriptor: not null }:
                 host.Observe(AppendUntilDurableAsync(append.Entry));
                 break;
             case TransactionEffect.AppendLog append:

@@ -64,7 +64,7 @@ internal sealed class TransactionParticipantService(TransactionHost host)
     /// <returns>The state of each transaction, or null if the participant has no role in it; null as a whole if the incarnation has ended.</returns>
     public Task<ParticipantTransactionState?[]?> GetStatesAsync(ParticipantId participant, long number, IReadOnlyList<TransactionId> ids) => host.InvokeAsync(() => host.Incarnation is { } incarnation && incarnation.Number == number
         ? ids.Select(id => incarnation.Find(new TransactionRoleKey(id, TransactionRole.Of(participant))) is { } role
-            ? new ParticipantTransactionState(role.Finished, role.Machine?.Decision, (role.Machine as ParticipantStateMachine)?.Redo ?? default, TransactionRoleInfo.StateOf(role.Machine))
+            ? new ParticipantTransactionState(role.Finished, role.Machine?.Decision, (role.Machine as ParticipantStateMachine)?.Redo ?? default, (role.Machine as ParticipantStateMachine)?.Undo ?? default, TransactionRoleInfo.StateOf(role.Machine))
             : null).ToArray()
         : null);
 
@@ -114,5 +114,6 @@ internal sealed class TransactionParticipantService(TransactionHost host)
 /// <param name="Finished">Whether the role has no pending work.</param>
 /// <param name="Decision">The decision, or null.</param>
 /// <param name="Redo">The data to commit it; empty before the vote.</param>
+/// <param name="Undo">The data to abort it; empty if the role has not asked the resource to prepare.</param>
 /// <param name="State">The state, for people.</param>
-internal sealed record ParticipantTransactionState(bool Finished, Decision? Decision, ReadOnlyMemory<byte> Redo, string State);
+internal sealed record ParticipantTransactionState(bool Finished, Decision? Decision, ReadOnlyMemory<byte> Redo, ReadOnlyMemory<byte> Undo, string State);

@@ -119,10 +119,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         {
             return TransactionAnswer.Of(TransactionStatus.Refused, id.ToString(), "another transaction was submitted under this id: allocate one for each");
         }
-        else if (role.Machine is CoordinatorStateMachine { State: CoordinatorState.WithoutRecords } && (role.Protocol == CommitProtocol.PaxosCommit || (role.Protocol == CommitProtocol.ThreePhase && id.Incarnation < incarnation.Number))
-            && FindRefusal(id, until, incarnation, ids) is { } expired)
+        else if (role.Machine is CoordinatorStateMachine { State: CoordinatorState.WithoutRecords } && FindRecoveryRefusal(role.Protocol, id, until, incarnation, ids) is { } expired)
         {
-            // The acceptors or participants may have forgotten their votes. Asking them would then report a committed transaction as aborted.
             return expired;
         }
 
@@ -150,11 +148,21 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
             return TransactionAnswerFactory.Unknown(id);
         }
 
-        return id.Incarnation < incarnation.Number && incarnation.MayHaveForgotten(until, SerialExecutor.Now, Options.Commit.Retention)
-            ? TransactionAnswer.Of(
-                TransactionStatus.Refused, id.ToString(), $"it is too late to submit {id}, because its outcome may have been forgotten: query its outcome, or start another transaction")
-            : null;
+        return id.Incarnation < incarnation.Number && incarnation.MayHaveForgotten(until, SerialExecutor.Now, Options.Commit.Retention) ? TooLate(id) : null;
     }
+
+    /// <summary>
+    /// Returns why a coordinator without records must not ask the acceptors or participants; null when it may. If they have forgotten their votes, it would report a committed transaction as aborted.
+    /// </summary>
+    private TransactionAnswer? FindRecoveryRefusal(CommitProtocol protocol, TransactionId id, long until, HostIncarnation incarnation, TransactionIdAllocator ids) => protocol switch
+    {
+        CommitProtocol.TwoPhase => null,
+        CommitProtocol.ThreePhase when id.Incarnation == incarnation.Number => until < SerialExecutor.Now.Wall ? TooLate(id) : null,
+        _ => FindRefusal(id, until, incarnation, ids),
+    };
+
+    private static TransactionAnswer TooLate(TransactionId id) =>
+        TransactionAnswer.Of(TransactionStatus.Refused, id.ToString(), $"it is too late to submit {id}, because its outcome may have been forgotten: query its outcome, or start another transaction");
 
     /// <summary>Returns which limit prevents another transaction; null if none does.</summary>
     private TransactionAnswer? FindOverload(TransactionId id, TransactionRequest request, HostIncarnation incarnation)

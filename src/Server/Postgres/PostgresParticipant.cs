@@ -301,7 +301,8 @@ internal sealed class PostgresPrepareAttempt : IDisposable
     {
         try
         {
-            _cancelled.Cancel();
+            // Npgsql cancels a statement over a new connection, synchronously. A silent database must not block the caller's thread.
+            _cancelled.CancelAsync().Ignore();
         }
         catch (ObjectDisposedException)
         {

@@ -70,8 +70,10 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
         }
 
         var left = new List<PostgresPreparedTransaction>();
-        foreach (var (prepared, part) in found.Zip(parts))
+        foreach (var (prepared, role) in found.Zip(parts))
         {
+            // A role that has aborted without preparing this transaction was created after the log had lost the earlier one, which may have committed.
+            var part = role is { Finished: true, Decision: Decision.Abort } && (role.Undo.IsEmpty || PreparedTransactionId.Decode(role.Undo).Gid != prepared.Mark.Gid) ? null : role;
             if (!await ResolveAsync(prepared, part))
             {
                 left.Add(prepared with { State = part?.State ?? (IsLost(prepared) ? "no longer in the log" : "not in the log") });

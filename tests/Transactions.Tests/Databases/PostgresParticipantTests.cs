@@ -6,6 +6,7 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Silo.Postgres;
 using GrainKeeper.Transactions.Tests.Hosting;
@@ -189,6 +190,24 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
             Assert.True(await IsPreparedAsync(gid), gid);
             await server.RunAsync($"ROLLBACK PREPARED '{gid}'");
         }
+    }
+
+    [Fact]
+    public async Task Abort_for_a_transaction_that_a_restored_log_lacks_does_not_roll_it_back()
+    {
+        await using var rig = await ReadyAsync();
+        var id = await rig.Rig.AllotAsync();
+        rig.Rig.Replace("db");
+        await rig.WaitUntilClaimedAsync();
+        var gid = $"{rig.Database.Prefix}{rig.Database.Leadership!.Epoch - 1}:{id}";
+        rig.Rig.Send(new TransactionDelivery(CommitProtocol.TwoPhase, new TransactionEnvelope(id, TransactionRole.Coordinator, TransactionRole.Of(rig.Database.Options.Participant), new TransactionMessage.Decide(Decision.Abort))), null);
+        await Eventually.Is(async () => (await rig.Rig["db"].ListAsync(10)).Any(r => r.Finished), () => "the participant does not abort");
+
+        await PrepareByHandAsync(gid);
+
+        await Eventually.Is(() => rig.Database.Leadership!.Prepared is [{ State: "no longer in the log" }], () => "it is not reported");
+        Assert.True(await IsPreparedAsync(gid));
+        await server.RunAsync($"ROLLBACK PREPARED '{gid}'");
     }
 
     [Fact]

@@ -36,6 +36,9 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     private IGrainTimer? _refresh;
     private ParticipantId _participant;
     private bool _claimed;
+
+    /// <summary>The held transaction, if it was prepared again after the last claim was sent. The answer to that claim is out of date for it.</summary>
+    private string? _preparedAgain;
     private bool _hasFailedWrite;
 
     /// <summary>The kind under which the host has registered this class. The participant's name is <c>kind.key</c>.</summary>
@@ -90,6 +93,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
         if (_held.TryGetValue(id, out var held))
         {
             _held[id] = (held.Answer, Math.Max(held.Life, call.Life));
+            _preparedAgain = id;
             return held.Answer;
         }
 
@@ -206,7 +210,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
 
         try
         {
-            var epochs = _held.ToDictionary(h => h.Key, h => h.Value.Life, StringComparer.Ordinal);
+            _preparedAgain = null;
             var claim = new ParticipantClaim(_signer.Call(_participant.Name, string.Empty), _activation, !_claimed, [.. _held.Keys]);
             var holdings = await GrainFactory.GetGrain<ITransactionGrain>(ServerGrainKey.Format(tree, leader)).HoldTransactions(claim).WaitAsync(_servers.CallTimeout);
             if (holdings.Status == TransactionStatus.Refused)
@@ -220,7 +224,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
                 return holdings.Reason;
             }
 
-            await _storing.RunAsync(() => TakeAsync(holdings, epochs));
+            await _storing.RunAsync(() => TakeAsync(holdings));
             _claimed = true;
             return null;
         }
@@ -230,9 +234,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
         }
     });
 
-    /// <param name="holdings">The answer to a claim.</param>
-    /// <param name="epochs">The epoch in which each held transaction had been prepared when the claim was sent.</param>
-    private async Task<bool> TakeAsync(ParticipantClaimResult holdings, Dictionary<string, long> epochs)
+    private async Task<bool> TakeAsync(ParticipantClaimResult holdings)
     {
         // Another activation may have stored a newer state, including transactions that have ended.
         await storage.ReadStateAsync();
@@ -244,13 +246,9 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
             }
         }
 
-        foreach (var over in holdings.FinishedTransactions)
+        foreach (var over in holdings.FinishedTransactions.Where(id => id != _preparedAgain))
         {
-            // A new leader may have prepared the transaction again after it answered the claim.
-            if (!_held.TryGetValue(over, out var held) || held.Life == epochs.GetValueOrDefault(over))
-            {
-                Free(over);
-            }
+            Free(over);
         }
 
         return true;
