@@ -120,8 +120,19 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
         trees.BeginSnapshot(HealthProbe.Root);
         for (var end = Environment.TickCount64 + DiskSnapshotTimeout; Environment.TickCount64 < end; await Task.Delay(50, context.RequestAborted))
         {
-            if (ServerCommands.NewestSnapshot(configuration) is not var (zxid, file) || file.LastWriteTimeUtc < begun)
+            if (ServerCommands.NewestSnapshot(configuration) is not var (zxid, file))
             {
+                continue;
+            }
+
+            if (file.LastWriteTimeUtc < begun)
+            {
+                if (zxid >= applied)
+                {
+                    // A second snapshot of the same zxid is discarded if a write arrives during it. A request during a snapshot has no effect.
+                    trees.BeginSnapshot(HealthProbe.Root);
+                }
+
                 continue;
             }
 
