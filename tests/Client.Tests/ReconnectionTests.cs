@@ -358,6 +358,30 @@ public sealed class ReconnectionTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task One_time_watch_fires_without_a_reconnection_while_other_events_fill_the_queue()
+    {
+        await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { MaxPendingEvents = 1 });
+        using var gate = new ManualResetEventSlim();
+        var (blocked, fired) = (new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously), new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
+        await client.AddWatchAsync("/n", WatchMode.Persistent, _ =>
+        {
+            blocked.TrySetResult();
+            gate.Wait();
+        });
+        await client.ExistsAsync("/once", _ => fired.SetResult());
+        await client.CreateAsync("/n");
+        await blocked.Task.WaitAsync(TimeSpan.FromSeconds(30));
+        await client.SetDataAsync("/n", default);
+        var dialled = _replica.Dialled.Count;
+
+        await client.CreateAsync("/once").WaitAsync(TimeSpan.FromSeconds(30));
+        gate.Set();
+
+        await fired.Task.WaitAsync(TimeSpan.FromSeconds(30));
+        Assert.Equal(dialled, _replica.Dialled.Count);
+    }
+
+    [Fact]
     public async Task Without_reply_cache_each_write_is_applied_or_reported_as_lost()
     {
         _replica.ReplyCacheSize = 0;

@@ -17,9 +17,9 @@ public sealed class WatchRegistryTests
         _registry.Add(ClientWatchKind.Data, "/a", _ => calls.Add("first"));
         _registry.Add(ClientWatchKind.Data, "/a", _ => calls.Add("second"));
 
-        Assert.False(_registry.Deliver(change, callback => calls.Count == 0 && Call(callback)));
+        Assert.False(_registry.Deliver(change, callback => calls.Count == 0 && Call(callback), Call));
         Assert.Equal(["/a"], _registry.Paths(ClientWatchKind.Data));
-        Assert.True(_registry.Deliver(change, Call));
+        Assert.True(_registry.Deliver(change, Call, Call));
 
         Assert.Equal(["first", "second"], calls);
         Assert.Empty(_registry.Paths(ClientWatchKind.Data));
@@ -38,7 +38,7 @@ public sealed class WatchRegistryTests
         AddLive(ClientWatchKind.Recursive, "/", _ => { });
         _registry.Add(ClientWatchKind.Data, "/a", _ => { });
 
-        _registry.Deliver(new WatchEvent(WatchEventType.NodeDataChanged, "/a", 150), _ => ++queued > 0, oneTimeOnly: true);
+        _registry.Deliver(new WatchEvent(WatchEventType.NodeDataChanged, "/a", 150), _ => ++queued > 0, null);
 
         Assert.Equal(1, queued);
     }
@@ -97,10 +97,10 @@ public sealed class WatchRegistryTests
     {
         var calls = new List<int>();
         var watch = AddLive(ClientWatchKind.Recursive, "/a", e => calls.Add(e.Index));
-        Assert.True(_registry.Deliver(Event(7, 1), c => Run(c, Event(7, 1))));
-        Assert.False(_registry.Deliver(Event(7, 2), _ => false));
+        Assert.True(_registry.Deliver(Event(7, 1), _ => false, c => Run(c, Event(7, 1))));
+        Assert.False(_registry.Deliver(Event(7, 2), _ => false, _ => false));
         Assert.Equal([watch], _registry.SuspendLive(lastZxid: 6));
-        Assert.True(_registry.Deliver(Event(8, 1), c => Run(c, Event(8, 1))));
+        Assert.True(_registry.Deliver(Event(8, 1), _ => false, c => Run(c, Event(8, 1))));
 
         Assert.Equal(new WatchEventPosition(new Zxid(7), 1), _registry.GetResumePosition([watch]));
         Assert.True(_registry.DeliverMissed([watch], Event(7, 1), c => Run(c, Event(7, 1))));
@@ -137,11 +137,7 @@ public sealed class WatchRegistryTests
     private void Fire(WatchEventType type)
     {
         var happened = new WatchEvent(type, "/a/b", ++_zxid) { Index = 1 };
-        Assert.True(_registry.Deliver(happened, callback =>
-        {
-            callback(happened);
-            return true;
-        }));
+        Assert.True(_registry.Deliver(happened, c => Run(c, happened), c => Run(c, happened)));
     }
 
     private static bool Run(Action<WatchEvent> callback, WatchEvent change)

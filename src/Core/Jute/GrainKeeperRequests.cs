@@ -118,6 +118,9 @@ public readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int most
     /// <summary>The nodes with a persistent recursive watch.</summary>
     public StringVector PersistentRecursive { get; } = persistentRecursive;
 
+    /// <summary>An optional last field: the latest transaction that any of the watches has seen. If a promotion has lost it, the watches must learn that.</summary>
+    public long? LatestZxid { get; init; }
+
     /// <summary>Writes the record.</summary>
     public void Write(in JuteWriter writer)
     {
@@ -126,6 +129,10 @@ public readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int most
         writer.WriteInt(MostEvents);
         Persistent.Write(writer);
         PersistentRecursive.Write(writer);
+        if (LatestZxid is { } latest)
+        {
+            writer.WriteLong(latest);
+        }
     }
 
     /// <summary>Reads a record in place.</summary>
@@ -141,7 +148,7 @@ public readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int most
         }
 
         var persistent = StringVector.Read(ref reader);
-        return new ResumeWatchesRequest(zxid, ordinal, mostEvents, persistent, StringVector.Read(ref reader));
+        return new ResumeWatchesRequest(zxid, ordinal, mostEvents, persistent, StringVector.Read(ref reader)) { LatestZxid = reader.Remaining >= sizeof(long) ? reader.ReadLong() : null };
     }
 }
 

@@ -1,7 +1,9 @@
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Watches;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Standby;
@@ -33,6 +35,35 @@ public class StandbySuspensionTests
         Elect(server);
 
         Assert.Equal((2, StandbyMode.Active, true), Describe(server));
+    }
+
+    [Theory]
+    [InlineData(0, 0, ResumeWatchesStatus.Live)]
+    [InlineData(1, 1, ResumeWatchesStatus.Lost)]
+    [InlineData(0, 1, ResumeWatchesStatus.Lost)]
+    public void Persistent_watches_lose_events_if_any_has_seen_a_change_that_the_promotion_lost(int earliest, int latest, ResumeWatchesStatus status)
+    {
+        var server = Promote();
+        var last = server.Core.Status.Standby!.Record.Forks[0].Last.Value;
+        byte[] request = [.. Frames.ResumeWatches(last + earliest, WatchEventPosition.End, 10, [], ["/"]), .. Frames.Bytes(w => w.WriteLong(last + latest))];
+
+        var reply = new TestClient(server).Connect().Ask(OpCode.ResumeWatches, request);
+
+        Assert.Equal(status, (ResumeWatchesStatus)new JuteReader(reply.Body).ReadInt());
+    }
+
+    [Theory]
+    [InlineData(0, 0)]
+    [InlineData(1, 1)]
+    public void One_time_watch_fires_if_its_client_has_seen_a_change_that_the_promotion_lost(int ahead, int events)
+    {
+        var server = Promote();
+        var client = new TestClient(server).Connect();
+        client.TakeReceived();
+
+        client.Ask(OpCode.SetWatches, Frames.SetWatches(server.Core.Status.Standby!.Record.Forks[0].Last.Value + ahead, ["/a"], [], []));
+
+        Assert.Equal(events, client.Received.Count(r => r.Xid == ReservedXid.Notification));
     }
 
     [Fact]
@@ -77,10 +108,20 @@ public class StandbySuspensionTests
     private static (int Generation, StandbyMode Mode, bool IsPermitted) Describe(TestServer server) =>
         (server.Core.Status.Standby!.Record.Generation, server.Core.Status.Standby.Mode, server.Core.Status.Standby.IsPermitted);
 
+    /// <summary>Returns a promoted server with the node <c>/a</c>. It serves after the second election.</summary>
+    private static TestServer Promote()
+    {
+        var server = BeginPromotion(before: leader => new TestClient(leader).Connect().Create("/a"));
+        Elect(server);
+        Elect(server);
+        return server;
+    }
+
     /// <summary>Returns a standby of one server that has accepted a promotion, and waits for the election.</summary>
-    private static TestServer BeginPromotion()
+    private static TestServer BeginPromotion(Action<TestServer>? before = null)
     {
         var server = new TestEnsemble(1).Leader;
+        before?.Invoke(server);
         Pair(server, isSecond: true);
         Elect(server);
         Command(server, new StandbyCommand.GiveTicket(9));

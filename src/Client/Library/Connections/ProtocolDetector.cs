@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Net.Security;
 using System.Net.Sockets;
+using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Connections;
@@ -34,7 +35,7 @@ internal static class ProtocolDetector
                 // The certificate alone proves that the port uses TLS.
                 var secure = new SslStream(stream, leaveInnerStreamOpen: true, (_, shown, _, _) => !(isSecured = shown is not null));
                 await using var secureEnd = secure.ConfigureAwait(false);
-                await secure.AuthenticateAsClientAsync(new SslClientAuthenticationOptions { TargetHost = string.Empty }, token).ConfigureAwait(false);
+                await secure.AuthenticateAsClientAsync(new SslClientAuthenticationOptions { TargetHost = string.Empty, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() }, token).ConfigureAwait(false);
             },
             cancellationToken).ConfigureAwait(false);
         return isSecured ? Tls : null;

@@ -31,6 +31,7 @@ internal sealed partial class ClientSession
             {
                 UpdateLastZxid(header.Zxid);
                 _oldestWatchedRead = long.MaxValue;
+                _watchedWithoutQuorum.Clear();
             }
 
             switch (header.Xid)
@@ -64,6 +65,7 @@ internal sealed partial class ClientSession
         if (source.WithoutQuorum && request.SetsWatch)
         {
             _oldestWatchedRead = Math.Min(_oldestWatchedRead, source.Zxid);
+            _watchedWithoutQuorum.Add(Chroot.Node(request.Path!));
         }
 
         request.Complete(error, source, body);

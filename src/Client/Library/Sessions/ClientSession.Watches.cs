@@ -81,7 +81,7 @@ internal sealed partial class ClientSession
         var happened = WatcherEvent.Read(ref reader);
         var change = new WatchEvent((WatchEventType)happened.Type, Chroot.FromServer(happened.Path), zxid) { Index = zxid < 0 || reader.Remaining == 0 ? 0 : reader.ReadInt() };
         ClientTelemetry.RecordWatchEvent(change);
-        if (!Watches.Deliver(change, callback => _callbacks.TryAdd(() => callback(change)), oneTimeOnly: withoutQuorum))
+        if (!Watches.Deliver(change, callback => _callbacks.TryAddOneTime(() => callback(change)), withoutQuorum ? null : callback => _callbacks.TryAdd(() => callback(change))))
         {
             throw new ServerConnectionException(
                 $"{_options.MaxPendingEvents} watch events wait for their callbacks, which are too slow: move their work to other threads, or raise MaxPendingEvents");

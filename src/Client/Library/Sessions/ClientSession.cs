@@ -39,11 +39,14 @@ internal sealed partial class ClientSession : IAsyncDisposable
     private readonly ILogger _log;
     private readonly Lock _stateLock = new();
     private readonly Task _worker;
+
+    /// <summary>The paths on which a server without a quorum has set watches since the last attachment.</summary>
+    private readonly HashSet<string> _watchedWithoutQuorum = new(StringComparer.Ordinal);
     private SessionCredentials _session = SessionCredentials.None;
     private ClientState _state = ClientState.Connecting;
     private long _lastZxid;
 
-    /// <summary>The lowest zxid at which a server without a quorum has set a watch since the last attachment. That server may be behind <see cref="LastZxid"/>.</summary>
+    /// <summary>The lowest zxid at which one of those watches was set. That server may be behind <see cref="LastZxid"/>.</summary>
     private long _oldestWatchedRead = long.MaxValue;
     private bool _closing;
     private volatile PendingRequest<bool>? _close;
@@ -425,7 +428,12 @@ internal sealed partial class ClientSession : IAsyncDisposable
     {
         var frames = new FrameWriter();
         _identities.WriteAll(frames);
-        WatchRestorer.Write(frames, Watches, Chroot, Math.Min(LastZxid, _oldestWatchedRead));
+        WatchRestorer.Write(frames, Watches, Chroot, LastZxid);
+        if (_oldestWatchedRead < LastZxid)
+        {
+            WatchRestorer.Write(frames, Watches, Chroot, _oldestWatchedRead, _watchedWithoutQuorum);
+        }
+
         frames.Request(ReservedXid.Ping, OpCode.Ping, default);
         return frames.Written;
     }
@@ -581,19 +589,26 @@ internal sealed partial class ClientSession : IAsyncDisposable
 internal sealed class CallbackQueue : IAsyncDisposable
 {
     private readonly Channel<Action> _queue;
+    private readonly int _capacity;
     private readonly Action<Exception>? _failed;
     private readonly Task _worker;
 
     internal CallbackQueue(int capacity, Action<Exception>? failed)
     {
-        _queue = Channel.CreateBounded<Action>(new BoundedChannelOptions(capacity) { SingleReader = true });
+        _queue = Channel.CreateBounded<Action>(new BoundedChannelOptions(2 * capacity) { SingleReader = true });
+        _capacity = capacity;
         _failed = failed;
         _worker = Task.Run(WorkAsync);
     }
 
     /// <summary>Queues a callback.</summary>
     /// <returns>False when the queue is full or closed.</returns>
-    internal bool TryAdd(Action callback) => _queue.Writer.TryWrite(callback);
+    internal bool TryAdd(Action callback) => _queue.Reader.Count < _capacity && _queue.Writer.TryWrite(callback);
+
+    /// <summary>
+    /// Like <see cref="TryAdd"/>, with twice the capacity. For one-time watches: a new connection sends their events before any reply, and a blocked callback may be waiting for a reply.
+    /// </summary>
+    internal bool TryAddOneTime(Action callback) => _queue.Writer.TryWrite(callback);
 
     /// <summary>Accepts no more callbacks, and waits up to one second for those in the queue. A callback that hangs must not keep the client from closing.</summary>
     public async ValueTask DisposeAsync()

@@ -123,6 +123,7 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
             }
         }
 
+        writer.WriteLong(session.Watches.GetLatestZxid(watches));
         return body.WrittenMemory;
     }
 
@@ -203,13 +204,13 @@ internal static class WatchRestorer
 
     private static readonly ClientWatchKind[] Slots = [ClientWatchKind.Data, ClientWatchKind.Exist, ClientWatchKind.Child];
 
-    internal static void Write(FrameWriter frames, WatchRegistry watches, Chroot chroot, long lastZxid)
+    internal static void Write(FrameWriter frames, WatchRegistry watches, Chroot chroot, long lastZxid, IReadOnlySet<string>? only = null)
     {
         var lists = Slots.Select(_ => new List<byte[]>()).ToArray();
         var bytes = 0;
         foreach (var slot in Slots)
         {
-            foreach (var path in watches.Paths(slot))
+            foreach (var path in watches.Paths(slot).Where(p => only?.Contains(p) != false))
             {
                 var onServer = chroot.ToServer(path);
                 if (bytes > 0 && bytes + onServer.Length > MaxBytes)

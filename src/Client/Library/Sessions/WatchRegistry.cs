@@ -92,10 +92,10 @@ internal sealed class WatchRegistry
 
     /// <summary>Delivers a new event to the watches that cover it, and removes the one-time watches among them. For a persistent watch an event counts as delivered once its callback was queued.</summary>
     /// <param name="change">The event.</param>
-    /// <param name="enqueue">Queues a callback; returns false if the queue is full.</param>
-    /// <param name="oneTimeOnly">Whether the event comes from a connection that has no persistent watches. It must not advance their positions.</param>
+    /// <param name="enqueueOneTime">Queues the callback of a one-time watch; returns false if the queue is full.</param>
+    /// <param name="enqueuePersistent">The same for a persistent watch. Null if the event comes from a connection without persistent watches, and must not advance their positions.</param>
     /// <returns>False if a callback could not be queued. Its watch stays registered, so the next connection restores it.</returns>
-    internal bool Deliver(WatchEvent change, Func<Action<WatchEvent>, bool> enqueue, bool oneTimeOnly = false)
+    internal bool Deliver(WatchEvent change, Func<Action<WatchEvent>, bool> enqueueOneTime, Func<Action<WatchEvent>, bool>? enqueuePersistent)
     {
         lock (_lock)
         {
@@ -105,7 +105,7 @@ internal sealed class WatchRegistry
             {
                 if (_callbacks.TryGetValue((slot, change.Path), out var callbacks))
                 {
-                    var taken = callbacks.TakeWhile(callback => queued.Contains(callback) || (enqueue(callback) && queued.Add(callback))).Count();
+                    var taken = callbacks.TakeWhile(callback => queued.Contains(callback) || (enqueueOneTime(callback) && queued.Add(callback))).Count();
                     callbacks.RemoveRange(0, taken);
                     isFull |= callbacks.Count > 0;
                     if (callbacks.Count == 0)
@@ -115,7 +115,7 @@ internal sealed class WatchRegistry
                 }
             }
 
-            return !isFull && (oneTimeOnly || _persistent.Count == 0 || DeliverTo(LiveWatches(change), change, enqueue));
+            return !isFull && (enqueuePersistent is null || _persistent.Count == 0 || DeliverTo(LiveWatches(change), change, enqueuePersistent));
         }
     }
 
@@ -189,6 +189,15 @@ internal sealed class WatchRegistry
             }
 
             return earliest;
+        }
+    }
+
+    /// <summary>Returns the latest zxid that any of some watches has reached; −1 if none has a position.</summary>
+    internal long GetLatestZxid(IReadOnlyList<PersistentWatch> watches)
+    {
+        lock (_lock)
+        {
+            return watches.Max(w => w.Position?.Zxid.Value ?? -1);
         }
     }
 
