@@ -72,7 +72,7 @@ public sealed class SessionTracker(int tick)
     {
         if (_sessions.TryGetValue(sessionId, out var entry) && !entry.Closing)
         {
-            entry.Expires = Math.Max(entry.Expires, ExpiryOf(now, entry.Timeout));
+            Extend(entry, now);
         }
     }
 
@@ -127,7 +127,7 @@ public sealed class SessionTracker(int tick)
 
         ReattachedCount += entry.Owner is null ? 1 : 0;
         SetOwner(entry, server);
-        entry.Expires = Math.Max(entry.Expires, ExpiryOf(now, entry.Timeout));
+        Extend(entry, now);
         timeout = entry.Timeout;
         return true;
     }
@@ -214,6 +214,8 @@ public sealed class SessionTracker(int tick)
             CollectionsMarshal.GetValueRefOrAddDefault(_owned, after, out _)++;
         }
     }
+
+    private void Extend(Entry entry, long now) => (entry.Expires, entry.PostponedTo) = (Math.Max(entry.Expires, ExpiryOf(now, entry.Timeout)), 0);
 
     private long ExpiryOf(long now, int timeout) => ((now + timeout) / tick + 1) * tick;
 

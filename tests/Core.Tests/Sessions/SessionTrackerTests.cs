@@ -20,6 +20,22 @@ public class SessionTrackerTests
         Assert.Null(_tracker.NextDeadline);
     }
 
+    [Theory]
+    [InlineData(false, 1)]
+    [InlineData(true, 0)]
+    public void Expiry_is_postponed_again_only_after_a_touch(bool isTouched, int expiredCount)
+    {
+        var tracker = new SessionTracker(tick: 100) { FindEarliestExpiry = (_, _, now) => now + 950 };
+        var expired = new List<long>();
+        tracker.Track(7, 250, One, 1_000);
+        tracker.CollectExpired(1_300, expired);
+
+        tracker.Touch(isTouched ? 7 : 8, 1_400);
+        tracker.CollectExpired(2_300, expired);
+
+        Assert.Equal(expiredCount, expired.Count);
+    }
+
     [Fact]
     public void Touch_restarts_the_full_session_timeout()
     {
