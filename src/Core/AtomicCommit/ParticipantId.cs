@@ -7,6 +7,9 @@ public readonly record struct ParticipantId(string Name) : IComparable<Participa
     /// <summary>The maximum length of a name.</summary>
     public const int MaxLength = 100;
 
+    /// <summary>The beginning of the names of participants that are trees.</summary>
+    internal const string TreePrefix = "tree.";
+
     /// <summary>Whether the name is valid.</summary>
     public bool IsValid => NameValidator.IsValid(Name, MaxLength);
 

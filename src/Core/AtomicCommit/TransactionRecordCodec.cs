@@ -108,6 +108,27 @@ public static class TransactionRecordCodec
         }
     }
 
+    /// <summary>
+    /// Whether a grain or database must still apply a commit after this entry. Such a participant logs the decision twice: with the descriptor when it
+    /// learns the decision, and without it when the decision is applied. Reads only the first bytes.
+    /// </summary>
+    /// <returns>Null if the entry does not change the previous result.</returns>
+    /// <exception cref="FormatException">The bytes are truncated, or contain a value out of range.</exception>
+    internal static bool? LeavesUnapplied(ReadOnlyMemory<byte> entry)
+    {
+        var r = Begin(entry, out var tag);
+        if (tag is not (Tag.Decided or Tag.DecidedByHand))
+        {
+            return null;
+        }
+
+        r.Id();
+        var (owner, decision) = (r.Role(), r.Decision());
+        r.Reason();
+        return r.Bool("terms") && decision == Decision.Commit
+            && owner.Kind == TransactionRoleKind.Participant && !owner.Participant.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal);
+    }
+
     /// <summary>Appends the bytes of a key.</summary>
     /// <param name="output">The destination.</param>
     /// <param name="key">The key.</param>

@@ -182,6 +182,9 @@ public sealed class ReplicaCore : IZabApplication
     /// </summary>
     public int UnfinishedTransactionCount => _state.TransactionRecordTable.UnfinishedCount;
 
+    /// <summary>Whether a transaction needs this tree's records: it is unfinished, or a grain or database may not have applied its commit. Between steps only.</summary>
+    public bool IsNeededByTransactions => _state.TransactionRecordTable is { UnfinishedCount: > 0 } or { UnappliedCount: > 0 };
+
     /// <summary>How much more data is accepted while this server leads: see <see cref="ReplicaInput.DataCapacityChanged"/>.</summary>
     public AvailableCapacity DataCapacity => _host.DataCapacity.Available;
 

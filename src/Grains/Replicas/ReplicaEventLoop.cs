@@ -565,7 +565,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         Metrics.Sample(_core, _loaded!.Storage, Environment.TickCount64);
         if (!_context.IsRoot)
         {
-            _context.Use.Set(_context.Tree, _core.UnfinishedTransactionCount > 0);
+            _context.Use.Set(_context.Tree, _core.IsNeededByTransactions);
         }
     }
 

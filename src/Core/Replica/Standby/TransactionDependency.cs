@@ -102,8 +102,6 @@ public sealed class DependencyWait(int maxStandstill, long receivedAt)
 /// </summary>
 internal static class TransactionDependencies
 {
-    private const string TreePrefix = "tree.";
-
     /// <summary>Whether a transaction changes the records of atomic commit.</summary>
     /// <exception cref="FormatException">The transaction is malformed.</exception>
     public static bool IsCommitRecord(Txn txn) =>
@@ -166,6 +164,6 @@ internal static class TransactionDependencies
     private static TransactionDependency[] ParticipantsOf(string tree, TransactionId id, TransactionDescriptor? descriptor, bool mustBeDecided) => descriptor is not { Protocol: CommitProtocol.TwoPhase }
         ? []
         : [.. descriptor.Participants
-            .Where(p => p.Name.StartsWith(TreePrefix, StringComparison.Ordinal) && p.Name[TreePrefix.Length..] != tree)
-            .Select(p => new TransactionDependency(p.Name[TreePrefix.Length..], new TransactionRoleKey(id, TransactionRole.Of(p)), mustBeDecided))];
+            .Where(p => p.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal) && p.Name[ParticipantId.TreePrefix.Length..] != tree)
+            .Select(p => new TransactionDependency(p.Name[ParticipantId.TreePrefix.Length..], new TransactionRoleKey(id, TransactionRole.Of(p)), mustBeDecided))];
 }

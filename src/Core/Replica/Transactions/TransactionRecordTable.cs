@@ -23,6 +23,9 @@ public sealed class TransactionRecordTable
     /// <summary>The number of roles that have not finished their transaction, see <see cref="TransactionRecordSet.IsOpen"/>.</summary>
     public int UnfinishedCount { get; private set; }
 
+    /// <summary>The number of commits that a grain or database may not have applied yet. Only these records can complete them.</summary>
+    internal int UnappliedCount { get; private set; }
+
     /// <summary>A time before which all records restored from a snapshot were written, in milliseconds since the Unix epoch. It is the time of the first transaction applied after the restore, and 0 until then.</summary>
     public long KnownSince { get; private set; }
 
@@ -38,7 +41,7 @@ public sealed class TransactionRecordTable
     /// <summary>Copies the table, so that more transactions can be applied to the copy. The records are shared.</summary>
     internal TransactionRecordTable Copy()
     {
-        var copy = new TransactionRecordTable { KnownSince = KnownSince, Bytes = Bytes, UnfinishedCount = UnfinishedCount };
+        var copy = new TransactionRecordTable { KnownSince = KnownSince, Bytes = Bytes, UnfinishedCount = UnfinishedCount, UnappliedCount = UnappliedCount };
         foreach (var (key, role) in _all)
         {
             copy._all.Add(key, role);
@@ -88,6 +91,7 @@ public sealed class TransactionRecordTable
         var known = _all.GetValueOrDefault(key);
         var next = _all[key] = known?.With(entry) ?? new TransactionRecordSet(key, entry, time);
         UnfinishedCount += (next.IsOpen ? 1 : 0) - (known?.IsOpen == true ? 1 : 0);
+        UnappliedCount += (next.IsUnapplied ? 1 : 0) - (known?.IsUnapplied == true ? 1 : 0);
         Bytes += Cost(entry.Length);
     }
 
@@ -102,6 +106,7 @@ public sealed class TransactionRecordTable
     private void Count(TransactionRecordSet role, int sign)
     {
         UnfinishedCount += role.IsOpen ? sign : 0;
+        UnappliedCount += role.IsUnapplied ? sign : 0;
         foreach (var entry in role.Entries)
         {
             Bytes += sign * Cost(entry.Length);
@@ -113,9 +118,7 @@ public sealed class TransactionRecordTable
 public sealed class TransactionRecordSet
 {
     internal TransactionRecordSet(TransactionRoleKey key, ReadOnlyMemory<byte> entry, long since)
-        : this(key, [entry], since, isFinished: false, TransactionRecordCodec.LeavesUnfinished(entry) == true)
-    {
-    }
+        : this(key, [entry], since, isFinished: false, TransactionRecordCodec.LeavesUnfinished(entry) == true) => IsUnapplied = TransactionRecordCodec.LeavesUnapplied(entry) == true;
 
     private TransactionRecordSet(TransactionRoleKey key, ReadOnlyMemory<byte>[] entries, long since, bool isFinished, bool isOpen) =>
         (Key, Entries, Since, IsFinished, IsOpen) = (key, entries, since, isFinished, isOpen);
@@ -137,6 +140,9 @@ public sealed class TransactionRecordSet
     /// <summary>The entries in the order in which they were written, in the format of <see cref="TransactionRecordCodec"/>. There is at least one.</summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> Entries { get; }
 
+    /// <summary>Whether the role is a grain or database that has logged a commit, but not its completion.</summary>
+    internal bool IsUnapplied { get; private init; }
+
     /// <summary>Decodes the records, for the state machine that continues from them.</summary>
     /// <exception cref="FormatException">One of them was written by a newer version.</exception>
     public IReadOnlyList<TransactionRecord> Records()
@@ -150,7 +156,10 @@ public sealed class TransactionRecordSet
         return records;
     }
 
-    internal TransactionRecordSet With(ReadOnlyMemory<byte> entry) => new(Key, [.. Entries, entry], Since, IsFinished, !IsFinished && (TransactionRecordCodec.LeavesUnfinished(entry) ?? IsOpen));
+    internal TransactionRecordSet With(ReadOnlyMemory<byte> entry) => new(Key, [.. Entries, entry], Since, IsFinished, !IsFinished && (TransactionRecordCodec.LeavesUnfinished(entry) ?? IsOpen))
+    {
+        IsUnapplied = TransactionRecordCodec.LeavesUnapplied(entry) ?? IsUnapplied,
+    };
 
     /// <summary>Returns the same records without the data that is needed to apply the transaction.</summary>
     internal TransactionRecordSet Finish()

@@ -86,7 +86,7 @@ internal sealed class TreeResourceManager
     }
 
     /// <summary>The role under which a tree participates.</summary>
-    public static TransactionRole RoleOf(string tree) => TransactionRole.Of(new ParticipantId("tree." + tree));
+    public static TransactionRole RoleOf(string tree) => TransactionRole.Of(new ParticipantId(ParticipantId.TreePrefix + tree));
 
     /// <summary>The prepared record among the records of a role, or null.</summary>
     public static TransactionRecord.Prepared? PreparedOf(TransactionRecordSet role)

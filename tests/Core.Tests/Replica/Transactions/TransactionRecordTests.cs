@@ -79,6 +79,32 @@ public class TransactionRecordTests
         Assert.All(_ensemble.Servers, s => Assert.Equal(0, s.Core.UnfinishedTransactionCount));
     }
 
+    [Theory]
+    [InlineData("postgres.a", Decision.Commit, false, true)]
+    [InlineData("account.7", Decision.Commit, true, true)]
+    [InlineData("account.7", Decision.Abort, false, false)]
+    [InlineData("tree.other", Decision.Commit, false, false)]
+    public void Log_tree_is_needed_until_a_grain_or_database_has_applied_its_commit(string name, Decision decision, bool byHand, bool isNeeded)
+    {
+        var terms = new TransactionDescriptor(CommitProtocol.TwoPhase, [new ParticipantId(name)], 0);
+        var role = TransactionRole.Of(terms.Participants[0]);
+        void Write(long number, TransactionRecord record, bool expected)
+        {
+            Leader.Write(new KeyedTransactionRecord(TransactionLogProbe.Id(number), role, record));
+            _ensemble.Run();
+            Assert.All(_ensemble.Servers, s => Assert.Equal(expected, s.Core.IsNeededByTransactions));
+        }
+
+        Write(1, new TransactionRecord.Decided(decision, terms, "") { ByHand = byHand }, isNeeded);
+        Write(1, new TransactionRecord.End(), isNeeded);
+        Write(1, new TransactionRecord.Decided(decision, null, ""), false);
+
+        Write(2, new TransactionRecord.Decided(decision, terms, ""), isNeeded);
+        Leader.Forget(new TransactionRoleKey(TransactionLogProbe.Id(2), role));
+        _ensemble.Run();
+        Assert.All(_ensemble.Servers, s => Assert.False(s.Core.IsNeededByTransactions));
+    }
+
     [Fact]
     public void Transaction_records_are_visible_to_clients_only_as_a_higher_zxid()
     {
