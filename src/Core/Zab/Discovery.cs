@@ -84,8 +84,7 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
     /// <returns>False if the history is impossible. The learner is then dropped.</returns>
     public bool TryNoteHistory(LearnerProgress link, ZabMessage.AckEpoch m, Now now, List<Effect> effects)
     {
-        if (m.CurrentEpoch > History.AcceptedEpoch || m.LastZxid.Epoch > History.AcceptedEpoch || m.OldestZxid > m.LastZxid
-            || (m.LastZxid.Counter == 0 && m.LastZxid != Zxid.Zero))
+        if (m.CurrentEpoch > History.AcceptedEpoch || m.LastZxid.Epoch > History.AcceptedEpoch || m.OldestZxid > m.LastZxid)
         {
             learners.DropForFault(link, $"{m} is an impossible history in epoch {History.AcceptedEpoch}", now, effects);
             return false;

@@ -100,9 +100,9 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         {
             SendState(link, now, effects);
         }
-        else if (last == History.OldestLogged || last.Epoch == before.Epoch)
+        else if (last == History.OldestLogged || (last.Epoch == before.Epoch && last.Counter > 0))
         {
-            // Within one epoch the log contains every counter, so it contains this one.
+            // Within one epoch the log contains every counter from 1, so it contains this one.
             Continue(link, last, new ZabMessage.SyncDiff(History.LastLogged), now, effects);
         }
         else
@@ -133,10 +133,6 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         {
             Continue(link, common, new ZabMessage.SyncDiff(History.LastLogged), now, effects);
         }
-        else if (common.Counter == 0)
-        {
-            SendState(link, now, effects);
-        }
         else
         {
             Cut(link, common, now, effects);
@@ -145,7 +141,8 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
 
     private void Cut(LearnerProgress link, Zxid common, Now now, List<Effect> effects)
     {
-        if (common.Epoch != link.LastZxid.Epoch || common < link.OldestZxid)
+        // A copy of ZooKeeper's state may end at counter 0. No transaction has that zxid, so the learner's log may lack it.
+        if (common.Counter == 0 || common.Epoch != link.LastZxid.Epoch || common < link.OldestZxid)
         {
             SendState(link, now, effects);
         }

@@ -36,8 +36,8 @@ public static class ZooKeeperImport
             throw new ImportException($"zxid {source.Last} or epoch {source.Epoch} is above {LastEpoch}: there are not enough epochs left for this ensemble");
         }
 
-        // A ZooKeeper ensemble that has just entered an epoch has counter 0, without a transaction for it. Here every zxid except 0 identifies a transaction, and the
-        // leader would reject a server without a transaction for its last zxid. So the import itself counts as the first transaction of that epoch.
+        // A ZooKeeper ensemble that has just entered an epoch has counter 0, without a transaction for it. A leader of an earlier version would reject a server
+        // with such a zxid. So the import itself counts as the first transaction of that epoch.
         var last = source.Last.Counter == 0 && source.Last != Zxid.Zero ? source.Last.Next() : source.Last;
         var warnings = new List<string>(source.Warnings);
         if (!source.HasLog)

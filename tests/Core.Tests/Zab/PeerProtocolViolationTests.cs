@@ -88,7 +88,6 @@ public sealed class PeerProtocolViolationTests
             new ZabMessage.AckEpoch(new Epoch(9), Z(1, 1), Zxid.Zero, true),
             new ZabMessage.AckEpoch(new Epoch(1), Z(9, 1), Zxid.Zero, true),
             new ZabMessage.AckEpoch(new Epoch(1), Z(1, 1), Z(1, 2), true),
-            new ZabMessage.AckEpoch(new Epoch(1), Z(1, 0), Zxid.Zero, true),
         })
         {
             var leader = Leading().Join(1, accepted: 1);
