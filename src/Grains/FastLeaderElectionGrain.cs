@@ -23,6 +23,7 @@ internal sealed class FastLeaderElectionGrain(LocalServer local, TreeHosts trees
     public override Task OnActivateAsync(CancellationToken cancellationToken)
     {
         _key = local.ParseLocalKey(this.GetPrimaryKeyString());
+        this.DeactivateWithoutTree(_key.Tree);
         return Task.CompletedTask;
     }
 

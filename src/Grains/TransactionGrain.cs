@@ -5,6 +5,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
+using GrainKeeper.Grains.Trees;
 using Orleans.Concurrency;
 using Orleans.GrainDirectory;
 
@@ -29,6 +30,7 @@ internal sealed class TransactionGrain(LocalServer local, TransactionHosts serve
     public override Task OnActivateAsync(CancellationToken cancellationToken)
     {
         _key = local.ParseLocalKey(this.GetPrimaryKeyString());
+        this.DeactivateWithoutTree(_key.Tree);
         return Task.CompletedTask;
     }
 

@@ -30,6 +30,7 @@ internal sealed class TreeAdministrationGrain(
     public override Task OnActivateAsync(CancellationToken cancellationToken)
     {
         _key = local.ParseLocalKey(this.GetPrimaryKeyString());
+        this.DeactivateWithoutTree(_key.Tree);
         return Task.CompletedTask;
     }
 

@@ -27,6 +27,7 @@ internal sealed class ZNodeTreeGrain(LocalServer local, TreeHosts trees, GrainKe
     public override Task OnActivateAsync(CancellationToken cancellationToken)
     {
         _key = local.ParseLocalKey(this.GetPrimaryKeyString());
+        this.DeactivateWithoutTree(_key.Tree);
         return Task.CompletedTask;
     }
 

@@ -2,11 +2,14 @@ using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Contracts.Administration;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using Orleans.Configuration;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
@@ -51,6 +54,43 @@ public sealed class TreesTests
         await cluster.WaitUntilSynchronizedAsync("orders");
         Assert.Equal(["only-here", "zookeeper"], await cluster.ChildrenAsync(1, "/", "orders"));
         Assert.Equal(["only-there", "zookeeper"], await cluster.ChildrenAsync(1, "/"));
+    }
+
+    [Fact]
+    public async Task Only_grains_of_existing_trees_stay_activated()
+    {
+        await using var cluster = new MiniCluster(1, WithAdministrator, withGrains: true, silo => silo.Configure<GrainCollectionOptions>(o => o.CollectionQuantum = TimeSpan.FromMilliseconds(200)));
+        await cluster.StartAsync(1);
+        await cluster.WaitForLeaderAsync();
+        await using var root = await cluster.ConnectAsync(cluster.Ids);
+        await root.AddAuthAsync("digest", Administrator);
+        var directory = new TreeDirectory(root);
+        await directory.CreateAsync("kept");
+        await directory.CreateAsync("deleted");
+        await RunsAsync(cluster, "kept");
+        await RunsAsync(cluster, "deleted");
+        var grains = cluster[1].Grains;
+        var incarnation = (await cluster[1].StatusAsync("kept")).Incarnation;
+
+        await directory.DeleteAsync("deleted");
+        await grains.GetGrain<ITransactionGrain>("unknown/1").AllotTransaction();
+        await grains.GetGrain<ITreeAdministrationGrain>("unknown/1").HandOver(null!);
+
+        string[] keys = [];
+        await Eventually.Is(
+            async () =>
+            {
+                var activations = await grains.GetGrain<IManagementGrain>(0).GetDetailedGrainStatistics();
+                keys = [.. activations.Select(a => a.GrainId.Key.ToString()).Where(key => key.EndsWith("/1", StringComparison.Ordinal)).Distinct().Order(StringComparer.Ordinal)];
+                return keys is ["kept/1", "root/1"];
+            },
+            () => string.Join(", ", keys),
+            Ensemble.TimeoutMilliseconds);
+        Assert.Equal(incarnation, (await cluster[1].StatusAsync("kept")).Incarnation);
+
+        await directory.CreateAsync("deleted");
+        await RunsAsync(cluster, "deleted");
+        Assert.Equal(["zookeeper"], await cluster.ChildrenAsync(1, "/", "deleted"));
     }
 
     [Fact]
