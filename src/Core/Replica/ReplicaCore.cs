@@ -182,7 +182,7 @@ public sealed class ReplicaCore : IZabApplication
     /// </summary>
     public int UnfinishedTransactionCount => _state.TransactionRecordTable.UnfinishedCount;
 
-    /// <summary>Whether a transaction needs this tree's records: it is unfinished, or a grain or database may not have applied its commit. Between steps only.</summary>
+    /// <summary>Whether atomic commit still needs this tree's records: a transaction is unfinished, or is committed but a grain or database may not have applied it. Between steps only.</summary>
     public bool IsNeededByTransactions => _state.TransactionRecordTable is { UnfinishedCount: > 0 } or { UnappliedCount: > 0 };
 
     /// <summary>How much more data is accepted while this server leads: see <see cref="ReplicaInput.DataCapacityChanged"/>.</summary>
@@ -229,7 +229,7 @@ public sealed class ReplicaCore : IZabApplication
     public ReplicaReport Report(ReplicaReportParts parts, int limit) =>
         _reports.Build(parts, limit, _leader?.Report(), _isServing ? [] : _peer.GetUnappliedTransactions());
 
-    /// <summary>Returns the tree's epoch, last change and atomic commit transactions while this leader pauses writes; null after the pause. Between steps only.</summary>
+    /// <summary>During a write pause on this leader, returns the epoch, the zxid of the last change, and the tree's atomic commit transactions; otherwise null. Between steps only.</summary>
     /// <param name="pause">The number of the pause.</param>
     /// <param name="asked">Atomic commit transactions to include.</param>
     public PausedTree? GetPausedTree(long pause, IReadOnlyCollection<TransactionId> asked) => _leader?.GetPausedTree(pause, asked);

@@ -10,8 +10,8 @@ namespace GrainKeeper.Core.Zab;
 /// <remarks>
 /// <para>
 /// The host calls <see cref="Step"/> with one input after another and carries out the effects in their order. Disk effects have increasing tokens,
-/// which the host confirms by <see cref="ZabInput.Persisted"/>. Committed transactions go to the <see cref="IZabApplication"/> within the step. It is
-/// not thread-safe.
+/// which the host confirms by <see cref="ZabInput.Persisted"/>. Committed transactions go to the <see cref="IZabApplication"/> within the step.
+/// This class is not thread-safe.
 /// </para>
 /// <para>A server passes these phases. They are safe even if the election names the wrong leader, or several:</para>
 /// <list type="number">
@@ -125,7 +125,7 @@ public sealed class ZabPeer
     /// <summary>On a leader: whether no other server could take over, because all others lack transactions that the witness can no longer supply.</summary>
     public bool IsIrreplaceable => _role is LeaderRole leader && leader.Learners.IsLeaderIrreplaceable;
 
-    /// <summary>The reason why this server cannot use the witness for its quorum as a leader, and the remedy; null if nothing is known to prevent it.</summary>
+    /// <summary>Why this server, when it leads, cannot count the witness in its quorum, and the remedy; null if no obstacle is known.</summary>
     public string? LeadershipObstacle { get; internal set; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
@@ -307,7 +307,7 @@ public sealed class ZabPeer
 
     /// <summary>
     /// Requests a confirmation by a quorum that this server still leads. The confirmation proves that, at the time of this call, no server had committed a zxid above
-    /// <see cref="CommitUpperBound"/>. Nothing is logged. Calls share one confirmation round until that round begins.
+    /// <see cref="CommitUpperBound"/>. Nothing is logged. All calls made before a confirmation round begins share that round.
     /// </summary>
     /// <returns>The number of the round. It is confirmed when <see cref="ConfirmedRound"/> reaches it, and never if this leadership ends before.</returns>
     /// <exception cref="InvariantViolationException">This server does not lead in <see cref="ZabPhase.Broadcast"/>.</exception>
@@ -330,7 +330,7 @@ public sealed class ZabPeer
 
     /// <summary>
     /// Sends a message of the application on the channel to a learner, or to the leader. It is dropped silently if no such channel exists in <see
-    /// cref="ZabPhase.Broadcast"/>. The callbacks inform the application of lost channels.
+    /// cref="ZabPhase.Broadcast"/>. <see cref="IZabApplication.LearnerLost"/> and <see cref="IZabApplication.RoleChanged"/> report lost channels.
     /// </summary>
     /// <param name="to">The learner, or the leader.</param>
     /// <param name="payload">The bytes, which must not change from now on.</param>
@@ -541,8 +541,8 @@ public sealed class ZabPeer
         _reportedVersion = version;
         if (Role == ReplicaRole.Leading && version > LastLogged)
         {
-            // The log of every later leader contains what a quorum has committed. So this leader is an earlier one, or belongs to an ensemble that
-            // was created again beside the existing one.
+            // The log of every later leader contains what a quorum has committed. So this leader predates that commit, or belongs to a second
+            // ensemble that was created while the original one still exists.
             Leave($"configuration {version} is committed, but the log of this leader ends with {LastLogged}: it is out of date and steps down");
         }
         else if (Phase != ZabPhase.Broadcast && History.Configurations.CommitVersion(version) && Role == ReplicaRole.Leading && !Configuration.CanLead(Self))

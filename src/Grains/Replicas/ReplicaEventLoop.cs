@@ -44,8 +44,8 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     private const int MaxInlineBytes = 64 * 1024;
 
     /// <summary>
-    /// The maximum number of replies that a step buffers before it sends them. With thousands of watchers, the first one thus receives its event while later events are still being buffered, and a
-    /// client's data is still in the processor's caches when its reply is sent.
+    /// The maximum number of replies that a step buffers before it sends them. So the first of thousands of watchers receives its event while later events are still being buffered.
+    /// Also, a client's data is still in the processor's caches when its reply is sent.
     /// </summary>
     private const int MaxUnsentReplies = 64;
 
@@ -404,7 +404,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     {
         // A change of the sender's transport link is deliberately not reported as a lost peer, because that would close a channel that was just opened over the new link.
         // The core detects lost messages by their numbers.
-        // The loop ends when the core requests a restart: the remaining messages belong to a channel of the old core.
+        // If the core requests a restart, skip the remaining messages: they belong to a channel of the old core.
         for (var i = 0; i < batch.Messages.Count && _effects!.RestartReason is null; i++)
         {
             Step(Read(batch, i), isInline, moreFollows || i < batch.Messages.Count - 1);
@@ -431,7 +431,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         return new ReplicaInput.Zab(new ZabInput.MessageReceived(batch.From, envelope));
     }
 
-    /// <summary>Receives messages from a peer's stream: handles them inline if no earlier input waits in the queue or for the disk, otherwise queues them.</summary>
+    /// <summary>Receives messages from a peer's stream. Handles them inline if the queue is empty and storage is not busy; otherwise queues them.</summary>
     private bool TryReceive(PeerMessageBatch batch) =>
         (batch.Bytes <= MaxInlineBytes && !DeferredWork.ShouldWakeLoop(this) && _peerBudget.Used == 0
             && TryRunInline((Loop: this, batch), static received => received.Loop.TryStepInline(received.batch)))
@@ -506,7 +506,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private bool TryStepTickInline()
     {
-        // Queued inputs are handled before the deadline, so that messages that arrived during a stall count as on time.
+        // Handle queued inputs before the tick, so that messages that arrived during a stall count as on time.
         if (!Queue.IsEmpty || _loaded!.Storage.IsBusy)
         {
             return false;
@@ -580,7 +580,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         await CloseAsync();
         if (listener?.Failure is { } failure)
         {
-            // Closing carries out the last disk operations. The event of their failure would be ignored after the reload.
+            // Closing runs the last disk operations. Throw if one failed, because its BackgroundFailure event would be ignored after the reload.
             throw new ReplicaFailedException(failure.Message, failure);
         }
 
