@@ -20,7 +20,7 @@ public sealed class SessionExpiryTests : IInternalRequestProcessor
     [Theory]
     [InlineData(50, 1, 12_000)]
     [InlineData(5_000, 1, 12_000)]
-    [InlineData(20_000, 1, 22_000)]
+    [InlineData(20_000, 1, 28_666)]
     [InlineData(2_000, 50, 12_000)]
     [InlineData(10_000, 10, 61_000)]
     public void Expiry_waits_only_while_many_clients_reconnect_and_for_a_minute_at_most(int clients, int interval, long deadSessionEnds)
@@ -34,6 +34,15 @@ public sealed class SessionExpiryTests : IInternalRequestProcessor
     public void No_session_of_a_client_that_waits_to_reconnect_expires()
     {
         Run(30_000, now => now <= 30_000 ? now : null);
+
+        Assert.Equal([Dead], _endedAt.Keys);
+    }
+
+    [Fact]
+    public void Last_client_keeps_its_session_while_it_retries_after_an_ignored_attempt()
+    {
+        // Its attempt ends after a third of the timeout, and it waits for a second before the next one.
+        Run(12_001, now => now <= 12_000 ? now : now == 12_000 + 3_333 + 1_000 ? 12_001 : null);
 
         Assert.Equal([Dead], _endedAt.Keys);
     }

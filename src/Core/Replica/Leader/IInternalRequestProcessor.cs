@@ -82,12 +82,13 @@ internal sealed class SessionExpiry(SessionTracker sessions, int forgiveness, II
     private readonly List<long> _expired = [];
     private long _notBefore;
     private int _batches;
+    private long? _lastBatchAt;
 
     /// <summary>Monotonic ms at which <see cref="Tick"/> is due.</summary>
     public long NextDeadline => sessions.NextDeadline is { } expiry ? Math.Max(expiry, _notBefore) : long.MaxValue;
 
     /// <summary>Expires no session for a while: the host ran late, and messages of active clients may wait in its queue.</summary>
-    public void Postpone(long now) => _notBefore = now + forgiveness;
+    public void Postpone(long now) => _notBefore = Math.Max(_notBefore, now + forgiveness);
 
     /// <summary>
     /// Call it after a session was attached. While many clients reconnect after an election, other clients may still be waiting to be accepted.
@@ -97,8 +98,11 @@ internal sealed class SessionExpiry(SessionTracker sessions, int forgiveness, II
     {
         if (sessions.ReattachedCount / ReconnectBatch > _batches && now - since < MaxReconnectTime)
         {
-            _batches++;
-            Postpone(now);
+            // A client that an overloaded server has ignored tries the next one after up to a third of its session timeout. Sessions that are due now
+            // have a timeout of at most the time since the election.
+            var retryTime = now - _lastBatchAt < forgiveness ? (now - since) / 3 : 0;
+            (_batches, _lastBatchAt) = (_batches + 1, now);
+            Postpone(Math.Max(now, Math.Min(now + retryTime, since + MaxReconnectTime - forgiveness)));
         }
     }
 
