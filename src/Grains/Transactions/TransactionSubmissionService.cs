@@ -119,8 +119,9 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         {
             return TransactionAnswer.Of(TransactionStatus.Refused, id.ToString(), "another transaction was submitted under this id: allocate one for each");
         }
-        else if (role.Machine is CoordinatorStateMachine { State: CoordinatorState.WithoutRecords } && FindRecoveryRefusal(role.Protocol, id, until, incarnation, ids) is { } expired)
+        else if (role.Machine is null or CoordinatorStateMachine { State: CoordinatorState.WithoutRecords } && FindRecoveryRefusal(role.Protocol, id, until, incarnation, ids) is { } expired)
         {
+            // A coordinator that is still reading the log may find no records, and would then run the submission without another check.
             return expired;
         }
 
