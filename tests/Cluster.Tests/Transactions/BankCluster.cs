@@ -16,12 +16,12 @@ using Orleans.Storage;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
-/// <summary>Three servers with the product's own hosting, and accounts that are users' grains.</summary>
+/// <summary>Servers with the product's own hosting, and accounts that are users' grains.</summary>
 internal sealed class BankCluster : IAsyncDisposable
 {
     public static readonly string[] Accounts = ["alice", "bob", "carol"];
 
-    private BankCluster(BankDatabase? database, Func<ServerConfiguration, ServerConfiguration>? change) => Cluster = new MiniCluster(3, change, withGrains: true, configureSilo: silo =>
+    private BankCluster(BankDatabase? database, Func<ServerConfiguration, ServerConfiguration>? change, int servers) => Cluster = new MiniCluster(servers, change, withGrains: true, configureSilo: silo =>
     {
         silo.AddTransactionParticipant<IAccountGrain>("account", TreeName.Root, "world:anyone");
         if (database is not null)
@@ -30,14 +30,18 @@ internal sealed class BankCluster : IAsyncDisposable
         }
 
         silo.Services.AddKeyedSingleton<IGrainStorage>(SharedGrainStorage.Name, Storage);
-        silo.AddIncomingGrainCallFilter(call =>
+        silo.AddIncomingGrainCallFilter(async call =>
         {
             if (call.MethodName == nameof(IAccountGrain.ApplyTransaction))
             {
                 ApplyCalls.Enqueue(call.TargetId.Key.ToString()!);
             }
 
-            return call.Invoke();
+            await call.Invoke();
+            if (ReplaceResult is { } replace)
+            {
+                call.Result = replace(call.MethodName, call.Result);
+            }
         });
     });
 
@@ -48,9 +52,12 @@ internal sealed class BankCluster : IAsyncDisposable
     /// <summary>The account of each call that applies a transaction, in the order of arrival.</summary>
     public ConcurrentQueue<string> ApplyCalls { get; } = [];
 
-    public static async Task<BankCluster> OpenAsync(BankDatabase? database = null, Func<ServerConfiguration, ServerConfiguration>? change = null)
+    /// <summary>Receives the method name and the result of each grain call, and returns the result for the caller.</summary>
+    public Func<string, object?, object?>? ReplaceResult { get; set; }
+
+    public static async Task<BankCluster> OpenAsync(BankDatabase? database = null, Func<ServerConfiguration, ServerConfiguration>? change = null, int servers = 3)
     {
-        var bankCluster = new BankCluster(database, change);
+        var bankCluster = new BankCluster(database, change, servers);
         try
         {
             await bankCluster.Cluster.StartAsync([.. bankCluster.Cluster.Ids]);
