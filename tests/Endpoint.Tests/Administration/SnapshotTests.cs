@@ -105,6 +105,38 @@ public sealed class SnapshotTests
     }
 
     [Fact]
+    public async Task Request_for_a_snapshot_on_disk_is_repeated_if_the_server_discards_a_second_one_of_the_same_zxid()
+    {
+        using var directory = new TemporaryDirectory();
+        var configuration = AdminServerHarness.Configuration with { LogDirectory = directory.Path };
+        var tree = Directory.CreateDirectory(configuration.StorageOf("root").Directory).FullName;
+        await using var port = await AdminServerHarness.OpenAsync(configuration);
+        port.Server.Latest = new TreeSample(port.Server.Status!, new ReplicaReport(), default, null);
+        WriteSnapshot(5, DateTime.UtcNow.AddHours(-1));
+
+        // The server has applied transaction 5. Transaction 6 arrives during the first snapshot, so the server discards that one.
+        var requests = 0;
+        port.Server.SnapshotRequested = () =>
+        {
+            if (++requests == 2)
+            {
+                WriteSnapshot(6, DateTime.UtcNow.AddHours(1));
+            }
+        };
+        port.Client.DefaultRequestHeaders.Add("Authorization", "digest super:password");
+        using var taken = await port.Client.GetAsync(new Uri("commands/snapshot?streaming=false", UriKind.Relative));
+
+        Assert.Equal((HttpStatusCode.OK, "0x6", 2), (taken.StatusCode, taken.Headers.GetValues("last_zxid").Single(), requests));
+
+        void WriteSnapshot(long zxid, DateTime time)
+        {
+            var file = Path.Combine(tree, $"snapshot.{zxid:x16}");
+            File.WriteAllBytes(file, []);
+            File.SetLastWriteTimeUtc(file, time);
+        }
+    }
+
+    [Fact]
     public async Task Restore_sends_a_node_of_nearly_the_maximum_size_in_its_own_request()
     {
         (string Path, int Size)[] nodes = [("/a", 30_000), ("/b", 1_040_000), ("/c", 30_000)];
