@@ -1,4 +1,5 @@
 using System.Net;
+using System.Net.Sockets;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
@@ -16,6 +17,28 @@ public sealed class TransportRegistrationTests
     {
         await using var server = await EndpointServer.StartAsync();
         Assert.IsType<DirectListenerFactory>(Assert.Single(server.Services.GetServices<IConnectionListenerFactory>()));
+    }
+
+    [Fact]
+    public async Task Kernel_probes_idle_connections_of_a_client_port()
+    {
+        const string KeepAliveTimer = "02";
+        await using var services = new ServiceCollection().AddLogging().AddDirectEndpoint((_, _) => null).BuildServiceProvider();
+        await using var listener = await services.GetRequiredService<IConnectionListenerFactory>().BindAsync(new IPEndPoint(IPAddress.Loopback, 0));
+        using var client = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+        await client.ConnectAsync(listener.EndPoint);
+        await using var accepted = await listener.AcceptAsync();
+        var (local, remote) = ($":{((IPEndPoint)listener.EndPoint).Port:X4}", $":{((IPEndPoint)client.LocalEndPoint!).Port:X4}");
+
+        // A row has a number, both addresses, the state, the queues and the active timer. A read can miss a row while other sockets are opened or closed.
+        string[]? row = null;
+        await Eventually.Is(
+            () => (row = File.ReadLines("/proc/net/tcp")
+                .Select(line => line.Split(' ', StringSplitOptions.RemoveEmptyEntries))
+                .FirstOrDefault(r => r[1].EndsWith(local, StringComparison.Ordinal) && r[2].EndsWith(remote, StringComparison.Ordinal))) is not null,
+            "the server's socket in the kernel's table");
+
+        Assert.Equal(KeepAliveTimer, row![5].Split(':')[0]);
     }
 
     [Fact]
