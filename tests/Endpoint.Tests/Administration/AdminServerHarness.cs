@@ -35,7 +35,7 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
         services.AddSingleton<IPeerLiveness>(Server);
         services.AddSingleton<IHostApplicationLifetime>(this);
         services.AddSingleton(new EnsembleDirectory(configuration.Servers, configuration.Quorum, directory: null));
-        services.AddSingleton<IServerQueries, FakeServerQueries>();
+        services.AddSingleton<IServerQueries>(Queries);
         services.AddSingleton<ITreeViewer>(Viewer);
         services.AddSingleton<ITreeEditor>(Editor);
         services.AddSingleton<EndpointStatistics>();
@@ -49,6 +49,8 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
 
     public FakeServer Server { get; } = new();
 
+    public FakeServerQueries Queries { get; } = new();
+
     public FakeTreeViewer Viewer { get; } = new();
 
     public FakeTreeEditor Editor { get; } = new();
@@ -58,6 +60,10 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
 
     /// <summary>Checks the data capacity only when a test requests it.</summary>
     public CapacityMonitor Capacity => _services.GetRequiredService<CapacityMonitor>();
+
+    public DashboardAuthentication Authentication => _services.GetRequiredService<DashboardAuthentication>();
+
+    public EnsembleMonitor Ensemble => _services.GetRequiredService<EnsembleMonitor>();
 
     public HttpClient Client { get; } = new() { Timeout = TimeSpan.FromSeconds(30) };
 

@@ -1,5 +1,9 @@
+using System.Diagnostics;
 using System.Text;
 using System.Text.Json;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Reports;
+using GrainKeeper.Grains.Trees;
 
 namespace GrainKeeper.Endpoint.Tests.Administration;
 
@@ -112,6 +116,34 @@ public sealed class DashboardTests
             using var json = JsonDocument.Parse(answer.Text);
             next = json.RootElement.TryGetProperty("next", out var text) ? text.GetString() : null;
             return [.. json.RootElement.GetProperty("events").EnumerateArray().Select(e => $"{e.GetProperty("at")} {(e.TryGetProperty("from", out var from) ? from + ">" : string.Empty)}{e.GetProperty("server")} {e.GetProperty("what")}")];
+        }
+    }
+
+    [Theory]
+    [InlineData(0, @"^The servers are electing a leader\.$")]
+    [InlineData(600_000, @"^Enough servers are available, but there has been no leader for 6\d\d s\.$")]
+    public async Task Duration_of_an_election_counts_from_the_loss_of_the_leader_although_the_last_query_is_a_day_old(long leaderlessFor, string finding)
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        port.Ensemble.LedAt -= (long)TimeSpan.FromDays(1).TotalMilliseconds;
+        port.Queries.IsElecting = true;
+        var now = (long)Stopwatch.GetElapsedTime(0).TotalMilliseconds;
+        port.Server.Latest = new TreeSample(port.Server.Status! with { Serving = false, LeaderlessSince = now - leaderlessFor }, new ReplicaReport(), default, null);
+
+        using var ensemble = JsonDocument.Parse((await port.GetAsync("api/ensemble")).Text);
+
+        Assert.Matches(finding, Assert.Single(ensemble.RootElement.GetProperty("findings").EnumerateArray()).GetProperty("what").GetString());
+    }
+
+    [Fact]
+    public async Task Progress_of_a_history_search_is_between_0_and_1()
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        foreach (var (position, share) in new[] { (2, 0), (4, 0), (6, 0.5), (8, 1), (9, 1) })
+        {
+            port.Viewer.HistoryPosition = new Zxid(position);
+            using var history = JsonDocument.Parse((await port.GetAsync("api/node/history?path=/a")).Text);
+            Assert.Equal((position, share), (position, history.RootElement.GetProperty("share").GetDouble()));
         }
     }
 

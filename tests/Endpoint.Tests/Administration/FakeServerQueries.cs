@@ -10,7 +10,10 @@ namespace GrainKeeper.Endpoint.Tests.Administration;
 /// <summary>The servers of an ensemble. Server 2 is the leader.</summary>
 internal sealed class FakeServerQueries : IServerQueries
 {
-    public Task<ServerStatus> StatusAsync(ServerId server, string tree) => Task.FromResult(StatusOf(server.Value, leader: 2));
+    /// <summary>Whether the status of each server reports an election instead of the leader.</summary>
+    public bool IsElecting { get; set; }
+
+    public Task<ServerStatus> StatusAsync(ServerId server, string tree) => Task.FromResult(StatusOf(server.Value, leader: IsElecting ? null : 2));
 
     /// <summary>Server 1 has no client. The client of the first session is connected to server 2.</summary>
     public Task<ConnectedSession[]> FindSessionsAsync(ServerId server, Credentials caller, string tree, long[] sessions) =>

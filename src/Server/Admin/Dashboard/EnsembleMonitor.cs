@@ -29,7 +29,9 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
     private readonly long _started = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
     private Task<EnsembleView>? _query;
     private long _queriedAt;
-    private long _ledAt = Environment.TickCount64;
+
+    /// <summary>The time of the last query that found a leader, by <see cref="Environment.TickCount64"/>. Tests set it.</summary>
+    internal long LedAt { get; set; } = Environment.TickCount64;
 
     /// <summary>Returns the state of the ensemble, at most half a second old.</summary>
     public Task<EnsembleView> GetAsync()
@@ -57,8 +59,8 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
         var servers = entries.Select(e => StateOf(e.Id)).ToArray();
         var leader = servers.Where(s => s.Leads).MaxBy(s => s.Current!.CurrentEpoch);
         var now = Environment.TickCount64;
-        _ledAt = leader is null ? _ledAt : now;
-        var (summary, findings) = EnsembleDiagnostics.Evaluate(servers, ensemble.Quorum, Math.Min(now - _ledAt, LeaderlessHereFor()));
+        LedAt = leader is null ? LedAt : now;
+        var (summary, findings) = EnsembleDiagnostics.Evaluate(servers, ensemble.Quorum, Math.Min(now - LedAt, LeaderlessHereFor()));
         if (leader is not null && rest.IsCompletedSuccessfully)
         {
             findings = [.. findings.Concat(EnsembleDiagnostics.EvaluateTreesAndMachines(trees.Leaderless, rest.Result.Problems)).OrderByDescending(f => f.Condition)];

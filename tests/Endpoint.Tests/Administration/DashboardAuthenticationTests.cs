@@ -1,0 +1,50 @@
+using System.Net;
+using GrainKeeper.Silo.Admin;
+using Microsoft.AspNetCore.Http;
+
+namespace GrainKeeper.Endpoint.Tests.Administration;
+
+/// <summary>Tests the dashboard in a site that authorizes its users itself, and may use the Authorization header for that.</summary>
+public sealed class DashboardAuthenticationTests
+{
+    private const string TokenOfSite = "Bearer a token of the site";
+
+    [Theory]
+    [InlineData(true, TokenOfSite, 200, "ip:127.0.0.1")]
+    [InlineData(true, null, 200, "ip:127.0.0.1")]
+    [InlineData(true, "Bearer a token of this test", 200, "super:")]
+    [InlineData(false, TokenOfSite, 401, null)]
+    [InlineData(false, null, 401, null)]
+    public async Task User_that_the_site_has_authorized_reads_as_an_anonymous_client_although_clients_need_SASL(bool isAuthorized, string? authorization, int status, string? identities)
+    {
+        await using var port = await AdminServerHarness.OpenAsync(AdminServerHarness.Configuration with { Replica = AdminServerHarness.Configuration.Replica with { RequiredSchemes = ["sasl"] } });
+        var request = CreateRequest(isAuthorized, authorization);
+        string? seen = null;
+
+        await port.Authentication.AuthenticateAsClient((_, caller) =>
+        {
+            seen = string.Join(' ', caller.Identities.ToArray().Select(i => $"{i.Scheme}:{i.Id}"));
+            return Task.CompletedTask;
+        })(request);
+
+        Assert.Equal((status, identities), (request.Response.StatusCode, seen));
+    }
+
+    [Fact]
+    public async Task Sign_in_with_a_wrong_token_fails_although_the_site_has_authorized_the_user()
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        var request = CreateRequest(isAuthorized: true, TokenOfSite);
+
+        await port.Authentication.Authenticate((_, _) => Task.CompletedTask, isSignIn: true)(request);
+
+        Assert.Equal(StatusCodes.Status401Unauthorized, request.Response.StatusCode);
+    }
+
+    private static DefaultHttpContext CreateRequest(bool isAuthorized, string? authorization)
+    {
+        var context = new DefaultHttpContext { Connection = { RemoteIpAddress = IPAddress.Loopback }, Request = { Host = new HostString("localhost"), Headers = { Authorization = authorization } } };
+        context.Features.Set(isAuthorized ? HostAuthorizedFeature.Instance : null);
+        return context;
+    }
+}
