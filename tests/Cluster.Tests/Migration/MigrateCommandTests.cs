@@ -213,6 +213,29 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         Assert.StartsWith("/a differs on a server that is more than 0 s behind ZooKeeper", error.Message, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task Comparison_keeps_its_session_at_ZooKeeper_active_while_it_waits_for_a_server_that_is_behind()
+    {
+        using var source = new FakeZooKeeper(new Dictionary<string, FakeNode> { ["/a"] = new("new") }) { Zxid = 9 };
+        using var copy = new FakeZooKeeper(new Dictionary<string, FakeNode> { ["/a"] = new("old") }) { Zxid = 8 };
+        var reads = new List<string>();
+        source.DataRequested = path => reads.Add("source " + path);
+        copy.DataRequested = path =>
+        {
+            // The server catches up before its fourth reply for the node.
+            reads.Add("copy " + path);
+            copy.Zxid = reads.Count(r => r == "copy /a") < 4 ? 8 : 9;
+        };
+        await using var from = await MigrationSource.Parse(source.Address, null).ConnectAsync(default);
+        await using var to = await MigrationSource.Parse(copy.Address, null).ConnectAsync(default);
+        var comparison = new TreeComparison(from, to);
+
+        await comparison.RunAsync((_, _) => { }, default);
+
+        Assert.Equal(["source /a", "copy /a", "source /a", "copy /a", "source /a", "copy /a", "source /a", "copy /a", "source /a"], reads.Where(r => r.EndsWith("/a", StringComparison.Ordinal)));
+        Assert.Equal(["/a: data"], comparison.Differences);
+    }
+
     private static MigrationProgress Progress(MigrationStatus status) => new([(new ServerDescription(status.Server, false), status, null)]);
 
     private static Task<(MigrationProgress Progress, bool IsReached)> WaitAsync(Func<Task<MigrationProgress>> read, TimeSpan timeout, bool isCopying) => MigrationProgress.WaitAsync(

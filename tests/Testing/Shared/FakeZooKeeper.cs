@@ -27,7 +27,10 @@ public sealed class FakeZooKeeper : IDisposable
     public string Address => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{((IPEndPoint)_listener.LocalEndpoint).Port}");
 
     /// <summary>The zxid in its replies.</summary>
-    public long Zxid { get; init; } = 0x1_0000_0007;
+    public long Zxid { get; set; } = 0x1_0000_0007;
+
+    /// <summary>Called with the path of each request for a node's data, before the reply.</summary>
+    public Action<string>? DataRequested { get; set; }
 
     /// <summary>The number of sessions that were opened.</summary>
     public int Sessions => Volatile.Read(ref _sessions);
@@ -84,6 +87,11 @@ public sealed class FakeZooKeeper : IDisposable
         var (xid, type) = (BinaryPrimitives.ReadInt32BigEndian(request), BinaryPrimitives.ReadInt32BigEndian(request.AsSpan(4)));
         var isRead = type is 3 or 4 or 6 or 8;
         var path = isRead ? Encoding.UTF8.GetString(request, 12, BinaryPrimitives.ReadInt32BigEndian(request.AsSpan(8))) : "/";
+        if (type == 4)
+        {
+            DataRequested?.Invoke(path);
+        }
+
         var node = _nodes.GetValueOrDefault(path) ?? (path == "/" ? new FakeNode() : null);
         var error = node is null ? NoNode : isRead ? node.Error : type is 9 or 100 or -11 ? 0 : BadVersion;
         var reply = new IndependentJuteWriter().Int(xid).Long(Zxid).Int(error);
