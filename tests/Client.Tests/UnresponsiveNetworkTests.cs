@@ -97,7 +97,7 @@ public sealed class UnresponsiveNetworkTests
         using var near = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
         await near.ConnectAsync(listener.LocalEndPoint!);
         using var far = await listener.AcceptAsync();
-        await Task.Delay(TcpLiveness.LossTimeout + TimeSpan.FromSeconds(1));
+        await Eventually.Is(() => TimeSinceAcknowledgement(near) > TcpLiveness.LossTimeout, "a last acknowledgement that is older than the timeout");
         Assert.False(TcpLiveness.IsLost(near));
 
         PacketDropFilter.DropIncoming(far);
@@ -107,5 +107,15 @@ public sealed class UnresponsiveNetworkTests
 
         // The kernel's clock has a lower resolution than this one.
         Assert.InRange(Stopwatch.GetElapsedTime(sent), TcpLiveness.LossTimeout * 0.9, TimeSpan.MaxValue);
+    }
+
+    /// <summary>Reads <c>tcpi_last_ack_recv</c> of Linux' <c>struct tcp_info</c>.</summary>
+    private static TimeSpan TimeSinceAcknowledgement(Socket socket)
+    {
+        const int TcpInfo = 11;
+        const int Offset = 56;
+        var info = new byte[Offset + sizeof(uint)];
+        Assert.Equal(info.Length, socket.GetRawSocketOption((int)SocketOptionLevel.Tcp, TcpInfo, info));
+        return TimeSpan.FromMilliseconds(BitConverter.ToUInt32(info, Offset));
     }
 }

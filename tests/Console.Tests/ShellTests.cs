@@ -1,4 +1,5 @@
 using GrainKeeper.Client;
+using GrainKeeper.Console.Commands;
 
 namespace GrainKeeper.Console.Tests;
 
@@ -208,11 +209,15 @@ public sealed class ShellTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAs
     {
         await using var client = await Client.GrainKeeperClient.ConnectAsync(silo.Options(_servers));
         await client.BulkLoadAsync(Enumerable.Range(0, 10_001).Select(i => new Client.Bulk.BulkNode($"/node-with-a-long-name-{i}", default)).ToAsyncEnumerable());
+        using var reader = new SlowReader();
+        await using var error = new StringWriter();
+        var terminal = new Terminal(() => new MemoryStream(), reader, error, Interactive: false) { Clock = reader.Clock, LongWait = TimeSpan.MaxValue };
 
-        // The first page exceeds the capacity of the pipe.
-        var output = await ChildProcess.RunAsync(
-            "bash", ["-c", "dotnet \"$0\" --server \"$1\" --cluster \"$2\" --timeout 5 ls -R / | { read -r; sleep 5; wc -l; }", TerminalShell.Built, _servers, TestSilo.Cluster], TimeSpan.FromSeconds(90));
-        Assert.EndsWith("10001", output.TrimEnd(), StringComparison.Ordinal);
+        // The listing has two pages.
+        var code = await GkConsole.RunAsync(["--server", _servers, "--cluster", TestSilo.Cluster, "ls", "-R", "/"], terminal, CancellationToken.None);
+
+        Assert.Equal((ExitCode.Ok, string.Empty, 10_002), (code, error.ToString(), reader.ToArray().Count(b => b == '\n')));
+        Assert.True(reader.HasTimers, "the timeout does not use the terminal's clock");
     }
 
     private Task<(int Code, string Output, string Error)> ShellAsync(string script) => SharedSilo.RunAsync(_servers, ["shell"], script);

@@ -268,7 +268,7 @@ internal sealed class CommandContext
     internal async Task LimitAsync(ParseResult parsed, Func<CancellationToken, Task> action, CancellationToken token)
     {
         var timeout = TimeoutOf(parsed);
-        using var limit = new CancellationTokenSource(timeout);
+        using var limit = new CancellationTokenSource(timeout, Terminal.Clock);
         using var either = CancellationTokenSource.CreateLinkedTokenSource(token, limit.Token);
         try
         {

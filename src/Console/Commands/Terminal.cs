@@ -40,6 +40,9 @@ internal sealed record Terminal(Func<Stream> In, Stream Out, TextWriter Error, b
     /// <summary>The time after which a command explains why it has no session yet. A running server under load may take this long, too.</summary>
     internal TimeSpan LongWait { get; init; } = TimeSpan.FromSeconds(2);
 
+    /// <summary>The clock for the timeout of an operation.</summary>
+    internal TimeProvider Clock { get; init; } = TimeProvider.System;
+
     /// <summary>Prompts for a line; null when the terminal is not interactive.</summary>
     internal Func<string, CancellationToken, Task<string?>>? Ask { get; init; }
 

@@ -69,15 +69,25 @@ public sealed class UncertainTransactionTests : RecipeTest
     {
         var client = await ConnectAsync();
         var timeout = TimeSpan.FromMilliseconds(100);
-        var transaction = new EnlistedTransactionCoordinator(client, "root:7:1", timeout);
-        transaction.Enlist(new FakeResource());
+        var transaction = await CommitInDoubtAsync("root:7:1", timeout);
+        await using var longer = await CommitInDoubtAsync("root:7:2", 3 * timeout);
         var id = await transaction.GetIdAsync();
-        Assert.IsType<TransactionOutcome.InDoubt>(await transaction.CommitAsync([], _ => Task.FromResult<TransactionOutcome>(new TransactionOutcome.InDoubt("root:7:1", "no leader")), default));
         Replica.LoseQuorum();
         await transaction.DisposeAsync();
-        await Task.Delay(3 * timeout);
+
+        // The other transaction tries to read its outcome until its longer timeout has expired.
+        Assert.IsType<TransactionOutcome.InDoubt>(await longer.CommitAsync([], _ => throw new TimeoutException("no answer"), default));
         Replica.RegainQuorum();
         await Eventually.Is(async () => (await client.EnlistedTransactions.ReadAsync(id, default))?.State == EnlistedTransactionState.Aborted, "the end of the transaction");
+
+        async Task<EnlistedTransactionCoordinator> CommitInDoubtAsync(string ticket, TimeSpan limit)
+        {
+            var coordinator = new EnlistedTransactionCoordinator(client, ticket, limit);
+            coordinator.Enlist(new FakeResource());
+            await coordinator.GetIdAsync();
+            Assert.IsType<TransactionOutcome.InDoubt>(await coordinator.CommitAsync([], _ => Task.FromResult<TransactionOutcome>(new TransactionOutcome.InDoubt(ticket, "no leader")), default));
+            return coordinator;
+        }
     }
 
     [Fact]
