@@ -47,6 +47,16 @@ public class StandbyGenerationTests
         Assert.Equal((8, StandbyMode.Following, 2), Describe());
     }
 
+    [Fact]
+    public void Higher_generation_is_forgotten_if_the_tree_did_not_see_the_time_between_two_pairs()
+    {
+        var record = LearnHigherGeneration();
+
+        ReportRoot(record with { Pair = 8 });
+
+        Assert.Equal((8, StandbyMode.Following, 2), Describe());
+    }
+
     /// <summary>Makes the tree the standby of pair 7, and refuses its requests with the higher generation.</summary>
     private StandbyRecord LearnHigherGeneration()
     {

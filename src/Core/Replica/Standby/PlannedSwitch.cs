@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Core.Replica.Standby;
@@ -8,6 +9,9 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <param name="until">Monotonic ms at which the switch times out.</param>
 internal sealed class PlannedSwitch(long number, long ticket, long until)
 {
+    /// <summary>The maximum duration of a switch until it is decided, in ms. Clients' writes wait for that time.</summary>
+    public const int MaxTime = 5_000;
+
     public long Number { get; } = number;
 
     public long Ticket { get; } = ticket;
@@ -17,4 +21,12 @@ internal sealed class PlannedSwitch(long number, long ticket, long until)
     public IReadOnlyCollection<ListedTree>? ClosedTrees { get; set; }
 
     public bool IsDecided { get; set; }
+
+    /// <summary>Returns the error of a switch that has timed out at a monotonic time; otherwise null.</summary>
+    public string? FindTimeout(long now) => now >= Until ? $"the standby did not have everything within {MaxTime} ms: nothing has changed" : null;
+
+    /// <summary>Returns an error if the root tree lists a tree that is not among <see cref="ClosedTrees"/>; otherwise null.</summary>
+    public string? FindOpenTree(ReplicaState root, ServerId leader) => TreeList.Of(root).Find(t => !ClosedTrees!.Contains(t)) is { Name: { } open }
+        ? $"tree {open} was created during the switch, or does not run on server {leader}: nothing has changed. Try again"
+        : null;
 }

@@ -30,9 +30,6 @@ internal sealed class StandbyCoordinator
     /// <summary>Milliseconds between two attempts to get the permission.</summary>
     private const int AskInterval = 250;
 
-    /// <summary>The maximum duration of a switch until it is decided, in ms. Clients' writes wait for that time.</summary>
-    private const int MaxSwitchTime = 5_000;
-
     private readonly ServerId _self;
     private readonly string _tree;
     private readonly bool _isRoot;
@@ -411,7 +408,14 @@ internal sealed class StandbyCoordinator
     public void OnRootChanged(RootStandbyState state)
     {
         var before = _root;
-        (_root, _higherGeneration) = (state, state.Record?.Pair == before.Record?.Pair ? _higherGeneration : 0);
+        _root = state;
+        if (state.Record?.Pair != before.Record?.Pair)
+        {
+            // One pair may directly replace another. What the copier has learned belongs to the old one.
+            _higherGeneration = 0;
+            DropCopier();
+        }
+
         _certainAt = before.Record is not null ? _now.Monotonic : _certainAt;
         if (state.Record?.Pair != before.Record?.Pair || state.Record?.Generation != before.Record?.Generation || state.Generation > before.Generation)
         {
@@ -894,7 +898,7 @@ internal sealed class StandbyCoordinator
             return "another change is in progress";
         }
 
-        _switch = new PlannedSwitch(command.Number, ticket, _now.Monotonic + MaxSwitchTime);
+        _switch = new PlannedSwitch(command.Number, ticket, _now.Monotonic + PlannedSwitch.MaxTime);
         return Pending;
     }
 
@@ -916,21 +920,15 @@ internal sealed class StandbyCoordinator
             return;
         }
 
-        if (_now.Monotonic >= change.Until)
+        // No further proposal is possible until the switch is decided, so the list of trees is final.
+        var isCopied = _isRoot && change.ClosedTrees is not null && CanPropose && _peer.LastCommitted == _peer.LastProposed && _source?.StandbyCommitted >= _peer.LastProposed;
+        if ((change.FindTimeout(_now.Monotonic) ?? (isCopied ? change.FindOpenTree(_state, _self) : null)) is { } problem)
         {
             _switch = null;
-            _commands.Complete(change.Ticket, $"the standby did not have everything within {MaxSwitchTime} ms: nothing has changed");
+            _commands.Complete(change.Ticket, problem);
         }
-        else if (_isRoot && change.ClosedTrees is { } closed && CanPropose && _peer.LastCommitted == _peer.LastProposed && _source?.StandbyCommitted >= _peer.LastProposed)
+        else if (isCopied)
         {
-            // No further proposal is possible until the switch is decided, so the list of trees is final.
-            if (TreeList.Of(_state).Find(t => !closed.Contains(t)) is { Name: { } open })
-            {
-                _switch = null;
-                _commands.Complete(change.Ticket, $"tree {open} was created during the switch, or does not run on server {_self}: nothing has changed. Try again");
-                return;
-            }
-
             // This one transaction is the decision. If this leader fails, the switch takes place only if the next leader has the transaction.
             change.IsDecided = true;
             change.Until = long.MaxValue;
