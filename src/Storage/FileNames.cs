@@ -30,6 +30,8 @@ internal static class FileNames
 
     public static string LogSegment(Zxid first) => string.Create(CultureInfo.InvariantCulture, $"{LogPrefix}{first.Value:x16}");
 
+    public static string PooledSegment(long number) => string.Create(CultureInfo.InvariantCulture, $"spare.{number}{TemporarySuffix}");
+
     public static string Snapshot(Zxid zxid) => string.Create(CultureInfo.InvariantCulture, $"{SnapshotPrefix}{zxid.Value:x16}");
 
     public static bool TryParseLogSegment(string name, out Zxid first) => TryParse(name, LogPrefix, out first);

@@ -74,8 +74,8 @@ public static class LogInspector
                 last = scanner.Last;
             }
 
-            var verdict = TailInspector.Inspect(file, header.Salt, scanner.NextOffset, last ?? header.After);
-            if (verdict.IsZero && scanner.Damage is null)
+            var verdict = TailInspector.Inspect(file, header with { IsReused = header.IsReused && isLast }, scanner.NextOffset, last ?? header.After);
+            if (verdict.IsUnwritten && !scanner.OutOfOrder)
             {
                 tell(new LogInspectionItem.End(scanner.NextOffset));
                 return last;

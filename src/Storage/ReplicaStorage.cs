@@ -513,6 +513,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
             try
             {
                 _files.Delete(Path.Combine(_options.Directory, FileNames.SpareSegment));
+                _engine.Log.Pool.Clear();
                 BallastFile.Delete(_files, _options.Directory);
             }
             catch (Exception e) when (e is IOException or StorageException)

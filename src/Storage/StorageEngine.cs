@@ -36,7 +36,7 @@ internal sealed class StorageEngine : IDisposable
         _currentEpoch = recovered.History.CurrentEpoch;
         _isLost = recovered.History.IsLost;
         Log = new TransactionLog(files, options, recovered.Catalog, prepareSpare);
-        Snapshots = new SnapshotStore(files, options, recovered.Catalog, recovered.Snapshots, logger);
+        Snapshots = new SnapshotStore(files, options, recovered.Catalog, Log.Pool, recovered.Snapshots, logger);
     }
 
     public TransactionLog Log { get; }

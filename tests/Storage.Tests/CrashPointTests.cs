@@ -199,6 +199,26 @@ public sealed class CrashPointTests(ITestOutputHelper output)
             scriptRun.Append(storageHarness, 1, 25, 26);
             scriptRun.Sync(storageHarness);
         },
+        ["files of purged segments are reused, then truncated"] = (storageHarness, scriptRun) =>
+        {
+            // Files are reused only if the disk reports enough space.
+            ((SimFileSystem)storageHarness.Files).Free = 1L << 30;
+            scriptRun.WriteEpochs(storageHarness, 2, 1);
+            scriptRun.Append(storageHarness, 1, 1, 14, size: 900);
+            scriptRun.Sync(storageHarness);
+            storageHarness.Snapshot(zxid: Z(1, 13), perSlice: 14);
+            storageHarness.Snapshot(perSlice: 14);
+            for (uint i = 15; i <= 31; i += 2)
+            {
+                scriptRun.Append(storageHarness, 1, i, i + 1, size: 850);
+                scriptRun.Sync(storageHarness);
+            }
+
+            scriptRun.Truncate(storageHarness, Z(1, 27));
+            scriptRun.Append(storageHarness, 2, 1, 2, size: 900);
+            scriptRun.Sync(storageHarness);
+            storageHarness.Storage.Log.AppendDurabilityMark();
+        },
         ["a truncation takes the snapshot with traces of what is cut"] = (storageHarness, scriptRun) =>
         {
             scriptRun.WriteEpochs(storageHarness, 2, 1);

@@ -27,13 +27,16 @@ internal static class LogFormat
     /// Computes a record's checksum. It covers the segment's salt and the record's offset, so that a record of an older file in reused blocks, or one written to
     /// a wrong offset, is never valid.
     /// </summary>
-    public static uint Checksum(ulong salt, long offset, ReadOnlySpan<byte> header, ReadOnlySpan<byte> payload)
+    public static uint Checksum(ulong salt, long offset, ReadOnlySpan<byte> header, ReadOnlySpan<byte> payload) =>
+        Crc32C.Finish(Crc32C.Add(BeginChecksum(salt, offset, header), payload));
+
+    /// <summary>Returns the state of a record's checksum before its payload.</summary>
+    public static uint BeginChecksum(ulong salt, long offset, ReadOnlySpan<byte> header)
     {
         var state = Crc32C.Add(Crc32C.Seed, salt);
         state = Crc32C.Add(state, (ulong)offset);
         state = Crc32C.Add(state, header[..4]);
-        state = Crc32C.Add(state, header[8..RecordHeaderSize]);
-        return Crc32C.Finish(Crc32C.Add(state, payload));
+        return Crc32C.Add(state, header[8..RecordHeaderSize]);
     }
 
     /// <summary>Writes a record with its padding at the start of <paramref name="output"/>.</summary>
@@ -65,6 +68,8 @@ internal readonly record struct LogRecordHeader(int Length, uint Checksum, Zxid 
 {
     public bool IsMark => Type == LogFormat.MarkType;
 
+    public bool HasKnownType => Type is (uint)TxnKind.Application or (uint)TxnKind.Reconfiguration or LogFormat.MarkType;
+
     public TxnKind Kind => (TxnKind)Type;
 
     public static LogRecordHeader Read(ReadOnlySpan<byte> input) => new(
@@ -74,21 +79,20 @@ internal readonly record struct LogRecordHeader(int Length, uint Checksum, Zxid 
         BinaryPrimitives.ReadUInt32LittleEndian(input[16..]),
         BinaryPrimitives.ReadUInt32LittleEndian(input[20..]));
 
+    /// <summary>Whether the record can be the next one after a transaction.</summary>
+    public bool Follows(Zxid previous) => IsMark ? Zxid == previous : previous.IsDirectlyBefore(Zxid);
+
+    /// <summary>Whether the header is possible at an offset of a file. Does not verify the checksum.</summary>
+    public bool IsPossibleAt(long offset, long fileLength) => HasKnownType && EndsInFile(offset, fileLength) && SinceDurable <= offset - LogFormat.HeaderSize;
+
     /// <summary>Returns why the header is impossible at an offset of a file, or null. Does not verify the checksum.</summary>
-    public string? ImpossibleAt(long offset, long fileLength)
-    {
-        if (Length is < 0 or > LogFormat.MaxPayload || offset + LogFormat.RecordSize(Length) > fileLength)
-        {
-            return $"a record has a length of {Length} bytes, which exceeds the end of the file ({fileLength} bytes)";
-        }
+    public string? ImpossibleAt(long offset, long fileLength) =>
+        IsPossibleAt(offset, fileLength) ? null
+        : !EndsInFile(offset, fileLength) ? $"a record has a length of {Length} bytes, which exceeds the end of the file ({fileLength} bytes)"
+        : !HasKnownType ? $"a record has the unknown type 0x{Type:x}"
+        : $"a record refers {SinceDurable} bytes back, before the segment's first record";
 
-        if (Type is not ((uint)TxnKind.Application or (uint)TxnKind.Reconfiguration or LogFormat.MarkType))
-        {
-            return $"a record has the unknown type 0x{Type:x}";
-        }
-
-        return SinceDurable > offset - LogFormat.HeaderSize ? $"a record refers {SinceDurable} bytes back, before the segment's first record" : null;
-    }
+    private bool EndsInFile(long offset, long fileLength) => Length is >= 0 and <= LogFormat.MaxPayload && offset + LogFormat.RecordSize(Length) <= fileLength;
 }
 
 /// <summary>The header of a log segment. It is durable before the file gets its name.</summary>
@@ -96,8 +100,10 @@ internal readonly record struct LogRecordHeader(int Length, uint Checksum, Zxid 
 /// <param name="Sequence">The number of the previous segment plus one, which reveals a missing file.</param>
 /// <param name="After">The last zxid before the segment.</param>
 /// <param name="First">The zxid of its first record.</param>
-internal readonly record struct LogSegmentHeader(ulong Salt, long Sequence, Zxid After, Zxid First)
+/// <param name="IsReused">Whether its file belonged to a purged segment, so that old bytes may follow the last record.</param>
+internal readonly record struct LogSegmentHeader(ulong Salt, long Sequence, Zxid After, Zxid First, bool IsReused)
 {
+    private const int ReusedOffset = 48;
     private const int ChecksumOffset = LogFormat.HeaderSize - 4;
 
     public void Write(Span<byte> output)
@@ -110,6 +116,7 @@ internal readonly record struct LogSegmentHeader(ulong Salt, long Sequence, Zxid
         BinaryPrimitives.WriteInt64LittleEndian(output[24..], Sequence);
         BinaryPrimitives.WriteInt64LittleEndian(output[32..], After.Value);
         BinaryPrimitives.WriteInt64LittleEndian(output[40..], First.Value);
+        output[ReusedOffset] = IsReused ? (byte)1 : (byte)0;
         BinaryPrimitives.WriteUInt32LittleEndian(output[ChecksumOffset..], Crc32C.Of(output[..ChecksumOffset]));
     }
 
@@ -142,7 +149,8 @@ internal readonly record struct LogSegmentHeader(ulong Salt, long Sequence, Zxid
             BinaryPrimitives.ReadUInt64LittleEndian(input[16..]),
             BinaryPrimitives.ReadInt64LittleEndian(input[24..]),
             new Zxid(BinaryPrimitives.ReadInt64LittleEndian(input[32..])),
-            new Zxid(BinaryPrimitives.ReadInt64LittleEndian(input[40..])));
+            new Zxid(BinaryPrimitives.ReadInt64LittleEndian(input[40..])),
+            input[ReusedOffset] == 1);
         return null;
     }
 }

@@ -115,7 +115,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
             throw Corrupt(segment.Path, end, scanner.Damage!);
         }
 
-        var verdict = TailInspector.Inspect(file, segment.Header.Salt, end, scanner.Last ?? segment.Header.After);
+        var verdict = TailInspector.Inspect(file, segment.Header, end, scanner.Last ?? segment.Header.After);
         if (verdict.ProofOffset is { } proof)
         {
             throw Corrupt(
@@ -125,7 +125,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
                 "was written when everything before it was durable");
         }
 
-        if (!verdict.IsZero)
+        if (!verdict.IsUnwritten)
         {
             logger.LogWarning(
                 "Truncated the torn end of {File} at offset {Offset} ({Damage}): the write that was in progress when the server stopped was never acknowledged",

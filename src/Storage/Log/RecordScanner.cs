@@ -98,7 +98,7 @@ internal sealed class RecordScanner
             return false;
         }
 
-        if (_previous is { } previous && (record.IsMark ? record.Zxid != previous : !previous.IsDirectlyBefore(record.Zxid)))
+        if (_previous is { } previous && !record.Follows(previous))
         {
             Damage = $"a record of zxid {record.Zxid} follows zxid {previous}: transactions are missing between them";
             OutOfOrder = true;

@@ -5,10 +5,10 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Storage.Log;
 
 /// <summary>
-/// Prepares the next segment's file in the background and fills it with zeros. Flushes into existing blocks need no change of metadata, and filling the file
+/// Prepares the next segment's file in the background: reuses the file of a purged segment, or fills a new one with zeros. Flushes into existing blocks need no change of metadata, and filling the file
 /// when the log changes to it would block every writer.
 /// </summary>
-internal sealed class SegmentPreallocator(IFileSystem files, string directory, bool directIo) : IDisposable
+internal sealed class SegmentPreallocator(IFileSystem files, StorageOptions options, SegmentPool pool) : IDisposable
 {
     private const int ChunkSize = 256 * 1024;
     private const int FlushEvery = 1024 * 1024;
@@ -20,8 +20,8 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
     private const int MinFreeSegments = 3;
 
     private readonly Lock _gate = new();
-    private readonly string _path = Path.Combine(directory, FileNames.SpareSegment);
-    private IStorageFile? _ready;
+    private readonly string _path = Path.Combine(options.Directory, FileNames.SpareSegment);
+    private SpareSegment? _ready;
     private long _size;
     private bool _preparing;
     private bool _disposed;
@@ -56,7 +56,7 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
     /// <summary>Prepares a file, unless the disk is low on space. Called after <see cref="TryBegin"/>, by a background thread.</summary>
     public void Prepare(int size)
     {
-        if (files.FreeSpace(directory) < (long)size * MinFreeSegments)
+        if (files.FreeSpace(options.Directory) < (long)size * MinFreeSegments)
         {
             lock (_gate)
             {
@@ -66,10 +66,22 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
         }
 
         IStorageFile? file = null;
+        var isReused = false;
         try
         {
-            file = files.Create(_path);
-            Fill(size);
+            if (pool.Take() is { } purged)
+            {
+                files.Rename(purged, _path);
+                file = files.OpenWrite(_path);
+                isReused = true;
+                size = (int)Math.Clamp(file.Length, size, options.SegmentBytes);
+            }
+            else
+            {
+                file = files.Create(_path);
+            }
+
+            Fill(file.Length, size);
 
             // Direct I/O writes whole blocks.
             file.SetLength(size);
@@ -83,7 +95,7 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
             lock (_gate)
             {
                 _preparing = false;
-                _full = files.FreeSpace(directory) is null;
+                _full = files.FreeSpace(options.Directory) is null;
             }
 
             throw;
@@ -108,19 +120,19 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
             }
             else
             {
-                (_ready, _size) = (file, size);
+                (_ready, _size) = (new SpareSegment(file, isReused), size);
             }
         }
     }
 
     /// <summary>Returns the prepared file and transfers its ownership; null if none is ready.</summary>
-    public IStorageFile? Take()
+    public SpareSegment? Take()
     {
         lock (_gate)
         {
-            var file = _ready;
+            var spare = _ready;
             _ready = null;
-            return file;
+            return spare;
         }
     }
 
@@ -130,22 +142,27 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
         lock (_gate)
         {
             _disposed = true;
-            _ready?.Dispose();
+            _ready?.File.Dispose();
             _ready = null;
         }
     }
 
-    private void Fill(int size)
+    private void Fill(long start, int size)
     {
-        using var writer = directIo ? files.OpenDirect(_path, 0) : files.OpenWrite(_path);
+        if (start >= size)
+        {
+            return;
+        }
+
+        using var writer = options.DirectIo ? files.OpenDirect(_path, start) : files.OpenWrite(_path);
         var zeros = RetryingAllocator.Allocate(() => new byte[Math.Min(ChunkSize, size)]);
         var began = Stopwatch.GetTimestamp();
-        for (long offset = 0; offset < size && !_disposed; offset += zeros.Length)
+        for (var offset = start; offset < size && !_disposed; offset += zeros.Length)
         {
             writer.Write(offset, zeros.AsSpan(0, (int)Math.Min(zeros.Length, size - offset)));
 
             // Flushes small portions and pauses as long as each took, because the log's own flushes wait for them.
-            if ((offset + zeros.Length) % FlushEvery == 0)
+            if ((offset - start + zeros.Length) % FlushEvery == 0)
             {
                 writer.FlushData();
                 Thread.Sleep((int)Math.Min(MaxPause, Stopwatch.GetElapsedTime(began).TotalMilliseconds));
@@ -156,3 +173,8 @@ internal sealed class SegmentPreallocator(IFileSystem files, string directory, b
         writer.FlushData();
     }
 }
+
+/// <summary>The prepared file of the next segment.</summary>
+/// <param name="File">The open file.</param>
+/// <param name="IsReused">Whether it contains the records of a purged segment instead of zeros.</param>
+internal sealed record SpareSegment(IStorageFile File, bool IsReused);

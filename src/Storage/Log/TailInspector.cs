@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage.Files;
 
@@ -12,21 +13,26 @@ internal static class TailInspector
 {
     private const int ChunkSize = 1024 * 1024;
 
+    /// <summary>
+    /// A search ends after this many possible headers with a wrong checksum, or when their payloads together are twice as long as the file. Clients can store data that
+    /// looks like headers, and verifying all of them would take quadratic time.
+    /// </summary>
+    private const int MaxFalseHeaders = 1024;
+
     /// <summary>Inspects the bytes after the last valid record.</summary>
-    /// <param name="file">The log's last segment.</param>
-    /// <param name="salt">The salt from the segment's header.</param>
+    /// <param name="file">The segment.</param>
+    /// <param name="header">Its header.</param>
     /// <param name="badOffset">The offset after the last valid record.</param>
     /// <param name="last">The zxid of the last valid record.</param>
-    public static TailInspectionResult Inspect(IStorageFile file, ulong salt, long badOffset, Zxid last)
+    public static TailInspectionResult Inspect(IStorageFile file, LogSegmentHeader header, long badOffset, Zxid last)
     {
-        var length = file.Length;
-        var dirtyEnd = LastNonZero(file, badOffset, length);
-        if (dirtyEnd == badOffset)
+        if (!header.IsReused && LastNonZero(file, badOffset, file.Length) == badOffset)
         {
-            return new TailInspectionResult(IsZero: true, ProofOffset: null);
+            return new TailInspectionResult(IsUnwritten: true, ProofOffset: null);
         }
 
-        return new TailInspectionResult(IsZero: false, FindRecord(file, salt, badOffset, last, onlyProof: true));
+        var proof = FindRecord(file, header.Salt, badOffset, last, onlyProof: true);
+        return new TailInspectionResult(header.IsReused && proof is null && !BeginsNextRecord(file, badOffset, last), proof);
     }
 
     /// <summary>Searches for a valid record after an invalid one.</summary>
@@ -36,37 +42,36 @@ internal static class TailInspector
     /// <param name="last">Only records with a greater zxid count.</param>
     /// <param name="onlyProof">Whether to accept only a record that was written after the invalid one was durable.</param>
     /// <returns>Its offset, or null.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)] // See RecordScanner.MoveNext.
     public static long? FindRecord(IStorageFile file, ulong salt, long badOffset, Zxid last, bool onlyProof)
     {
         var length = file.Length;
-
-        // A record may end in zero bytes. Includes them, or it would look truncated.
-        var dirtyEnd = LastNonZero(file, badOffset, length);
-        var tail = new byte[(int)Math.Min(length - badOffset, dirtyEnd - badOffset + LogFormat.RecordHeaderSize)];
-        _ = file.Read(badOffset, tail);
-        for (var at = 8; at + LogFormat.RecordHeaderSize <= tail.Length; at += 8)
+        var chunk = new byte[(int)Math.Min(ChunkSize + LogFormat.RecordHeaderSize, Math.Max(0, length - badOffset))];
+        byte[]? payloadBuffer = null;
+        var (falseHeaders, falseBytes) = (0, 0L);
+        for (var start = badOffset + 8; start < length; start += ChunkSize)
         {
-            var offset = badOffset + at;
-            var header = tail.AsSpan(at, LogFormat.RecordHeaderSize);
-            var record = LogRecordHeader.Read(header);
-            if (record.Zxid <= last
-                || (onlyProof && offset - record.SinceDurable <= badOffset)
-                || record.ImpossibleAt(offset, length) is not null)
+            var read = file.Read(start, chunk);
+            for (var at = 0; at < ChunkSize && at + LogFormat.RecordHeaderSize <= read; at += 8)
             {
-                continue;
-            }
+                var offset = start + at;
+                var header = chunk.AsSpan(at, LogFormat.RecordHeaderSize);
+                var record = LogRecordHeader.Read(header);
+                if (!record.IsPossibleAt(offset, length) || record.Zxid <= last || (onlyProof && offset - record.SinceDurable <= badOffset))
+                {
+                    continue;
+                }
 
-            var payloadStart = at + LogFormat.RecordHeaderSize;
-            var inside = payloadStart + record.Length <= tail.Length;
-            var payload = inside ? tail.AsSpan(payloadStart, record.Length) : new byte[record.Length];
-            if (!inside)
-            {
-                _ = file.Read(badOffset + payloadStart, payload);
-            }
+                if (record.Checksum == Checksum(file, salt, offset, header, record.Length, payloadBuffer ??= new byte[chunk.Length]))
+                {
+                    return offset;
+                }
 
-            if (record.Checksum == LogFormat.Checksum(salt, offset, header, payload))
-            {
-                return offset;
+                falseBytes += record.Length;
+                if (++falseHeaders == MaxFalseHeaders || falseBytes > 2 * length)
+                {
+                    return null;
+                }
             }
         }
 
@@ -90,12 +95,31 @@ internal static class TailInspector
 
         return dirty;
     }
+
+    /// <summary>Whether the bytes at an offset begin like the record after a zxid. The old records of a reused file have lower zxids.</summary>
+    private static bool BeginsNextRecord(IStorageFile file, long offset, Zxid last)
+    {
+        Span<byte> header = stackalloc byte[LogFormat.RecordHeaderSize];
+        return file.Read(offset, header) == header.Length && LogRecordHeader.Read(header) is { HasKnownType: true } record && record.Follows(last);
+    }
+
+    private static uint Checksum(IStorageFile file, ulong salt, long offset, ReadOnlySpan<byte> header, int payloadLength, byte[] buffer)
+    {
+        var state = LogFormat.BeginChecksum(salt, offset, header);
+        for (var done = 0; done < payloadLength; done += buffer.Length)
+        {
+            var read = file.Read(offset + header.Length + done, buffer.AsSpan(0, Math.Min(buffer.Length, payloadLength - done)));
+            state = Crc32C.Add(state, buffer.AsSpan(0, read));
+        }
+
+        return Crc32C.Finish(state);
+    }
 }
 
 /// <summary>The content after the last valid record of the log's last segment.</summary>
-/// <param name="IsZero">Whether there are only zeros.</param>
+/// <param name="IsUnwritten">Whether there is no trace of a later write: only zeros, or the old bytes of a reused file.</param>
 /// <param name="ProofOffset">The offset of a valid record which proves that the damage is in durable data; null for the torn end of an unacknowledged batch.</param>
-internal readonly record struct TailInspectionResult(bool IsZero, long? ProofOffset)
+internal readonly record struct TailInspectionResult(bool IsUnwritten, long? ProofOffset)
 {
     public bool IsCorrupt => ProofOffset is not null;
 }

@@ -43,12 +43,15 @@ internal sealed class TransactionLog : IDisposable
         Catalog = catalog;
         LastAppended = catalog.LastDurable;
         _buffer = new byte[Math.Min(BufferSize, options.SegmentBytes)];
-        _spare = new SegmentPreallocator(files, options.Directory, options.DirectIo);
+        Pool = new SegmentPool(files, options);
+        _spare = new SegmentPreallocator(files, options, Pool);
         _prepareSpare = prepareSpare is null ? null : size => prepareSpare(_spare, size);
         PrepareSpare(options.FirstSegmentBytes);
     }
 
     public LogCatalog Catalog { get; }
+
+    public SegmentPool Pool { get; }
 
     public FlushStatistics Statistics { get; } = new();
 
@@ -248,11 +251,14 @@ internal sealed class TransactionLog : IDisposable
         if (_active is not null)
         {
             Sync();
+            RemoveOldRecords(_active);
             CloseActive();
         }
 
-        var header = new LogSegmentHeader(BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(8)), Catalog.NextSequence, LastAppended, first);
-        var file = _spare.Take();
+        var spare = _spare.Take();
+        var salt = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(8));
+        var header = new LogSegmentHeader(salt, Catalog.NextSequence, LastAppended, first, spare is { IsReused: true });
+        var file = spare?.File;
         _isPrepared = file is not null;
         if (file is null)
         {
@@ -282,6 +288,17 @@ internal sealed class TransactionLog : IDisposable
         Catalog.Add(_active);
         _capacity = capacity;
         _writeOffset = _durableOffset = LogFormat.HeaderSize;
+    }
+
+    /// <summary>Ends a reused file after its last record, because only the last segment may continue with other bytes than zeros.</summary>
+    private void RemoveOldRecords(LogSegment full)
+    {
+        if (full.Header.IsReused)
+        {
+            using var file = _files.OpenWrite(full.Path);
+            file.SetLength(full.End);
+            file.Flush();
+        }
     }
 
     private void CloseActive()

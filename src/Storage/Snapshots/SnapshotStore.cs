@@ -10,7 +10,7 @@ namespace GrainKeeper.Storage.Snapshots;
 /// (truncation, install). Appending to the log does not take the lock.
 /// </summary>
 internal sealed class SnapshotStore(
-    IFileSystem files, StorageOptions options, LogCatalog catalog, IEnumerable<SnapshotInfo> found, ILogger logger)
+    IFileSystem files, StorageOptions options, LogCatalog catalog, SegmentPool pool, IEnumerable<SnapshotInfo> found, ILogger logger)
 {
     private readonly List<SnapshotInfo> _snapshots = [.. found.OrderBy(s => s.Zxid)];
     private (SnapshotInfo? Snapshot, bool IsWhole) _checked;
@@ -106,6 +106,7 @@ internal sealed class SnapshotStore(
     /// <param name="committed">The log is never truncated before this transaction.</param>
     public void PurgeSuperseded(Zxid committed)
     {
+        pool.Clear();
         if (LastGoodFor(committed) is not { } last)
         {
             return;
@@ -131,6 +132,8 @@ internal sealed class SnapshotStore(
         {
             files.Erase(path);
         }
+
+        pool.Clear();
     }
 
     /// <summary>The number of the newest snapshots from the oldest of which on a witness keeps the log. Its snapshots are tiny, and only mark where the log may begin.</summary>
@@ -197,20 +200,25 @@ internal sealed class SnapshotStore(
             Counted();
         }
 
-        var snapshots = aside.Count;
+        var (snapshots, segments) = (aside.Count, 0);
         if (_snapshots.Count >= retained)
         {
             while (catalog.RemoveOldest(_snapshots[0].Zxid) is { } segment)
             {
-                aside.Add(files.SetAside(segment.Path));
+                var path = files.SetAside(segment.Path);
                 files.FlushDirectory(options.Directory);
+                segments++;
+                if (!pool.TryAdd(path))
+                {
+                    aside.Add(path);
+                }
             }
         }
 
-        if (aside.Count > 0)
+        if (snapshots + segments > 0)
         {
             logger.LogInformation(
-                "Purged {Snapshots} snapshots and {Segments} log segments; {Kept} snapshots remain", snapshots, aside.Count - snapshots, _snapshots.Count);
+                "Purged {Snapshots} snapshots and {Segments} log segments; {Kept} snapshots remain", snapshots, segments, _snapshots.Count);
         }
 
         return aside;

@@ -9,7 +9,7 @@ internal abstract class DelegatingFile(IStorageFile inner) : IStorageFile
 
     public long Length => inner.Length;
 
-    public int Read(long offset, Span<byte> buffer) => inner.Read(offset, buffer);
+    public virtual int Read(long offset, Span<byte> buffer) => inner.Read(offset, buffer);
 
     public virtual void Write(long offset, ReadOnlySpan<byte> data) => inner.Write(offset, data);
 

@@ -27,6 +27,8 @@ internal abstract class DelegatingFileSystem(IFileSystem inner) : IFileSystem
 
     public virtual void FlushDirectory(string path) => inner.FlushDirectory(path);
 
+    public long? FreeSpace(string directory) => Inner.FreeSpace(directory);
+
     public IDisposable Lock(string directory) => inner.Lock(directory);
 
     /// <summary>Wraps a file that was opened for writing.</summary>

@@ -1,0 +1,199 @@
+using GrainKeeper.Core.Zab;
+using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
+using GrainKeeper.Storage.Log;
+using GrainKeeper.Storage.Tests.Fakes;
+using Microsoft.Extensions.Logging;
+using static GrainKeeper.Storage.Tests.Fakes.StorageHarness;
+
+namespace GrainKeeper.Storage.Tests;
+
+/// <summary>Tests the log in the files of purged segments. <see cref="CrashPointTests"/> has the crashes.</summary>
+public sealed class SegmentReuseTests
+{
+    /// <summary>Four records of this size fill a segment.</summary>
+    private const int Size = 900;
+
+    private static readonly string LastSegment = StorageHarness.Path(FileNames.LogSegment(Z(1, 41)));
+
+    private readonly SimFileSystem _files = new() { Free = 1L << 30 };
+
+    [Fact]
+    public void Log_under_steady_load_creates_no_files_and_frees_only_the_unused_ends()
+    {
+        var recording = new ShrinkRecordingFileSystem(_files);
+        using var storage = Open(recording, spares: true);
+        storage.WriteEpochs(1, 1);
+        AppendWithSnapshots(storage, 1, 40);
+        var freed = new List<long>();
+        recording.Shrunk = (path, bytes) => freed.AddRange(path.Contains("snapshot", StringComparison.Ordinal) ? [] : [bytes]);
+
+        AppendWithSnapshots(storage, 41, 80);
+
+        Assert.Equal(Enumerable.Repeat(4096L - LogFormat.HeaderSize - (4 * LogFormat.RecordSize(Size)), 10), freed);
+        Assert.All(storage.Storage.Log.Catalog.SegmentsAfter(default), s => Assert.True(s.Header.IsReused));
+    }
+
+    [Fact]
+    public void Old_records_after_the_end_are_neither_replayed_nor_reported()
+    {
+        WriteTwoRecordsIntoReusedFile();
+        Assert.Contains((byte)'x', _files.ReadAll(LastSegment)[(LogFormat.HeaderSize + (2 * LogFormat.RecordSize(Size)))..]);
+
+        Assert.Empty(Problems());
+        using var storage = Open(_files);
+        Assert.Equal(Z(1, 42), storage.History.LastLogged);
+        Assert.Equal(Range(1, 1, 42).Select(t => t.Zxid.Value), storage.State.Applied.Keys);
+        Assert.DoesNotContain(storage.Logger.Lines, l => l.Level >= LogLevel.Warning);
+    }
+
+    [Fact]
+    public void Torn_record_in_a_reused_file_is_truncated_with_a_warning()
+    {
+        WriteTwoRecordsIntoReusedFile();
+        var second = LogFormat.HeaderSize + LogFormat.RecordSize(Size);
+        _files.FlipBit(LastSegment, second + 600);
+
+        Assert.Equal(new LogInspectionItem.Torn(LastSegment, second, "a record's checksum does not match"), Assert.Single(Problems()));
+        using var storage = Open(_files);
+        Assert.Equal(Z(1, 41), storage.History.LastLogged);
+        Assert.Contains(storage.Logger.Lines, l => l.Level == LogLevel.Warning && l.Text.Contains("torn end", StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void Lost_write_that_leaves_an_old_record_in_durable_data_is_refused()
+    {
+        var old = WriteTwoRecordsIntoReusedFile();
+        var content = _files.ReadAll(LastSegment);
+        old.AsSpan(LogFormat.HeaderSize, LogFormat.RecordSize(Size)).CopyTo(content.AsSpan(LogFormat.HeaderSize));
+        _files.Overwrite(LastSegment, content);
+
+        Assert.Equal(new LogInspectionItem.Damage(LastSegment, LogFormat.HeaderSize, "a record's checksum does not match"), Assert.Single(Problems()));
+        var error = Assert.Throws<StorageCorruptException>(() => Open(_files));
+        Assert.Equal((LastSegment, LogFormat.HeaderSize), (error.File, error.Offset));
+    }
+
+    [Fact]
+    public void Proof_of_damage_is_found_beyond_the_first_mebibyte_and_with_a_longer_payload()
+    {
+        using (var storage = Open(_files, Options with { SegmentBytes = 4 << 20, FirstSegmentBytes = 4 << 20 }))
+        {
+            storage.WriteEpochs(1, 1);
+            storage.Append(1, 1, 1, size: (1 << 20) - LogFormat.RecordHeaderSize);
+            storage.Append(1, 2, 2, size: 3 << 19);
+        }
+
+        _files.FlipBit(StorageHarness.Path(FileNames.LogSegment(Z(1, 1))), 100);
+
+        var error = Assert.Throws<StorageCorruptException>(() => Open(_files));
+        Assert.Contains($"the record at offset {LogFormat.HeaderSize + (1 << 20)} ", error.Message, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(100_000)]
+    public void Old_data_that_looks_like_record_headers_is_searched_in_linear_time(int claimedLength)
+    {
+        var content = new byte[1 << 20];
+        for (var at = 0; at + LogFormat.RecordHeaderSize <= content.Length; at += LogFormat.RecordHeaderSize)
+        {
+            LogFormat.WriteHeader(content.AsSpan(at), salt: 1, at, Z(9, 9).Value, (uint)TxnKind.Application, 0, []);
+            BitConverter.TryWriteBytes(content.AsSpan(at), claimedLength);
+        }
+
+        _files.Overwrite(LastSegment, content);
+        using var file = new ReadCountingFile(_files.OpenRead(LastSegment));
+
+        var result = TailInspector.Inspect(file, new LogSegmentHeader(2, 1, Z(1, 40), Z(1, 41), IsReused: true), LogFormat.HeaderSize, Z(1, 40));
+
+        Assert.Equal(new TailInspectionResult(IsUnwritten: true, ProofOffset: null), result);
+        Assert.InRange(file.BytesRead, 1, 4L * content.Length);
+    }
+
+    [Fact]
+    public void At_most_four_files_are_kept_until_the_disk_is_low_on_space()
+    {
+        using var storage = Open(_files, spares: true);
+        PurgeTenSegments(storage);
+        Assert.Equal(["spare.1.tmp", "spare.2.tmp", "spare.3.tmp", "spare.4.tmp", "spare.tmp"], TemporaryFiles());
+
+        storage.Storage.Snapshots.PurgeSuperseded(Z(1, 1));
+
+        Assert.Equal(["spare.tmp"], TemporaryFiles());
+    }
+
+    [Theory]
+    [InlineData((16 * 4096L) - 1)]
+    [InlineData(null)]
+    public void No_files_are_kept_if_free_space_is_low_or_unknown(long? free)
+    {
+        _files.Free = free;
+        using var storage = Open(_files, spares: true);
+
+        PurgeTenSegments(storage);
+
+        Assert.Equal(["spare.tmp"], TemporaryFiles());
+    }
+
+    [Fact]
+    public void Log_continues_if_the_kept_files_were_removed()
+    {
+        using var storage = Open(_files, spares: true);
+        PurgeTenSegments(storage);
+        TemporaryFiles().Where(n => n != FileNames.SpareSegment).ToList().ForEach(n => _files.Remove(StorageHarness.Path(n)));
+
+        storage.Append(1, 43, 60, Size);
+
+        Assert.Equal((Z(1, 60), 0), (storage.Storage.Log.Catalog.LastDurable, storage.Storage.Log.Statistics.RollsWithoutPreallocation));
+    }
+
+    private static void AppendWithSnapshots(StorageHarness storage, uint from, uint to)
+    {
+        for (var first = from; first < to; first += 4)
+        {
+            storage.Append(1, first, first + 3, Size);
+            storage.Snapshot();
+        }
+    }
+
+    private static void PurgeTenSegments(StorageHarness storage)
+    {
+        storage.WriteEpochs(1, 1);
+        storage.Append(1, 1, 41, Size);
+        storage.Snapshot();
+        storage.Append(1, 42, 42, Size);
+        storage.Snapshot();
+    }
+
+    /// <returns>The content of the file before it was reused.</returns>
+    private byte[] WriteTwoRecordsIntoReusedFile()
+    {
+        using var storage = Open(_files, Options with { DirectIo = false }, spares: true);
+        storage.WriteEpochs(1, 1);
+        AppendWithSnapshots(storage, 1, 40);
+        var old = _files.ReadAll(StorageHarness.Path(FileNames.SpareSegment));
+        storage.Append(1, 41, 41, Size);
+        storage.Append(1, 42, 42, Size);
+        return old;
+    }
+
+    private List<LogInspectionItem> Problems()
+    {
+        var items = new List<LogInspectionItem>();
+        LogInspector.Read(StorageHarness.Directory, _files, summarize: false, items.Add);
+        return items.FindAll(i => i is LogInspectionItem.Torn or LogInspectionItem.Damage);
+    }
+
+    private string[] TemporaryFiles() => [.. _files.List(StorageHarness.Directory).Where(n => n.EndsWith(FileNames.TemporarySuffix, StringComparison.Ordinal))];
+
+    private sealed class ReadCountingFile(IStorageFile inner) : DelegatingFile(inner)
+    {
+        public long BytesRead { get; private set; }
+
+        public override int Read(long offset, Span<byte> buffer)
+        {
+            BytesRead += buffer.Length;
+            return base.Read(offset, buffer);
+        }
+    }
+}
