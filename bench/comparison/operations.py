@@ -1,7 +1,7 @@
 """The rows for the load generator's operations and for sessions. The servers of all sides keep running, and receive the load in turn."""
 import sys
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 from .block import Block, Recorder, in_turn
 from .ensemble import Ensemble
@@ -40,7 +40,13 @@ class OperationsBlock(Block):
                     for row in rows:
                         Recorder(results, setting, side, rounds[row][0], rows).fail(row, problem)
                     print(f'{NAMES[side]} is not measured: {problem}', file=sys.stderr, flush=True)
+            warm = set()
             for row, numbers in rounds.items():
+                if row in OPERATIONS and OPERATIONS[row].op not in warm:
+                    warm.add(OPERATIONS[row].op)
+                    for side in (OURS, ZOOKEEPER):
+                        if side in ensembles:
+                            compile_operation(setting, ensembles[side], OPERATIONS[row])
                 for number in numbers:
                     for side in in_turn([side for side in sides_of[row] if side in ensembles], number):
                         recorder = Recorder(results, setting, side, number, (row,), ensembles[side].version)
@@ -52,6 +58,12 @@ class OperationsBlock(Block):
             return connect(setting, ensemble, weighed)
         operation = OPERATIONS[row]
         return run_load(setting, ensemble, operation.op, operation.clients, operation.pipeline, seconds=setting.scale(1, 0.4), warmup=setting.scale(0.3, 0.1))
+
+
+def compile_operation(setting, ensemble, operation):
+    """Runs an operation without measuring it, because the general warm-up does not reach the code of all operations."""
+    with suppress(StepFailed):  # The measured runs report failures.
+        run_load(setting, ensemble, operation.op, operation.clients, operation.pipeline, seconds=setting.scale(3, 0.1), warmup=0)
 
 
 def _connect(setting, ensemble, count, hold):
