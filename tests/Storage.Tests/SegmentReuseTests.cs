@@ -111,6 +111,22 @@ public sealed class SegmentReuseTests
     }
 
     [Fact]
+    public void Old_bytes_that_claim_a_long_record_do_not_allocate_its_length()
+    {
+        var content = new byte[16 << 20];
+        BitConverter.TryWriteBytes(content.AsSpan(LogFormat.HeaderSize), 15 << 20);
+        _files.Overwrite(LastSegment, content);
+        using var file = _files.OpenRead(LastSegment);
+        var scanner = new RecordScanner(file, salt: 1, LogFormat.HeaderSize, file.Length, Z(1, 40));
+        var before = GC.GetAllocatedBytesForCurrentThread();
+
+        Assert.False(scanner.MoveNext());
+
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 1 << 20);
+        Assert.Equal(("a record's checksum does not match", false), (scanner.Damage, scanner.OutOfOrder));
+    }
+
+    [Fact]
     public void At_most_four_files_are_kept_until_the_disk_is_low_on_space()
     {
         using var storage = Open(_files, spares: true);

@@ -9,6 +9,7 @@ namespace GrainKeeper.Storage.Log;
 internal sealed class RecordScanner
 {
     private const int ReadSize = 512 * 1024;
+    private const string WrongChecksum = "a record's checksum does not match";
 
     private readonly IStorageFile _file;
     private readonly ulong _salt;
@@ -86,6 +87,12 @@ internal sealed class RecordScanner
         }
 
         Header = record;
+        if (record.Length > ReadSize && !IsExpectedOrValid(record))
+        {
+            Damage = WrongChecksum;
+            return false;
+        }
+
         if (!Fill(LogFormat.RecordSize(record.Length)))
         {
             Damage = "a record is truncated";
@@ -94,7 +101,7 @@ internal sealed class RecordScanner
 
         if (record.Checksum != LogFormat.Checksum(_salt, Offset, Available[..LogFormat.RecordHeaderSize], Payload))
         {
-            Damage = "a record's checksum does not match";
+            Damage = WrongChecksum;
             return false;
         }
 
@@ -138,6 +145,12 @@ internal sealed class RecordScanner
 
         return offset;
     }
+
+    /// <summary>Checks a long record before memory is allocated for it. The old bytes of a reused file may look like a header.</summary>
+    private bool IsExpectedOrValid(LogRecordHeader record) =>
+        _previous is not { } previous
+        || record.Follows(previous)
+        || record.Checksum == LogFormat.ChecksumInFile(_file, _salt, Offset, Available[..LogFormat.RecordHeaderSize], new byte[ReadSize]);
 
     /// <summary>Makes the given number of bytes available, starting at <see cref="Offset"/>.</summary>
     private bool Fill(int needed)

@@ -62,7 +62,7 @@ internal static class TailInspector
                     continue;
                 }
 
-                if (record.Checksum == Checksum(file, salt, offset, header, record.Length, payloadBuffer ??= new byte[chunk.Length]))
+                if (record.Checksum == LogFormat.ChecksumInFile(file, salt, offset, header, payloadBuffer ??= new byte[chunk.Length]))
                 {
                     return offset;
                 }
@@ -101,18 +101,6 @@ internal static class TailInspector
     {
         Span<byte> header = stackalloc byte[LogFormat.RecordHeaderSize];
         return file.Read(offset, header) == header.Length && LogRecordHeader.Read(header) is { HasKnownType: true } record && record.Follows(last);
-    }
-
-    private static uint Checksum(IStorageFile file, ulong salt, long offset, ReadOnlySpan<byte> header, int payloadLength, byte[] buffer)
-    {
-        var state = LogFormat.BeginChecksum(salt, offset, header);
-        for (var done = 0; done < payloadLength; done += buffer.Length)
-        {
-            var read = file.Read(offset + header.Length + done, buffer.AsSpan(0, Math.Min(buffer.Length, payloadLength - done)));
-            state = Crc32C.Add(state, buffer.AsSpan(0, read));
-        }
-
-        return Crc32C.Finish(state);
     }
 }
 
