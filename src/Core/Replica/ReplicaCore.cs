@@ -33,7 +33,7 @@ namespace GrainKeeper.Core.Replica;
 /// the commit. Forwarded requests reach the leader while <see cref="ZabPeer"/> handles an input, so the leader queues them until item 3 of the list above.
 /// </para>
 /// <para>
-/// The role follows from ZAB. Clients are served in <see cref="ZabPhase.Broadcast"/>. <see cref="LeaderLink"/> and, on the leader, <see cref="LeaderRequestProcessor"/> are created when that phase begins, and discarded
+/// ZAB determines the role. Clients are served in <see cref="ZabPhase.Broadcast"/>. <see cref="LeaderLink"/> and, on the leader, <see cref="LeaderRequestProcessor"/> are created when that phase begins, and discarded
 /// when it ends. When ZAB asks for a restart, this core ends, and the host builds another one from the disk.
 /// </para>
 /// </remarks>
@@ -80,7 +80,7 @@ public sealed class ReplicaCore : IZabApplication
 
     /// <summary>Creates a replica that looks for a leader.</summary>
     /// <param name="self">This server.</param>
-    /// <param name="configuration">The ensemble: the newest configuration that the host knows to be committed. If the state proves a newer one to be committed, that one is used.</param>
+    /// <param name="configuration">The newest configuration that the host knows to be committed. If <paramref name="state"/> contains a newer committed configuration, the replica uses that instead.</param>
     /// <param name="options">Limits and switches.</param>
     /// <param name="history">What is on this server's disk.</param>
     /// <param name="state">The state with all of that history applied. The replica owns it from now on.</param>
@@ -239,8 +239,8 @@ public sealed class ReplicaCore : IZabApplication
     /// <param name="now">The time.</param>
     /// <param name="effects">Receives the effects.</param>
     /// <param name="moreFollows">
-    /// Whether the host already has further inputs. A leader then waits for them, and proposes the requests of all inputs together. The host must call <see cref="Step"/> with the next input before it does anything else,
-    /// and with false for the last one. While proposals wait for that last call, <see cref="NextDeadline"/> is already due.
+    /// Whether the host already has further inputs. A leader then delays its proposals, and proposes the requests of all inputs together. The host must call <see cref="Step"/> with the next input before it does anything else,
+    /// and must pass false with the last input. While proposals wait for that last call, <see cref="NextDeadline"/> is already due.
     /// </param>
     /// <exception cref="InvariantViolationException">This server's state can no longer be trusted: the host must end the process.</exception>
     public void Step(ReplicaInput input, Now now, List<Effect> effects, bool moreFollows = false)
@@ -722,7 +722,7 @@ public sealed class ReplicaCore : IZabApplication
         }
     }
 
-    /// <summary>When ZAB has truncated transactions that are applied, this core ends. It first closes its clients' connections, then asks the host to build another core.</summary>
+    /// <summary>Ends this core if ZAB has requested a restart, for example after it truncated applied transactions. Closes the client connections first, then asks the host to build another core.</summary>
     private void FinishIfRestarting(int first, List<Effect> effects)
     {
         var at = effects.FindIndex(first, static e => e is ZabEffect.Restart);

@@ -21,8 +21,8 @@ namespace GrainKeeper.Core.Zab;
 /// <item><see cref="ZabPhase.Broadcast"/>: the leader proposes transactions (<see cref="Propose"/>, <see cref="Flush"/>). Those that a quorum has on disk are committed, in order.</item>
 /// </list>
 /// <para>
-/// <see cref="LeaderRole"/> and <see cref="LearnerRole"/> implement the two sides of the last three phases. They are created for one leadership: a
-/// server that loses its leader or its quorum returns to the first phase. <see cref="ZabHistory"/> keeps what survives: the end of the log, the
+/// <see cref="LeaderRole"/> and <see cref="LearnerRole"/> implement the two sides of the last three phases. Each of these objects lasts for one leadership: a
+/// server that loses its leader or its quorum returns to the first phase. <see cref="ZabHistory"/> keeps the state that outlives a leadership: the end of the log, the
 /// epochs and the configurations.
 /// </para>
 /// </remarks>
@@ -104,9 +104,9 @@ public sealed class ZabPeer
     public Zxid LastCommitted => History.LastCommitted;
 
     /// <summary>
-    /// An upper bound for commits: no server of this leadership knows of a commit after this zxid, and all transactions up to it will be committed if
-    /// this leadership lasts. On a leader it can be greater than <see cref="LastCommitted"/>, because a follower may count a quorum before its leader
-    /// does.
+    /// On a leader: the highest zxid that this server or one of its learners may have committed. All transactions up to it will be committed if this
+    /// leadership lasts. It can exceed <see cref="LastCommitted"/>, because a follower may detect a quorum before the leader does. Elsewhere
+    /// <see cref="LastCommitted"/>.
     /// </summary>
     public Zxid CommitUpperBound => _role is LeaderRole leader && leader.Commits.MaxLeaderDurableSent > LastCommitted ? leader.Commits.MaxLeaderDurableSent : LastCommitted;
 
@@ -125,7 +125,7 @@ public sealed class ZabPeer
     /// <summary>On a leader: whether no other server could take over, because all others lack transactions that the witness can no longer supply.</summary>
     public bool IsIrreplaceable => _role is LeaderRole leader && leader.Learners.IsLeaderIrreplaceable;
 
-    /// <summary>Why this server, when it leads, cannot count the witness in its quorum, and the remedy; null if no obstacle is known.</summary>
+    /// <summary>A message that explains why this server, as leader, cannot count the witness in its quorum, and states the remedy. Null if no obstacle is known.</summary>
     public string? LeadershipObstacle { get; internal set; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
@@ -160,7 +160,7 @@ public sealed class ZabPeer
 
     internal ZabHistory History { get; }
 
-    /// <summary>The highest accepted epoch of any learner. The next epoch proposed by this server must exceed it, so that this learner can follow.</summary>
+    /// <summary>The highest acceptedEpoch that a learner has reported. The next epoch that this server proposes must exceed it, so that all these learners can follow.</summary>
     internal Epoch HighestAcceptedSeen { get; private set; }
 
     internal bool IsLeaving => _leaving is not null || _restarting;
@@ -261,7 +261,7 @@ public sealed class ZabPeer
         effects.Add(new ZabEffect.BeginSnapshotInstall(zxid));
     }
 
-    /// <summary>Adds the next slice of that state.</summary>
+    /// <summary>Adds the next slice of the state that <see cref="BeginCopiedState"/> began to receive.</summary>
     /// <exception cref="FormatException">The slice is malformed. Abandon the state.</exception>
     public void AddCopiedState(ReadOnlyMemory<byte> slice, List<Effect> effects)
     {
@@ -271,7 +271,7 @@ public sealed class ZabPeer
         effects.Add(new ZabEffect.SnapshotInstallChunk(slice));
     }
 
-    /// <summary>Replaces log and state. The leader must step down afterwards: it has more history than all others, so it is elected again and synchronizes them.</summary>
+    /// <summary>Replaces the log and the state with the copy. The leader must then step down. It is elected again, because it has more history than all other servers, and then synchronizes them.</summary>
     /// <exception cref="FormatException">Slices are missing. Abandon the state.</exception>
     public void CompleteCopiedState(List<Effect> effects)
     {
@@ -309,7 +309,7 @@ public sealed class ZabPeer
     /// Requests a confirmation by a quorum that this server still leads. The confirmation proves that, at the time of this call, no server had committed a zxid above
     /// <see cref="CommitUpperBound"/>. Nothing is logged. All calls made before a confirmation round begins share that round.
     /// </summary>
-    /// <returns>The number of the round. It is confirmed when <see cref="ConfirmedRound"/> reaches it, and never if this leadership ends before.</returns>
+    /// <returns>The number of the round. The round is confirmed when <see cref="ConfirmedRound"/> reaches this number. If the leadership ends first, it is never confirmed.</returns>
     /// <exception cref="InvariantViolationException">This server does not lead in <see cref="ZabPhase.Broadcast"/>.</exception>
     public long RequestConfirmation()
     {
@@ -508,7 +508,7 @@ public sealed class ZabPeer
         }
         else if (_reportedVersion > Configuration.Version && _reportedVersion > LastLogged)
         {
-            // The election uses the newer list of servers. This server would wait for a quorum of the older one.
+            // The election uses the newer list of servers. Without a restart, this server would wait for a quorum of the older list.
             Restart($"this server was elected in configuration {_reportedVersion}, which its log lacks", effects);
         }
         else if (Configuration.CanLead(Self) && !Options.IsWitness)

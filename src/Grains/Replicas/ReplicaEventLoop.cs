@@ -22,16 +22,16 @@ namespace GrainKeeper.Grains.Replicas;
 /// <remarks>
 /// <para>
 /// <b>Threads.</b> Inputs come from peers, clients, the disk, the election and the clock. The loop handles them in rounds, each of which is one turn on the scheduler of the tree's grain. While the loop sleeps,
-/// a thread that brings a small input takes the step itself (inline), because waking the loop costs more than most steps.
+/// the thread that delivers a small input calls the core itself (an inline step), because waking the loop costs more than most steps.
 /// </para>
 /// <para>
-/// <b>Ownership.</b> The core, the client connections and all other state of the replica belong to one thread at a time: the loop, or the thread that runs inline in its place. Members that any thread may call
-/// say so.
+/// <b>Ownership.</b> The core, the client connections and all other state of the replica belong to one thread at a time: the loop, or the thread that runs inline in its place. Members that are safe on any thread
+/// are marked "From any thread".
 /// </para>
 /// <para>
 /// <b>Order of effects.</b> A step appends to the log, and buffers peer messages and client replies, in the order of the core's effects. The loop sends messages and replies at the end of the round at the
-/// latest, messages first. An inline step carries out only appends, messages, replies and effects that control a connection. It leaves the first effect of another kind, and all effects after it, to the loop's next round, which
-/// begins with them (<see cref="ReplicaEffectExecutor"/>). The thread of an inline step sends its peer messages after it has released ownership of the replica.
+/// latest, messages first. An inline step carries out only appends, messages, replies and effects that control a connection. At the first effect of another kind, or after <see cref="MaxUnsentReplies"/>
+/// replies, it defers all remaining effects. The loop carries them out at the start of its next round (<see cref="ReplicaEffectExecutor"/>). The thread of an inline step sends its peer messages after it has released ownership of the replica.
 /// </para>
 /// <para>
 /// <b>Generations.</b> When the core requests a restart, the loop closes the replica with all its connections, and loads it from disk again. Each load begins a new generation, and inputs for an earlier one no
@@ -92,10 +92,10 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     /// <summary>Access to the tree's log for atomic commit.</summary>
     public TransactionLogClient TransactionLogClient { get; }
 
-    /// <summary>Commands and questions about the pair of ensembles.</summary>
+    /// <summary>Commands and queries about the pair of active and standby ensembles.</summary>
     public StandbyCalls Standby { get; }
 
-    /// <summary>Counts since the process started.</summary>
+    /// <summary>The replica's counters since the process started.</summary>
     public ReplicaCounters Counters { get; } = new();
 
     /// <summary>The replica's metrics.</summary>
@@ -139,7 +139,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         });
         if (!isSent)
         {
-            // The loop sends the output at the end of its current round. Wake it for one more round, in case this one has already sent its output.
+            // The loop is awake, and sends the output at the end of a round. Request one more round, because the current round may already have sent its output.
             Wake();
         }
     }
@@ -304,7 +304,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     /// <summary>Passes an input to the core, and carries out the effects in order.</summary>
     /// <param name="input">The input.</param>
-    /// <param name="isInline">Whether the calling thread has brought the input and runs inline while the loop sleeps; otherwise the loop itself is running.</param>
+    /// <param name="isInline">True if the thread that delivered the input runs this step while the loop sleeps; false if the loop runs it.</param>
     /// <param name="moreFollows">Whether another input follows immediately.</param>
     private void Step(ReplicaInput input, bool isInline, bool moreFollows)
     {
@@ -402,7 +402,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private void StepMessages(PeerMessageBatch batch, bool isInline, bool moreFollows)
     {
-        // A change of the sender's transport link is deliberately not reported as a lost peer, because that would close a channel that was just opened over the new link.
+        // If the sender's transport link has changed, do not report the peer as lost: the core would close a channel that was just opened over the new link.
         // The core detects lost messages by their numbers.
         // If the core requests a restart, skip the remaining messages: they belong to a channel of the old core.
         for (var i = 0; i < batch.Messages.Count && _effects!.RestartReason is null; i++)
