@@ -10,6 +10,10 @@ internal static class Crc32C
     /// <summary>The initial state.</summary>
     public const uint Seed = 0xffffffff;
 
+    // Polynomials have the coefficient of x^0 in the highest bit.
+    private const uint Polynomial = 0x82f63b78;
+    private const uint One = 0x80000000;
+
     /// <summary>Adds bytes to a checksum's state.</summary>
     /// <remarks>Compiled with optimizations at once, because a server reads its whole snapshot while it starts.</remarks>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
@@ -34,9 +38,32 @@ internal static class Crc32C
     /// <summary>Adds a number to a checksum's state.</summary>
     public static uint Add(uint state, ulong value) => BitOperations.Crc32C(state, value);
 
+    /// <summary>Adds a number of zero bytes to a checksum's state, in logarithmic time. Each byte multiplies the state by x^8.</summary>
+    public static uint AddZeros(uint state, int count)
+    {
+        for (var factor = One >> 8; count > 0; count >>= 1, factor = Multiply(factor, factor))
+        {
+            state = (count & 1) == 1 ? Multiply(state, factor) : state;
+        }
+
+        return state;
+    }
+
     /// <summary>Returns the checksum of a state.</summary>
     public static uint Finish(uint state) => ~state;
 
     /// <summary>Returns the checksum of the bytes.</summary>
     public static uint Of(ReadOnlySpan<byte> data) => Finish(Add(Seed, data));
+
+    private static uint Multiply(uint left, uint right)
+    {
+        var product = 0u;
+        for (; left != 0; left <<= 1)
+        {
+            product ^= left >= One ? right : 0;
+            right = (right >> 1) ^ ((right & 1) * Polynomial);
+        }
+
+        return product;
+    }
 }

@@ -110,6 +110,33 @@ public sealed class SegmentReuseTests
         Assert.InRange(file.BytesRead, 1, 4L * content.Length);
     }
 
+    [Theory]
+    [InlineData(10_000, 0)]
+    [InlineData(10_000, 100_001)]
+    [InlineData(70_000, 100_001)]
+    public void Damage_in_durable_data_is_refused_however_many_false_headers_follow_it(int count, int claimedLength)
+    {
+        var data = new byte[count * LogFormat.RecordHeaderSize];
+        for (var at = 0; at < data.Length; at += LogFormat.RecordHeaderSize)
+        {
+            LogFormat.WriteHeader(data.AsSpan(at), salt: 1, at, Z(1, 2).Value, (uint)TxnKind.Application, 0, []);
+            BitConverter.TryWriteBytes(data.AsSpan(at), claimedLength);
+        }
+
+        using (var storage = Open(_files, Options with { SegmentBytes = 2 << 20, FirstSegmentBytes = 2 << 20 }))
+        {
+            storage.WriteEpochs(1, 1);
+            storage.Execute(new ZabEffect.Append([new Txn(Z(1, 1), TxnKind.Application, data)], storage.NextToken()));
+            storage.Storage.Sync();
+            storage.Append(1, 2, 2, size: 100_003);
+        }
+
+        _files.FlipBit(StorageHarness.Path(FileNames.LogSegment(Z(1, 1))), 100);
+
+        var error = Assert.Throws<StorageCorruptException>(() => Open(_files));
+        Assert.Contains($"the record at offset {LogFormat.HeaderSize + LogFormat.RecordSize(data.Length)} ", error.Message, StringComparison.Ordinal);
+    }
+
     [Fact]
     public void Old_bytes_that_claim_a_long_record_do_not_allocate_its_length()
     {

@@ -1,7 +1,6 @@
 using System.Buffers.Binary;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
-using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage.Log;
 
@@ -31,22 +30,8 @@ internal static class LogFormat
     public static uint Checksum(ulong salt, long offset, ReadOnlySpan<byte> header, ReadOnlySpan<byte> payload) =>
         Crc32C.Finish(Crc32C.Add(BeginChecksum(salt, offset, header), payload));
 
-    /// <summary>Computes the checksum of a record in a file. Reads the payload in parts through <paramref name="buffer"/>, because an invalid header may claim any length.</summary>
-    public static uint ChecksumInFile(IStorageFile file, ulong salt, long offset, ReadOnlySpan<byte> header, Span<byte> buffer)
-    {
-        var state = BeginChecksum(salt, offset, header);
-        var length = LogRecordHeader.Read(header).Length;
-        for (var done = 0; done < length; done += buffer.Length)
-        {
-            var read = file.Read(offset + RecordHeaderSize + done, buffer[..Math.Min(buffer.Length, length - done)]);
-            state = Crc32C.Add(state, buffer[..read]);
-        }
-
-        return Crc32C.Finish(state);
-    }
-
     /// <summary>Returns the state of a record's checksum before its payload.</summary>
-    private static uint BeginChecksum(ulong salt, long offset, ReadOnlySpan<byte> header)
+    public static uint BeginChecksum(ulong salt, long offset, ReadOnlySpan<byte> header)
     {
         var state = Crc32C.Add(Crc32C.Seed, salt);
         state = Crc32C.Add(state, (ulong)offset);

@@ -147,10 +147,17 @@ internal sealed class RecordScanner
     }
 
     /// <summary>Checks a long record before memory is allocated for it. The old bytes of a reused file may look like a header.</summary>
-    private bool IsExpectedOrValid(LogRecordHeader record) =>
-        _previous is not { } previous
-        || record.Follows(previous)
-        || record.Checksum == LogFormat.ChecksumInFile(_file, _salt, Offset, Available[..LogFormat.RecordHeaderSize], new byte[ReadSize]);
+    private bool IsExpectedOrValid(LogRecordHeader record)
+    {
+        if (_previous is not { } previous || record.Follows(previous))
+        {
+            return true;
+        }
+
+        var candidate = new RecordCandidates(_file, _salt);
+        candidate.Add(Offset, Available[..LogFormat.RecordHeaderSize]);
+        return candidate.TakeFirstValid() is not null;
+    }
 
     /// <summary>Makes the given number of bytes available, starting at <see cref="Offset"/>.</summary>
     private bool Fill(int needed)

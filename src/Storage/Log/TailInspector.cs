@@ -13,11 +13,10 @@ internal static class TailInspector
 {
     private const int ChunkSize = 1024 * 1024;
 
-    /// <summary>
-    /// A search ends after this many possible headers with a wrong checksum, or when their payloads together are twice as long as the file. Clients can store data that
-    /// looks like headers, and verifying all of them would take quadratic time.
-    /// </summary>
-    private const int MaxFalseHeaders = 1024;
+    /// <summary>Possible records are verified in batches of one per this many bytes of the file. This limits both the memory and the number of passes over the file.</summary>
+    private const int BytesPerCandidate = 1024;
+
+    private const int MinBatchSize = 65_536;
 
     /// <summary>Inspects the bytes after the last valid record.</summary>
     /// <param name="file">The segment.</param>
@@ -47,8 +46,8 @@ internal static class TailInspector
     {
         var length = file.Length;
         var chunk = new byte[(int)Math.Min(ChunkSize + LogFormat.RecordHeaderSize, Math.Max(0, length - badOffset))];
-        byte[]? payloadBuffer = null;
-        var (falseHeaders, falseBytes) = (0, 0L);
+        var candidates = new RecordCandidates(file, salt);
+        var batchSize = Math.Max(MinBatchSize, length / BytesPerCandidate);
         for (var start = badOffset + 8; start < length; start += ChunkSize)
         {
             var read = file.Read(start, chunk);
@@ -57,25 +56,20 @@ internal static class TailInspector
                 var offset = start + at;
                 var header = chunk.AsSpan(at, LogFormat.RecordHeaderSize);
                 var record = LogRecordHeader.Read(header);
-                if (!record.IsPossibleAt(offset, length) || record.Zxid <= last || (onlyProof && offset - record.SinceDurable <= badOffset))
+                if (!record.IsPossibleAt(offset, length) || !CanFollow(last, record.Zxid, offset - badOffset) || (onlyProof && offset - record.SinceDurable <= badOffset))
                 {
                     continue;
                 }
 
-                if (record.Checksum == LogFormat.ChecksumInFile(file, salt, offset, header, payloadBuffer ??= new byte[chunk.Length]))
+                candidates.Add(offset, header);
+                if (candidates.Count == batchSize && candidates.TakeFirstValid() is { } found)
                 {
-                    return offset;
-                }
-
-                falseBytes += record.Length;
-                if (++falseHeaders == MaxFalseHeaders || falseBytes > 2 * length)
-                {
-                    return null;
+                    return found;
                 }
             }
         }
 
-        return null;
+        return candidates.TakeFirstValid();
     }
 
     /// <summary>Returns the offset after the last byte that is not zero, or <paramref name="start"/> if all bytes are zero.</summary>
@@ -95,6 +89,10 @@ internal static class TailInspector
 
         return dirty;
     }
+
+    /// <summary>Whether a zxid is later than the last one, and the transactions between them fit into a number of bytes. The log has no gaps in its counters.</summary>
+    private static bool CanFollow(Zxid last, Zxid later, long bytesBetween) =>
+        later > last && later.Counter - (later.Epoch == last.Epoch ? last.Counter : 0) <= (bytesBetween / LogFormat.RecordHeaderSize) + 1;
 
     /// <summary>Whether the bytes at an offset begin like the record after a zxid. The old records of a reused file have lower zxids.</summary>
     private static bool BeginsNextRecord(IStorageFile file, long offset, Zxid last)
