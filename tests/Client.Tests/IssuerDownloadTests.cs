@@ -23,6 +23,8 @@ public sealed class IssuerDownloadTests : IDisposable
         _ = AcceptAsync(SslStreamCertificateContext.Create(_certificate, null, offline: true));
     }
 
+    private ServerEndpoint Endpoint => new("127.0.0.1", ((IPEndPoint)_server.LocalEndpoint).Port);
+
     public void Dispose()
     {
         _server.Dispose();
@@ -37,7 +39,7 @@ public sealed class IssuerDownloadTests : IDisposable
         string? detected = null;
 
         // On a busy machine a probe can reach its timeout before the server has answered.
-        await Eventually.Is(async () => (detected = await ProtocolDetector.DetectTlsAsync(ConnectAsync, CancellationToken.None)) is not null || _issuer.Pending(), "a result of the probe");
+        await Eventually.Is(async () => (detected = await new ProtocolDetector(ConnectAsync).DetectTlsAsync(Endpoint, CancellationToken.None)) is not null || _issuer.Pending(), "a result of the probe");
 
         Assert.Equal(("it is a port with TLS: enable TLS in the client", false), (detected, _issuer.Pending()));
     }
@@ -47,18 +49,17 @@ public sealed class IssuerDownloadTests : IDisposable
     {
         using var files = new TemporaryDirectory();
         await File.WriteAllTextAsync(files.Below("trust.pem"), _authority.Pem);
-        var endpoint = new ServerEndpoint("127.0.0.1", ((IPEndPoint)_server.LocalEndpoint).Port);
-        await using var plain = new NetworkStream(await ConnectAsync(CancellationToken.None), ownsSocket: true);
+        await using var plain = new NetworkStream(await ConnectAsync(Endpoint, CancellationToken.None), ownsSocket: true);
 
-        await using var secure = (await TlsClient.SecureAsync(plain, new ClientTls { TrustFile = files.Below("trust.pem") }, endpoint, CancellationToken.None)).Stream;
+        await using var secure = (await TlsClient.SecureAsync(plain, new ClientTls { TrustFile = files.Below("trust.pem") }, Endpoint, CancellationToken.None)).Stream;
 
         Assert.False(_issuer.Pending());
     }
 
-    private async Task<Socket> ConnectAsync(CancellationToken cancellationToken)
+    private static async Task<Socket> ConnectAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
         var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
-        await socket.ConnectAsync(_server.LocalEndpoint, cancellationToken);
+        await socket.ConnectAsync(endpoint.Host, endpoint.Port, cancellationToken);
         return socket;
     }
 

@@ -43,13 +43,8 @@ public sealed class NativeClientTests
     public async Task Native_client_with_wrong_cluster_or_tree_receives_reason(string ensemble, string tree, string reason)
     {
         await using var server = await EndpointServer.StartAsync();
-        var options = OptionsOf(server) with { ClusterId = ensemble, Tree = tree, AttemptTimeout = TimeSpan.FromSeconds(1), ConnectTimeout = TimeSpan.FromSeconds(1) };
-        var reported = string.Empty;
 
-        // On a busy machine, the second may have passed before the server has responded.
-        await Eventually.Is(
-            async () => (reported = (await Assert.ThrowsAsync<ConnectionLossException>(() => GrainKeeperClient.ConnectAsync(options))).Message).Contains(reason, StringComparison.Ordinal),
-            () => reported);
+        await ConnectFailure.HasReasonAsync(OptionsOf(server) with { ClusterId = ensemble, Tree = tree }, reason);
     }
 
     [Fact]

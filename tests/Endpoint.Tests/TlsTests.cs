@@ -196,9 +196,8 @@ public sealed class TlsTests : IDisposable
         await plain.SendAsync(WireClient.ConnectFrame(4_000));
         await plain.ClosedAsync();
 
-        var options = new GrainKeeperClientOptions { Servers = ConnectString.Parse($"localhost:{server.GatewayPort}"), ClusterId = "endpoint", AttemptTimeout = TimeSpan.FromSeconds(1), ConnectTimeout = TimeSpan.FromSeconds(2) };
-        var refused = await Assert.ThrowsAsync<ConnectionLossException>(() => GrainKeeperClient.ConnectAsync(options));
-        Assert.Contains("it is a port with TLS", refused.Message, StringComparison.Ordinal);
+        var options = new GrainKeeperClientOptions { Servers = ConnectString.Parse($"localhost:{server.GatewayPort}"), ClusterId = "endpoint" };
+        await ConnectFailure.HasReasonAsync(options, "it is a port with TLS");
 
         var (own, authority) = (_directory.Below("alice.pem"), _directory.Below("trust.pem"));
         await File.WriteAllTextAsync(own, _authority.IssuePem("CN=alice"));

@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Security;
@@ -22,7 +21,7 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     /// <summary>How long a peer that accepts connections may leave the handshake unanswered before the client probes what kind of server it is.</summary>
     private static readonly TimeSpan Silence = TimeSpan.FromSeconds(1);
 
-    private readonly ConcurrentDictionary<ServerEndpoint, string?> _explained = new();
+    private readonly ProtocolDetector _detector = new(ConnectSocketAsync);
     private volatile string? _refusal;
 
     public async Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken) => await TryDialAsync(endpoint, cancellationToken).ConfigureAwait(false) ?? throw CreateUnknownServerError();
@@ -76,7 +75,7 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
         }
         catch (Exception e) when (e is IOException or ServerConnectionException or FormatException)
         {
-            var kind = ProtocolDetector.Identify(input.Unread) ?? (options.Tls is null ? await DetectProtocolAsync(endpoint, ProtocolDetector.DetectTlsAsync, cancellationToken).ConfigureAwait(false) : null);
+            var kind = ProtocolDetector.Identify(input.Unread) ?? (options.Tls is null ? await _detector.DetectTlsAsync(endpoint, cancellationToken).ConfigureAwait(false) : null);
             if (kind is not null)
             {
                 throw new ServerConnectionException(kind, e) { IsPermanent = true };
@@ -94,7 +93,7 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     {
         var first = input.ReadAsync(cancellationToken).AsTask();
         using var silence = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        if (await Task.WhenAny(first, Task.Delay(Silence, silence.Token)).ConfigureAwait(false) != first && await DetectProtocolAsync(endpoint, ProtocolDetector.DetectByPingAsync, cancellationToken).ConfigureAwait(false) is { } kind)
+        if (await Task.WhenAny(first, Task.Delay(Silence, silence.Token)).ConfigureAwait(false) != first && await _detector.DetectByPingAsync(endpoint, cancellationToken).ConfigureAwait(false) is { } kind)
         {
             _ = first.ContinueWith(static t => t.Exception, TaskScheduler.Default);
             throw new ServerConnectionException(kind) { IsPermanent = true };
@@ -112,25 +111,13 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
         }
         catch (ServerConnectionException)
         {
-            if (await DetectProtocolAsync(endpoint, async (reach, token) => await ProtocolDetector.IsPlaintextAsync(reach, token).ConfigureAwait(false) ? "it is a port without TLS: use the server's port with TLS (secureClientPort), or disable TLS in the client" : null, cancellationToken).ConfigureAwait(false) is { } kind)
+            if (await _detector.DetectPlaintextAsync(endpoint, cancellationToken).ConfigureAwait(false) is { } kind)
             {
                 throw new ServerConnectionException(kind) { IsPermanent = true };
             }
 
             throw;
         }
-    }
-
-    /// <summary>Probes once per endpoint which protocol a port speaks, so that a server that is only overloaded gets no further load.</summary>
-    private async Task<string?> DetectProtocolAsync(ServerEndpoint endpoint, Func<Func<CancellationToken, Task<Socket>>, CancellationToken, Task<string?>> ask, CancellationToken cancellationToken)
-    {
-        if (!_explained.TryGetValue(endpoint, out var kind))
-        {
-            kind = await ask(token => ConnectSocketAsync(endpoint, token), cancellationToken).ConfigureAwait(false);
-            _explained[endpoint] = kind;
-        }
-
-        return kind;
     }
 
     private ReadOnlyMemory<byte> Opening(bool isForCalls)
