@@ -24,13 +24,15 @@ namespace GrainKeeper.Core.Replica;
 /// <list type="number">
 /// <item>The input goes to the part that it concerns: client frames to <see cref="ClientRequestProcessor"/>, messages of other replicas and confirmations of the disk to <see cref="ZabPeer"/>.</item>
 /// <item>ZAB delivers the transactions that the input commits. The replica applies each one to <see cref="ReplicaState"/>, sends the watch events, and then answers the client that requested it.</item>
-/// <item>On the leader, <see cref="LeaderRequestProcessor"/> prepares the requests that have arrived, and reports their outcomes to the learners. Then ZAB proposes the transactions.
+/// <item>On the leader, <see cref="LeaderRequestProcessor"/> prepares new requests, and sends learners the outcome of each (a zxid or an error). Then ZAB proposes the transactions.
 /// On a learner, <see cref="LeaderLink"/> sends the clients' requests to the leader.</item>
 /// <item>All frames for one client become one effect.</item>
 /// </list>
 /// <para>
-/// On a follower a write takes three steps. The first sends the request to the leader. The second receives the outcome (the request's zxid, or an error) and logs the proposal. The third applies
-/// the commit. Forwarded requests reach the leader while <see cref="ZabPeer"/> handles an input, so the leader queues them until item 3 of the list above.
+/// On a follower a write takes three steps. The first sends the request to the leader. The second receives the outcome and logs the proposal. The third applies the commit.
+/// </para>
+/// <para>
+/// On the leader, forwarded requests arrive while <see cref="ZabPeer"/> handles an input (item 1), and wait in a queue until item 3.
 /// </para>
 /// <para>
 /// ZAB determines the role. Clients are served in <see cref="ZabPhase.Broadcast"/>. <see cref="LeaderLink"/> and, on the leader, <see cref="LeaderRequestProcessor"/> are created when that phase begins, and discarded
@@ -84,7 +86,7 @@ public sealed class ReplicaCore : IZabApplication
     /// <param name="options">Limits and switches.</param>
     /// <param name="history">What is on this server's disk.</param>
     /// <param name="state">The state with all of that history applied. The replica owns it from now on.</param>
-    /// <param name="firstChannel">A number far greater than any channel that an earlier start has used: session ids are derived from it too.</param>
+    /// <param name="firstChannel">The first number for ZAB's channels. It must far exceed the numbers that earlier starts have used, because session ids are derived from it.</param>
     /// <param name="seed">Seeds the jitter of automatic snapshots, and hash tables.</param>
     /// <exception cref="ArgumentException">An option is out of range. The message names it, its range and the remedy.</exception>
     public ReplicaCore(
@@ -255,7 +257,7 @@ public sealed class ReplicaCore : IZabApplication
         Begin(now, moreFollows, effects);
         if (_standby.IsPaired)
         {
-            // The lease that a standby ensemble has granted to this one may have expired. If so, stop serving before this input is handled.
+            // This ensemble's lease from its standby ensemble may have expired. If so, stop serving before this input is handled.
             UpdateService(effects);
         }
 
@@ -391,7 +393,7 @@ public sealed class ReplicaCore : IZabApplication
         _leader?.Begin(now, moreFollows);
         if (_dueAt is { } due && now.Monotonic - due > _options.TickTime / 2)
         {
-            // The host runs late, so requests of active clients may wait in its queue.
+            // The host is late: its queue may still hold requests of active clients.
             _leader?.PostponeSessionExpiry();
         }
 
@@ -669,7 +671,7 @@ public sealed class ReplicaCore : IZabApplication
 
         if (leader.ForwardedRequests.Process(leader) is { } rejected)
         {
-            // ZAB closes the channel of such a learner. If no quorum is left, this server steps down.
+            // ZAB closes the channel of a learner that sent a rejected message. If no quorum is left, this server steps down.
             foreach (var (from, problem) in rejected)
             {
                 _peer.Step(new ZabInput.MessageRejected(from, problem), _now, effects);
@@ -740,7 +742,7 @@ public sealed class ReplicaCore : IZabApplication
         effects.Add(restart);
     }
 
-    /// <summary>The host replaces this core. Later inputs are ignored, except that new clients and transactions are refused, so that they do not wait for an answer.</summary>
+    /// <summary>Ignores an input while the host replaces this core. Refuses new clients and transactions, so that they do not wait for an answer.</summary>
     private static void IgnoreAfterRestart(ReplicaInput input, List<Effect> effects)
     {
         if (input is ReplicaInput.ConnectionOpened opened)

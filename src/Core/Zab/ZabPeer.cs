@@ -44,8 +44,8 @@ public sealed class ZabPeer
 
     /// <summary>Creates the core of a server that has just started. The server looks for a leader; no effect reports that initial role.</summary>
     /// <param name="self">This server.</param>
-    /// <param name="configuration">The newest configuration known to be committed. Reconfigurations among <see cref="RecoveredHistory.Recent"/> with
-    /// a greater version are in force together with it until their commit is known.</param>
+    /// <param name="configuration">The newest configuration known to be committed. Newer configurations in <see cref="RecoveredHistory.Recent"/>
+    /// apply in addition until they are known to be committed.</param>
     /// <param name="options">Time and size limits.</param>
     /// <param name="history">The data on the disk.</param>
     /// <param name="application">The state machine, which has applied the whole log.</param>
@@ -92,7 +92,7 @@ public sealed class ZabPeer
     /// <summary>Whether this server has lost transactions that it acknowledged. Then it takes no part in elections, and waits for <see cref="ZabInput.EstablishedLeaderFound"/>.</summary>
     public bool IsHistoryLost => History.IsLost;
 
-    /// <summary>The last zxid that was passed to the log. It may not be durable yet, but will be before any later disk effect completes. Votes contain this zxid.</summary>
+    /// <summary>The last zxid that was passed to the log. It may not be durable yet; no later disk effect completes until it is. Votes contain this zxid.</summary>
     public Zxid LastLogged => History.LastLogged;
 
     /// <summary>
@@ -247,7 +247,7 @@ public sealed class ZabPeer
         broadcast.Add(txn);
     }
 
-    /// <summary>On a leader: begins to receive the state of another ensemble, which will replace the present one. Proposals must wait until it is complete or abandoned.</summary>
+    /// <summary>On a leader: begins to receive another ensemble's state, to replace this server's state. Proposals must wait until it is complete or abandoned.</summary>
     /// <param name="zxid">The zxid after which the log will continue. It must be greater than the last one in the present log.</param>
     /// <param name="effects">Receives the effects.</param>
     public void BeginCopiedState(Zxid zxid, List<Effect> effects)
@@ -313,7 +313,7 @@ public sealed class ZabPeer
     /// <exception cref="InvariantViolationException">This server does not lead in <see cref="ZabPhase.Broadcast"/>.</exception>
     public long RequestConfirmation()
     {
-        Invariant.That(_role is LeaderRole && Phase == ZabPhase.Broadcast, $"{Self} cannot be confirmed as leader, as {Role} in {Phase}");
+        Invariant.That(_role is LeaderRole && Phase == ZabPhase.Broadcast, $"{Self} ({Role}, {Phase}) cannot be confirmed as leader");
         return ((LeaderRole)_role).Confirmation.Request();
     }
 
@@ -381,7 +381,7 @@ public sealed class ZabPeer
 
     /// <summary>Ends the present role at the end of this step. The server then looks for another leader.</summary>
     /// <param name="reason">The reason, for the server's log.</param>
-    /// <param name="failedToLead">Whether it was elected, but could not synchronize a quorum with its history although a quorum was connected.</param>
+    /// <param name="failedToLead">Whether this server was elected and had a quorum connected, but could not synchronize that quorum.</param>
     internal void Leave(string reason, bool failedToLead = false) => (_leaving, _failedToLead) = (_leaving ?? reason, _failedToLead || failedToLead);
 
     /// <summary>Ends this core. The host builds another one from the data on the disk.</summary>
@@ -493,7 +493,7 @@ public sealed class ZabPeer
     {
         if (_role is not LookingRole looking)
         {
-            // Ignore a result that was decided before this server took its present role. The next RoleChanged starts a new election.
+            // Ignore a result that was decided before this server took its present role. A return to Looking starts a new election.
             return;
         }
 
@@ -508,7 +508,7 @@ public sealed class ZabPeer
         }
         else if (_reportedVersion > Configuration.Version && _reportedVersion > LastLogged)
         {
-            // The election uses the newer list of servers. Without a restart, this server would wait for a quorum of the older list.
+            // The election used a newer configuration than the log has. Without a restart, this server would wait for a quorum of the older configuration.
             Restart($"this server was elected in configuration {_reportedVersion}, which its log lacks", effects);
         }
         else if (Configuration.CanLead(Self) && !Options.IsWitness)
@@ -541,7 +541,7 @@ public sealed class ZabPeer
         _reportedVersion = version;
         if (Role == ReplicaRole.Leading && version > LastLogged)
         {
-            // The log of every later leader contains what a quorum has committed. So this leader predates that commit, or belongs to a second
+            // Every leader that is elected after a commit has that commit in its log. So this leader was elected before the configuration was committed, or belongs to a second
             // ensemble that was created while the original one still exists.
             Leave($"configuration {version} is committed, but the log of this leader ends with {LastLogged}: it is out of date and steps down");
         }

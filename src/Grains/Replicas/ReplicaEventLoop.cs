@@ -40,7 +40,7 @@ namespace GrainKeeper.Grains.Replicas;
 /// </remarks>
 internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 {
-    /// <summary>The maximum number of bytes that are handled inline at a time, because messages for other trees wait on the same thread.</summary>
+    /// <summary>Limits the bytes that are handled inline at a time, because the same thread must also deliver the messages of other trees.</summary>
     private const int MaxInlineBytes = 64 * 1024;
 
     /// <summary>
@@ -308,7 +308,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     /// <param name="moreFollows">Whether another input follows immediately.</param>
     private void Step(ReplicaInput input, bool isInline, bool moreFollows)
     {
-        // Pending disk progress also sets moreFollows, because the loop passes it to the core at the end of the round.
+        // A pending confirmation of the disk counts as a further input: the core receives it at the end of the round.
         _core!.Step(input, new Now(MonotonicClock.Milliseconds, _context.Clock.Now), _stepEffects, moreFollows || _storageListener!.HasProgress);
         var replies = 0;
         foreach (var effect in _stepEffects)
@@ -329,7 +329,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             Execute(effect);
             if (!isInline && isReply && replies % MaxUnsentReplies == 0)
             {
-                // A step's messages to peers precede its replies to clients, and are sent before them.
+                // The step's messages to peers are already buffered, and Flush sends them before the replies.
                 Flush(isInline: false);
             }
         }
@@ -402,7 +402,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private void StepMessages(PeerMessageBatch batch, bool isInline, bool moreFollows)
     {
-        // If the sender's transport link has changed, do not report the peer as lost: the core would close a channel that was just opened over the new link.
+        // A batch that arrives over a new transport link deliberately causes no PeerLost: the core would close a channel that was just opened over that link.
         // The core detects lost messages by their numbers.
         // If the core requests a restart, skip the remaining messages: they belong to a channel of the old core.
         for (var i = 0; i < batch.Messages.Count && _effects!.RestartReason is null; i++)
