@@ -17,7 +17,7 @@ public static class LogInspector
     /// <param name="directory">A replica's directory.</param>
     /// <param name="summarize">Whether to summarize each transaction.</param>
     /// <param name="tell">Called for every item, in order.</param>
-    /// <exception cref="StorageException">The directory cannot be read.</exception>
+    /// <exception cref="StorageException">The directory cannot be read, or the server has purged a segment in the meantime.</exception>
     public static void Read(string directory, bool summarize, Action<LogInspectionItem> tell) => Read(directory, DiskFileSystem.Instance, summarize, tell);
 
     internal static void Read(string directory, IFileSystem files, bool summarize, Action<LogInspectionItem> tell)
@@ -56,11 +56,11 @@ public static class LogInspector
         }
 
         previous = header;
-        last = ReadRecords(file, header, length, isLast, summarize, tell);
+        last = ReadRecords(files, file, header, length, isLast, summarize, tell);
     }
 
     /// <returns>The last zxid of the segment; null if it is unknown because of damage.</returns>
-    private static Zxid? ReadRecords(IStorageFile file, LogSegmentHeader header, long length, bool isLast, bool summarize, Action<LogInspectionItem> tell)
+    private static Zxid? ReadRecords(IFileSystem files, IStorageFile file, LogSegmentHeader header, long length, bool isLast, bool summarize, Action<LogInspectionItem> tell)
     {
         var start = (long)LogFormat.HeaderSize;
         Zxid? expected = header.After;
@@ -75,7 +75,13 @@ public static class LogInspector
             }
 
             var verdict = TailInspector.Inspect(file, header with { IsReused = header.IsReused && isLast }, scanner.NextOffset, last ?? header.After);
-            if (verdict.IsUnwritten && !scanner.OutOfOrder)
+            if (scanner.NextOffset < length && !files.FileExists(file.Path))
+            {
+                throw new StorageException($"{file.Path} was purged by the running server while it was being read: repeat the command, or read a copy of the directory");
+            }
+
+            // A running server may have appended records since the scanner read this offset. They are not followed, because the log may grow without end.
+            if (!scanner.OutOfOrder && (verdict.IsUnwritten || (isLast && new RecordScanner(file, header.Salt, scanner.NextOffset, file.Length, last).MoveNext())))
             {
                 tell(new LogInspectionItem.End(scanner.NextOffset));
                 return last;

@@ -75,7 +75,7 @@ internal sealed class StorageRecovery
             _logger.LogInformation("Finished the install of the leader's snapshot that a crash had interrupted");
         }
 
-        _log.Open();
+        _log.Open(accepted);
         var snapshots = FindSnapshots();
         var start = LoadState(snapshots);
         var last = _log.Last ?? start;

@@ -17,6 +17,51 @@ public sealed class DumpTests
     private readonly SimFileSystem _files = new();
 
     [Fact]
+    public void Records_that_a_running_server_appends_during_a_dump_are_not_reported_as_damage()
+    {
+        using var storage = Open(_files);
+        storage.WriteEpochs(1, 1);
+        storage.Append(1, 1, 1);
+        var items = new List<LogInspectionItem>();
+
+        LogInspector.Read(StorageHarness.Directory, _files, summarize: false, item =>
+        {
+            items.Add(item);
+            if (item is LogInspectionItem.Entry { Zxid.Counter: 1 })
+            {
+                storage.Append(1, 2, 2);
+                storage.Append(1, 3, 3);
+            }
+        });
+
+        Assert.Equal(["Segment", "Entry", "End"], items.Select(i => i.GetType().Name));
+    }
+
+    [Fact]
+    public void Dump_fails_without_a_report_of_damage_if_the_server_purges_the_segment_that_it_reads()
+    {
+        using var storage = Open(_files);
+        storage.WriteEpochs(1, 1);
+        storage.Append(1, 1, 2);
+        var path = StorageHarness.Path(FileNames.LogSegment(Z(1, 1)));
+        var items = new List<LogInspectionItem>();
+
+        var error = Assert.Throws<StorageException>(() => LogInspector.Read(StorageHarness.Directory, _files, summarize: false, item =>
+        {
+            items.Add(item);
+            if (item is LogInspectionItem.Segment)
+            {
+                using var file = _files.OpenWrite(path);
+                _files.Rename(path, StorageHarness.Path("purged.tmp"));
+                file.SetLength(LogFormat.HeaderSize + 8);
+            }
+        }));
+
+        Assert.Equal($"{path} was purged by the running server while it was being read: repeat the command, or read a copy of the directory", error.Message);
+        Assert.IsType<LogInspectionItem.Segment>(Assert.Single(items));
+    }
+
+    [Fact]
     public void Log_dump_prints_one_record_per_line()
     {
         using (var storageHarness = Open(_files))

@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
@@ -58,6 +59,45 @@ public sealed class SegmentReuseTests
         using var storage = Open(_files);
         Assert.Equal(Z(1, 41), storage.History.LastLogged);
         Assert.Contains(storage.Logger.Lines, l => l.Level == LogLevel.Warning && l.Text.Contains("torn end", StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void Torn_batch_without_its_first_record_in_a_reused_file_is_truncated_with_a_warning()
+    {
+        var old = WriteTwoRecordsIntoReusedFile(storage => storage.Execute(new ZabEffect.Append([.. Range(1, 43, 44)], storage.NextToken())));
+        var third = LogFormat.HeaderSize + (2 * LogFormat.RecordSize(Size));
+        var content = _files.ReadAll(LastSegment);
+        old.AsSpan(third, LogFormat.RecordHeaderSize).CopyTo(content.AsSpan(third));
+        _files.Overwrite(LastSegment, content);
+
+        Assert.Equal(new LogInspectionItem.Torn(LastSegment, third, "a record's checksum does not match"), Assert.Single(Problems()));
+        using var storage = Open(_files);
+        Assert.Equal(Z(1, 42), storage.History.LastLogged);
+        Assert.Contains(storage.Logger.Lines, l => l.Level == LogLevel.Warning && l.Text.Contains("torn end", StringComparison.Ordinal));
+    }
+
+    /// <summary>The numbers 0.0, 1.0, 0.0 in a client's data look like a record of this epoch. Among millions of them, the checksum of one can match by chance.</summary>
+    [Fact]
+    public void Old_data_with_a_matching_checksum_but_an_epoch_that_was_never_accepted_is_no_proof_of_damage()
+    {
+        WriteTwoRecordsIntoReusedFile();
+        WriteValidRecordAfterTheEnd(Z(0x3ff00000, 0));
+
+        using var storage = Open(_files);
+
+        Assert.Equal(Z(1, 42), storage.History.LastLogged);
+        Assert.DoesNotContain(storage.Logger.Lines, l => l.Level >= LogLevel.Warning);
+    }
+
+    [Fact]
+    public void Record_of_a_later_accepted_epoch_is_proof_of_damage_in_a_reused_file()
+    {
+        WriteTwoRecordsIntoReusedFile(storage => storage.WriteEpochs(2, 1));
+        var offset = WriteValidRecordAfterTheEnd(Z(2, 2));
+
+        var error = Assert.Throws<StorageCorruptException>(() => Open(_files));
+
+        Assert.Contains($"the record at offset {offset} ", error.Message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -209,7 +249,7 @@ public sealed class SegmentReuseTests
     }
 
     /// <returns>The content of the file before it was reused.</returns>
-    private byte[] WriteTwoRecordsIntoReusedFile()
+    private byte[] WriteTwoRecordsIntoReusedFile(Action<StorageHarness>? then = null)
     {
         using var storage = Open(_files, Options with { DirectIo = false }, spares: true);
         storage.WriteEpochs(1, 1);
@@ -217,7 +257,20 @@ public sealed class SegmentReuseTests
         var old = _files.ReadAll(StorageHarness.Path(FileNames.SpareSegment));
         storage.Append(1, 41, 41, Size);
         storage.Append(1, 42, 42, Size);
+        then?.Invoke(storage);
+        storage.Storage.Sync();
         return old;
+    }
+
+    /// <returns>The offset of the record.</returns>
+    private int WriteValidRecordAfterTheEnd(Zxid zxid)
+    {
+        const int Offset = 3_000;
+        var content = _files.ReadAll(LastSegment);
+        Assert.Null(LogSegmentHeader.TryRead(content, out var header));
+        LogFormat.WriteHeader(content.AsSpan(Offset), header.Salt, Offset, zxid.Value, (uint)TxnKind.Application, 0, []);
+        _files.Overwrite(LastSegment, content);
+        return Offset;
     }
 
     private List<LogInspectionItem> Problems()

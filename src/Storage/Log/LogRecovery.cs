@@ -18,8 +18,9 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
     public Zxid? Last => _segments.Count == 0 ? null : _segments[^1].Last;
 
     /// <summary>Reads all headers, checks that no segment is missing, and repairs the last one.</summary>
+    /// <param name="accepted">The replica's accepted epoch.</param>
     /// <exception cref="StorageCorruptException">Durable data is damaged or missing.</exception>
-    public void Open()
+    public void Open(Epoch accepted)
     {
         foreach (var name in files.List(directory))
         {
@@ -29,7 +30,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
             }
         }
 
-        if (_segments.Count > 0 && !RepairLast(_segments[^1]))
+        if (_segments.Count > 0 && !RepairLast(_segments[^1], accepted))
         {
             // The file was created, but no record became durable: the next transaction would use the same name.
             files.Delete(_segments[^1].Path);
@@ -97,7 +98,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
     }
 
     /// <returns>Whether the segment contains any transaction.</returns>
-    private bool RepairLast(LogSegment segment)
+    private bool RepairLast(LogSegment segment, Epoch accepted)
     {
         using var file = files.OpenWrite(segment.Path);
         var scanner = new RecordScanner(file, segment.Header.Salt, LogFormat.HeaderSize, file.Length, segment.Header.After);
@@ -115,7 +116,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
             throw Corrupt(segment.Path, end, scanner.Damage!);
         }
 
-        var verdict = TailInspector.Inspect(file, segment.Header, end, scanner.Last ?? segment.Header.After);
+        var verdict = TailInspector.Inspect(file, segment.Header, end, scanner.Last ?? segment.Header.After, accepted);
         if (verdict.ProofOffset is { } proof)
         {
             throw Corrupt(

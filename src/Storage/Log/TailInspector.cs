@@ -23,15 +23,22 @@ internal static class TailInspector
     /// <param name="header">Its header.</param>
     /// <param name="badOffset">The offset after the last valid record.</param>
     /// <param name="last">The zxid of the last valid record.</param>
-    public static TailInspectionResult Inspect(IStorageFile file, LogSegmentHeader header, long badOffset, Zxid last)
+    /// <param name="accepted">The replica's accepted epoch, if known. The log has no record of a later one.</param>
+    public static TailInspectionResult Inspect(IStorageFile file, LogSegmentHeader header, long badOffset, Zxid last, Epoch? accepted = null)
     {
         if (!header.IsReused && LastNonZero(file, badOffset, file.Length) == badOffset)
         {
             return new TailInspectionResult(IsUnwritten: true, ProofOffset: null);
         }
 
-        var proof = FindRecord(file, header.Salt, badOffset, last, onlyProof: true);
-        return new TailInspectionResult(header.IsReused && proof is null && !BeginsNextRecord(file, badOffset, last), proof);
+        // Clients' old data can look like millions of records, and one of their 32-bit checksums could match by chance. The epoch excludes nearly all of them.
+        var maxEpoch = header.IsReused && accepted >= last.Epoch && accepted >= header.First.Epoch ? accepted : null;
+        if (FindRecord(file, header.Salt, badOffset, last, onlyProof: false, maxEpoch) is null)
+        {
+            return new TailInspectionResult(header.IsReused && !BeginsNextRecord(file, badOffset, last), ProofOffset: null);
+        }
+
+        return new TailInspectionResult(IsUnwritten: false, FindRecord(file, header.Salt, badOffset, last, onlyProof: true, maxEpoch));
     }
 
     /// <summary>Searches for a valid record after an invalid one.</summary>
@@ -40,9 +47,10 @@ internal static class TailInspector
     /// <param name="badOffset">The offset of the invalid record.</param>
     /// <param name="last">Only records with a greater zxid count.</param>
     /// <param name="onlyProof">Whether to accept only a record that was written after the invalid one was durable.</param>
+    /// <param name="maxEpoch">If given, records of later epochs are ignored.</param>
     /// <returns>Its offset, or null.</returns>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)] // See RecordScanner.MoveNext.
-    public static long? FindRecord(IStorageFile file, ulong salt, long badOffset, Zxid last, bool onlyProof)
+    public static long? FindRecord(IStorageFile file, ulong salt, long badOffset, Zxid last, bool onlyProof, Epoch? maxEpoch = null)
     {
         var length = file.Length;
         var chunk = new byte[(int)Math.Min(ChunkSize + LogFormat.RecordHeaderSize, Math.Max(0, length - badOffset))];
@@ -56,7 +64,7 @@ internal static class TailInspector
                 var offset = start + at;
                 var header = chunk.AsSpan(at, LogFormat.RecordHeaderSize);
                 var record = LogRecordHeader.Read(header);
-                if (!record.IsPossibleAt(offset, length) || !CanFollow(last, record.Zxid, offset - badOffset) || (onlyProof && offset - record.SinceDurable <= badOffset))
+                if (!record.IsPossibleAt(offset, length) || record.Zxid.Epoch > maxEpoch || !CanFollow(last, record.Zxid, offset - badOffset) || (onlyProof && offset - record.SinceDurable <= badOffset))
                 {
                     continue;
                 }
