@@ -3,6 +3,7 @@ using System.Diagnostics;
 using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Commands.Tx;
 using GrainKeeper.Console.DataDirectory;
@@ -47,6 +48,13 @@ internal static class MigrateBackCommand
         return command;
     }
 
+    /// <summary>Returns why the list does not prove that all transactions have finished, or null.</summary>
+    internal static string? FindObstacle(TransactionList list) =>
+        list.Transactions.FirstOrDefault(t => !t.IsFinished) is { Id: var unfinished } ? $"{unfinished} is in progress. Stop the programs that use them, and wait until 'gk tx list' is empty"
+        : list.Problems.FirstOrDefault() is { Key: var server, Value: { } reason } ? $"server {server} did not list them ({reason}). Repeat the command when 'gk tx list' succeeds"
+        : list.Leaderless is [{ Tree: var tree }, ..] ? $"those of tree '{tree}' are unknown while it has no leader. Repeat the command when 'gk tx list' succeeds"
+        : null;
+
     private static async Task<int> PrepareAsync(CommandContext context, ParseResult parsed, bool isUndone, bool isJson, CancellationToken token)
     {
         if (context.Tree(parsed) != TreeName.Root)
@@ -63,9 +71,9 @@ internal static class MigrateBackCommand
             }
 
             await using var transactions = TxCommand.Client(context, parsed);
-            if ((await transactions.ListAsync(cancellationToken: token)).Transactions.FirstOrDefault(t => !t.IsFinished) is { Id: var unfinished })
+            if (FindObstacle(await transactions.ListAsync(cancellationToken: token)) is { } obstacle)
             {
-                throw new IOException($"nothing was changed: ZooKeeper cannot finish transactions, and {unfinished} is in progress. Stop the programs that use them, and wait until 'gk tx list' is empty");
+                throw new IOException($"nothing was changed: ZooKeeper cannot finish transactions, and {obstacle}");
             }
         }
 

@@ -145,7 +145,7 @@ public sealed class WitnessTests
     }
 
     [Fact]
-    public async Task Listing_transactions_through_a_witness_names_the_reason_of_the_failure()
+    public async Task Listing_transactions_fails_with_the_reason_through_a_witness_and_succeeds_through_other_servers()
     {
         await using var cluster = await Ensemble.StartAsync(3, WithWitness);
         await cluster.WaitForLeaderAsync();
@@ -160,6 +160,10 @@ public sealed class WitnessTests
             () => error,
             Ensemble.TimeoutMilliseconds);
         Assert.Equal(ExitCode.Failed, code);
+
+        // Through another server the list is complete, which 'gk migrate back' requires.
+        string[] list = ["--server", $"127.0.0.1:{cluster.ConfigurationOf(1).SelfEntry.GatewayPort}", "--cluster", witness.ClusterId, "tx", "list"];
+        await Eventually.Is(async () => ((code, _, error) = await Gk.RunAsync(list)) is (ExitCode.Ok, _, ""), () => error, Ensemble.TimeoutMilliseconds);
     }
 
     private static string TreeOf(MiniCluster cluster, string tree) =>

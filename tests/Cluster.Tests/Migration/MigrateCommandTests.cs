@@ -1,10 +1,12 @@
 using System.Net;
 using System.Net.Sockets;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Migration;
 using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Silo.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -26,6 +28,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
 
         await servers.Cluster.StartAsync(3);
         await servers.Cluster.WaitForFullMeshAsync();
+        await Eventually.Is(async () => (await servers.GkAsync("tx", "list")).Code == 0, "a complete list of transactions");
         const string Transaction = "00000000-0000-0000-0000-000000000001";
         Assert.Equal(0, (await servers.GkAsync("create", "--parents", "/grainkeeper/transactions/" + Transaction)).Code);
         Assert.Contains($"nothing was changed: programs cannot finish transactions over their databases at ZooKeeper, and {Transaction} is in progress", (await servers.GkAsync("migrate", "back")).Error, StringComparison.Ordinal);
@@ -35,6 +38,20 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         var undone = await servers.GkAsync("migrate", "back", "--undo");
         Assert.Equal((0, "gk: waiting 2 s, the longest session timeout, until ZooKeeper's passwords can be refused\n"), (undone.Code, undone.Error));
         Assert.Equal("\n", (await servers.GkAsync("get", "/zookeeper/trees")).Output);
+    }
+
+    [Fact]
+    public void Way_back_is_refused_while_the_list_of_transactions_is_incomplete()
+    {
+        var complete = new TransactionList([], new Dictionary<int, string>());
+
+        Assert.Null(MigrateBackCommand.FindObstacle(complete));
+        Assert.Equal(
+            "server 2 did not list them (no answer within 3 s). Repeat the command when 'gk tx list' succeeds",
+            MigrateBackCommand.FindObstacle(complete with { Problems = new Dictionary<int, string> { [2] = "no answer within 3 s" } }));
+        Assert.Equal(
+            "those of tree 'orders' are unknown while it has no leader. Repeat the command when 'gk tx list' succeeds",
+            MigrateBackCommand.FindObstacle(complete with { Leaderless = [new TreeStanding("orders", Server: 1, Leader: 0, LeaderlessFor: 500, LastLogged: 7, IsLoading: false)] }));
     }
 
     [Fact]
