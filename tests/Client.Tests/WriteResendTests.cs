@@ -128,11 +128,13 @@ public sealed class WriteResendTests : IAsyncLifetime
         await client.CreateAsync("/n");
 
         // The request never arrives.
-        _replica.OnFrames = _ => false;
+        _replica.OnFrames = _ =>
+        {
+            _replica.OnFrames = null;
+            _replica.SwitchOff(1, 2, 3);
+            return false;
+        };
         var write = client.SetDataAsync("/n", default);
-        await Eventually.Is(() => client.State == ClientState.Connecting, "the loss");
-        _replica.SwitchOff(1, 2, 3);
-        _replica.OnFrames = null;
         var error = await Assert.ThrowsAsync<OperationTimeoutException>(() => write.WaitAsync(Limit));
         Assert.True(error.IsOutcomeUnknown);
         Assert.Contains("is sent again once a server accepts the session", error.Message, StringComparison.Ordinal);

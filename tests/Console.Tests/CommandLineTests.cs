@@ -83,11 +83,25 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
     public async Task Status_explains_why_ClickHouse_gets_no_features()
     {
         var whole = _servers[.._servers.IndexOf('/', StringComparison.Ordinal)];
-        Assert.DoesNotContain("ClickHouse", (await SharedSilo.RunAsync(whole, ["status"])).Output, StringComparison.Ordinal);
+        Assert.DoesNotContain("ClickHouse", await StatusAsync(), StringComparison.Ordinal);
         Assert.Equal(0, (await SharedSilo.RunAsync(whole, ["create", "/keeper"])).Code);
-        var (_, status, _) = await SharedSilo.RunAsync(whole, ["status"]);
+        var status = await StatusAsync();
         Assert.Equal(0, (await SharedSilo.RunAsync(whole, ["delete", "/keeper"])).Code);
         Assert.Contains("without the features of ClickHouse Keeper: the tree has a node /keeper", status.ReplaceLineEndings(" "), StringComparison.Ordinal);
+
+        // On a busy machine the server can miss the command's timeout.
+        async Task<string> StatusAsync()
+        {
+            var (code, output) = (0, string.Empty);
+            await Eventually.Is(
+                async () =>
+                {
+                    (code, output, _) = await SharedSilo.RunAsync(whole, ["status"]);
+                    return code == 0;
+                },
+                () => output);
+            return output;
+        }
     }
 
     [Fact]

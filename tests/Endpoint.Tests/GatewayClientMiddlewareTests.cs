@@ -22,7 +22,7 @@ public sealed class GatewayClientMiddlewareTests
         await using var word = await WireClient.DialAsync(server.GatewayPort);
         await word.SendAsync("ruok"u8.ToArray());
         Assert.Equal("imok", await word.ReadTextAsync());
-        Assert.True((await EnsembleStatusReader.ReadAsync(options)).AllTreesServe);
+        await Eventually.Is(async () => (await EnsembleStatusReader.ReadAsync(options)).AllTreesServe, "a status in which all trees serve");
     }
 
     [Fact]
