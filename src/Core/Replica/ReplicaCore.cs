@@ -22,14 +22,14 @@ namespace GrainKeeper.Core.Replica;
 /// <remarks>
 /// <para>Its host calls <see cref="Step"/> with one input after another and carries out the effects in their order. It is not thread-safe. A step has these phases:</para>
 /// <list type="number">
-/// <item>The input goes to the part that it concerns: client frames to <see cref="ClientRequestProcessor"/>, messages of other replicas and confirmations of the disk to <see cref="ZabPeer"/>.</item>
+/// <item>The input goes to the part that it concerns: client frames to <see cref="ClientRequestProcessor"/>, peer messages and confirmations of disk writes to <see cref="ZabPeer"/>.</item>
 /// <item>ZAB delivers the transactions that the input commits. The replica applies each one to <see cref="ReplicaState"/>, sends the watch events, and then answers the client that requested it.</item>
 /// <item>On the leader, <see cref="LeaderRequestProcessor"/> prepares new requests, and sends learners the outcome of each (a zxid or an error). Then ZAB proposes the transactions.
 /// On a learner, <see cref="LeaderLink"/> sends the clients' requests to the leader.</item>
 /// <item>All frames for one client become one effect.</item>
 /// </list>
 /// <para>
-/// On a follower a write takes three steps. The first sends the request to the leader. The second receives the outcome and logs the proposal. The third applies the commit.
+/// On a follower, a write spans three calls of <see cref="Step"/>. The first call sends the request to the leader. The second receives the outcome and logs the proposal. The third applies the commit.
 /// </para>
 /// <para>
 /// On the leader, forwarded requests arrive while <see cref="ZabPeer"/> handles an input (item 1), and wait in a queue until item 3.
@@ -41,7 +41,8 @@ namespace GrainKeeper.Core.Replica;
 /// </remarks>
 public sealed class ReplicaCore : IZabApplication
 {
-    // Session ids start at firstChannel * 8. The host increases firstChannel by 8,192 for each millisecond between two starts, so a server has 65,536 session ids per millisecond.
+    // Session ids start at firstChannel * 8. The host derives firstChannel from the start time, at 8,192 per millisecond.
+    // So a server can use 65,536 session ids for each millisecond between two starts.
     private const int SessionBits = 3;
 
     private readonly ServerId _self;
@@ -110,7 +111,7 @@ public sealed class ReplicaCore : IZabApplication
         _restoresSeen = state.Restores;
         _reportedConfiguration = configuration.Version;
 
-        // The constructor of ZabPeer calls this incomplete object, but only for properties that read the state.
+        // ZabPeer receives this object before it is fully constructed. That is safe, because ZabPeer's constructor only reads properties that depend on _state.
         var committed = state.CommittedMembership?.Quorum is { } known && known.Version > configuration.Version ? known : configuration;
         _peer = new ZabPeer(self, committed, options.Zab, history, this, firstChannel);
         _standby = new StandbyCoordinator(self, options, state, _peer, _host, firstChannel << SessionBits) { Propose = ProposeOwn };
@@ -179,15 +180,15 @@ public sealed class ReplicaCore : IZabApplication
     public IReadOnlyList<TransactionRecordSet> StoredTransactionRecords => _state.TransactionRecordTable.ToArray();
 
     /// <summary>
-    /// The number of coordinators and participants of atomic commit that are unfinished in the applied state. One is unfinished if it may have voted Yes and does not know the decision, or if it must still send its
+    /// The number of unfinished atomic commit roles (coordinators and participants) in the applied state. A role is unfinished if it may have voted Yes and does not know the decision, or if it must still send its
     /// decision to others. Between steps only.
     /// </summary>
     public int UnfinishedTransactionCount => _state.TransactionRecordTable.UnfinishedCount;
 
-    /// <summary>Whether atomic commit still needs this tree's records: a transaction is unfinished, or is committed but a grain or database may not have applied it. Between steps only.</summary>
+    /// <summary>Whether atomic commit still needs this tree's records. True while a transaction is unfinished, or while a grain or database may not have applied a committed one. Between steps only.</summary>
     public bool IsNeededByTransactions => _state.TransactionRecordTable is { UnfinishedCount: > 0 } or { UnappliedCount: > 0 };
 
-    /// <summary>How much more data is accepted while this server leads: see <see cref="ReplicaInput.DataCapacityChanged"/>.</summary>
+    /// <summary>The remaining capacity for data. This server enforces it while it leads: see <see cref="ReplicaInput.DataCapacityChanged"/>.</summary>
     public AvailableCapacity DataCapacity => _host.DataCapacity.Available;
 
     /// <summary>See <see cref="ReplicaInput.ReplyMemoryChanged"/>.</summary>
@@ -205,13 +206,13 @@ public sealed class ReplicaCore : IZabApplication
     /// <summary>For tests that simulate a faulty server.</summary>
     internal ZabPeer Peer => _peer;
 
-    /// <summary>Whether this tree has committed the atomic commit record on which a transaction of another tree depends. A standby ensemble waits for this before it copies that transaction. Between steps only.</summary>
+    /// <summary>Whether this tree has committed the atomic commit record that <paramref name="dependency"/> names. A standby ensemble waits for that record before it copies the dependent transaction of another tree. Between steps only.</summary>
     public bool Has(TransactionDependency dependency) => _peer.Phase == ZabPhase.Broadcast && TransactionDependencies.IsMet(dependency, _state.TransactionRecordTable);
 
     /// <summary>Whether clients have created nodes. Between steps only.</summary>
     public bool HasNodes => _state.HasNodes;
 
-    /// <summary>If the tree accepts no writes because of a planned switch to the standby ensemble, the number of that switch; otherwise null. Between steps only.</summary>
+    /// <summary>The number of the planned switch to the standby ensemble that currently blocks writes to this tree, or null. Between steps only.</summary>
     public long? ClosedForSwitch => _standby.ClosedForSwitch;
 
     /// <summary>Begins a fuzzy copy of the state, as for a snapshot. The copy is read between steps only.</summary>
@@ -227,7 +228,7 @@ public sealed class ReplicaCore : IZabApplication
 
     /// <summary>Builds the requested lists for administrators. Between steps only.</summary>
     /// <param name="parts">The lists.</param>
-    /// <param name="limit">The maximum number of entries in all lists together. Clients wait while they are built.</param>
+    /// <param name="limit">The maximum number of entries in all lists together. Clients wait while this method builds the lists.</param>
     public ReplicaReport Report(ReplicaReportParts parts, int limit) =>
         _reports.Build(parts, limit, _leader?.Report(), _isServing ? [] : _peer.GetUnappliedTransactions());
 
@@ -572,7 +573,8 @@ public sealed class ReplicaCore : IZabApplication
         {
             if (_isServing)
             {
-                // Step down, because requests and outcomes may be in transit. Learners match them by order, and would confuse them with later ones if this leader resumed serving.
+                // Step down, because requests and outcomes may be in transit. Learners match outcomes to requests by order.
+                // If this leader resumed serving, they would confuse those in transit with later ones.
                 StopServing("another ensemble serves clients now; connect to it", _now, effects);
                 _standby.Leave("another ensemble serves clients now");
             }

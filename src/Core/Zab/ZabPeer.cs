@@ -13,11 +13,11 @@ namespace GrainKeeper.Core.Zab;
 /// which the host confirms by <see cref="ZabInput.Persisted"/>. Committed transactions go to the <see cref="IZabApplication"/> within the step.
 /// This class is not thread-safe.
 /// </para>
-/// <para>A server passes these phases. They are safe even if the election names the wrong leader, or several:</para>
+/// <para>A server goes through these phases. The protocol is safe even if the election chooses the wrong leader, or several leaders:</para>
 /// <list type="number">
 /// <item><see cref="ZabPhase.Election"/> (<see cref="LookingRole"/>): waits until the host reports the elected leader by <see cref="ZabInput.Elected"/>.</item>
 /// <item><see cref="ZabPhase.Discovery"/>: the leader chooses an epoch that is greater than the accepted epochs of a quorum. The servers of this quorum promise to follow no earlier leader.</item>
-/// <item><see cref="ZabPhase.Synchronization"/>: the leader brings each learner to its own history. When a quorum has that history on disk, it is committed and the epoch is established.</item>
+/// <item><see cref="ZabPhase.Synchronization"/>: each learner adopts the leader's history. When a quorum has it on disk, that history is committed and the epoch is established.</item>
 /// <item><see cref="ZabPhase.Broadcast"/>: the leader proposes transactions (<see cref="Propose"/>, <see cref="Flush"/>). Those that a quorum has on disk are committed, in order.</item>
 /// </list>
 /// <para>
@@ -44,8 +44,8 @@ public sealed class ZabPeer
 
     /// <summary>Creates the core of a server that has just started. The server looks for a leader; no effect reports that initial role.</summary>
     /// <param name="self">This server.</param>
-    /// <param name="configuration">The newest configuration known to be committed. Newer configurations in <see cref="RecoveredHistory.Recent"/>
-    /// apply in addition until they are known to be committed.</param>
+    /// <param name="configuration">The newest configuration known to be committed. If <see cref="RecoveredHistory.Recent"/> contains newer configurations,
+    /// they are in force together with this one until they are known to be committed.</param>
     /// <param name="options">Time and size limits.</param>
     /// <param name="history">The data on the disk.</param>
     /// <param name="application">The state machine, which has applied the whole log.</param>
@@ -122,7 +122,7 @@ public sealed class ZabPeer
     /// <summary>The positions of the learners; empty unless this server leads.</summary>
     public IReadOnlyList<LearnerPosition> Learners => _role is LeaderRole leader ? leader.Learners.Positions : [];
 
-    /// <summary>On a leader: whether no other server could take over, because all others lack transactions that the witness can no longer supply.</summary>
+    /// <summary>On a leader: whether only this server can lead. This is the case if every other candidate lacks transactions that the witness no longer has.</summary>
     public bool IsIrreplaceable => _role is LeaderRole leader && leader.Learners.IsLeaderIrreplaceable;
 
     /// <summary>A message that explains why this server, as leader, cannot count the witness in its quorum, and states the remedy. Null if no obstacle is known.</summary>
@@ -231,10 +231,10 @@ public sealed class ZabPeer
     }
 
     /// <summary>
-    /// Queues a transaction that another ensemble has committed, with its zxid. While this server leads, the caller must append only such transactions,
+    /// Queues a transaction that another ensemble has committed. The transaction keeps its zxid. During this leadership the caller must append only copied transactions,
     /// so that the logs of all servers remain parts of one history.
     /// </summary>
-    /// <param name="txn">The transaction: directly after the last one, and of an epoch that this server has accepted.</param>
+    /// <param name="txn">The transaction. It must directly follow <see cref="LastProposed"/>, and its epoch must not exceed <see cref="AcceptedEpoch"/>.</param>
     /// <exception cref="InvariantViolationException"><see cref="CanPropose"/> is false, or the transaction does not fit.</exception>
     public void ProposeCopied(Txn txn)
     {
@@ -606,7 +606,7 @@ public enum ZabPhase
     /// <summary>Phase 1: the servers agree on the new epoch.</summary>
     Discovery,
 
-    /// <summary>Phase 2: the leader brings the learners to its history.</summary>
+    /// <summary>Phase 2: the learners adopt the leader's history.</summary>
     Synchronization,
 
     /// <summary>Phase 3: the servers serve clients.</summary>

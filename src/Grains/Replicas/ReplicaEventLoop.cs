@@ -29,8 +29,8 @@ namespace GrainKeeper.Grains.Replicas;
 /// are marked "From any thread".
 /// </para>
 /// <para>
-/// <b>Order of effects.</b> A step appends to the log, and buffers peer messages and client replies, in the order of the core's effects. The loop sends messages and replies at the end of the round at the
-/// latest, messages first. An inline step carries out only appends, messages, replies and effects that control a connection. At the first effect of another kind, or after <see cref="MaxUnsentReplies"/>
+/// <b>Order of effects.</b> A step appends to the log, and buffers peer messages and client replies, in the order of the core's effects. The loop sends the messages and then the replies, no later than
+/// the end of the round. An inline step carries out only appends, messages, replies and effects that control a connection. At the first effect of another kind, or after <see cref="MaxUnsentReplies"/>
 /// replies, it defers all remaining effects. The loop carries them out at the start of its next round (<see cref="ReplicaEffectExecutor"/>). The thread of an inline step sends its peer messages after it has released ownership of the replica.
 /// </para>
 /// <para>
@@ -157,7 +157,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _leadership.HandleInput(new QuorumPeerInput.Loaded(_loaded.Storage.Recovered.LastLogged, _loaded.Storage.Recovered.CurrentEpoch, _core.Status.IsHistoryLost));
         if (!_context.IsRoot && _context.Standby.IsPaired)
         {
-            // Before anything else: the tree must not serve clients if another ensemble does.
+            // Pass the standby state to the core first, because the tree must not serve clients while another ensemble serves them.
             Step(new ReplicaInput.RootStandbyChanged(_context.Standby.State));
         }
 
@@ -308,7 +308,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     /// <param name="moreFollows">Whether another input follows immediately.</param>
     private void Step(ReplicaInput input, bool isInline, bool moreFollows)
     {
-        // A pending confirmation of the disk counts as a further input: the core receives it at the end of the round.
+        // A pending confirmation of a disk write counts as a further input: the core receives it at the end of the round.
         _core!.Step(input, new Now(MonotonicClock.Milliseconds, _context.Clock.Now), _stepEffects, moreFollows || _storageListener!.HasProgress);
         var replies = 0;
         foreach (var effect in _stepEffects)
@@ -402,7 +402,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private void StepMessages(PeerMessageBatch batch, bool isInline, bool moreFollows)
     {
-        // A batch that arrives over a new transport link deliberately causes no PeerLost: the core would close a channel that was just opened over that link.
+        // Do not report PeerLost when a batch arrives over a new transport link: the core would close a channel that was just opened over that link.
         // The core detects lost messages by their numbers.
         // If the core requests a restart, skip the remaining messages: they belong to a channel of the old core.
         for (var i = 0; i < batch.Messages.Count && _effects!.RestartReason is null; i++)
@@ -437,7 +437,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             && TryRunInline((Loop: this, batch), static received => received.Loop.TryStepInline(received.batch)))
         || Queue.TryAdd(batch, _peerBudget, batch.Bytes);
 
-    /// <summary>Called when the disk has made progress, on the thread that has written.</summary>
+    /// <summary>Called when a disk write has completed. Runs on the thread that performed the write.</summary>
     private void OnStorageProgress()
     {
         if (!TryRunInline(this, static loop => loop.TryStepStorageProgressInline()))
@@ -587,7 +587,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         await OpenAsync();
     }
 
-    /// <summary>Rejects all queued inputs while the replica's data is damaged. It may be unavailable for days, so callers must not wait for it, and the queue must not grow.</summary>
+    /// <summary>Rejects all queued inputs while the replica's data is damaged. The replica may be unavailable for days, so callers must not wait for it, and the queue must not grow.</summary>
     private void RejectQueued()
     {
         foreach (var input in Queue.Drain())
