@@ -1,6 +1,8 @@
+using System.Diagnostics;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Tests.Fakes;
 
 namespace GrainKeeper.Storage.Tests;
@@ -144,6 +146,32 @@ public sealed class ReplicaStorageTests : IDisposable
         }
 
         await ReplicaStorage.Open(Options, new FakeState(), new RecordingStorageListener()).DisposeAsync();
+    }
+
+    [Fact]
+    public async Task Released_directory_can_be_locked_while_the_process_starts_other_programs()
+    {
+        Directory.CreateDirectory(Options.Directory);
+        var starting = Task.Run(async () =>
+        {
+            for (var i = 0; i < 100; i++)
+            {
+                using var child = Process.Start("true");
+                await child.WaitForExitAsync();
+            }
+        });
+
+        var error = Record.Exception(() =>
+        {
+            do
+            {
+                DirectoryLock.Take(Options.Directory).Dispose();
+            }
+            while (!starting.IsCompleted);
+        });
+
+        await starting;
+        Assert.Null(error);
     }
 
     [Fact]

@@ -32,7 +32,16 @@ internal sealed class DirectoryLock : IDisposable
         }
     }
 
-    public void Dispose() => _handle.Dispose();
+    public void Dispose()
+    {
+        // Closing the file is not enough: a child process that is being started shares the lock until it executes its program.
+        if (OperatingSystem.IsLinux() && !_handle.IsClosed)
+        {
+            _ = NativeMethods.Lock(_handle, NativeMethods.Unlock);
+        }
+
+        _handle.Dispose();
+    }
 
     private static SafeFileHandle TakeOnLinux(string directory, string path)
     {

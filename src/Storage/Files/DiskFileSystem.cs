@@ -192,6 +192,7 @@ internal static partial class NativeMethods
     public const int InterruptedCall = 4;
     public const int WouldBlock = 11;
     public const int ExclusiveNonBlocking = 2 | 4;
+    public const int Unlock = 8;
 
     private const int ReadWrite = 2;
     private const int CreateIfMissing = 0x40;
