@@ -26,8 +26,8 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     private ReplicaLoadTask? _loading;
     private ReplicaHost? _replica;
     private ElectionHost? _election;
+    private Task _reset = Task.CompletedTask;
     private bool _replicaStarted;
-    private bool _closing;
     private bool _stopped;
 
     /// <param name="context">The tree.</param>
@@ -89,7 +89,7 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     {
         lock (_gate)
         {
-            if (_stopped || _closing)
+            if (_stopped || !_reset.IsCompleted)
             {
                 return null;
             }
@@ -111,7 +111,7 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     {
         lock (_gate)
         {
-            if (_stopped || _closing)
+            if (_stopped || !_reset.IsCompleted)
             {
                 return null;
             }
@@ -134,19 +134,19 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     }
 
     /// <summary>Stops both parts after an activation has ended although the tree still runs, because neither works without the other. The next activations start them again.</summary>
+    /// <remarks>Both grains may call this at the same time. No call completes before the replica has released its directory.</remarks>
     public async Task ResetAsync()
     {
-        var (replica, election) = Take(stop: false);
+        var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var (replica, election, earlierReset) = Take(done.Task);
         try
         {
+            await earlierReset;
             await CloseAsync(replica, election);
         }
         finally
         {
-            lock (_gate)
-            {
-                _closing = false;
-            }
+            done.SetResult();
         }
     }
 
@@ -170,7 +170,8 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
             await DrainAsync().WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
         }
 
-        var (replica, election) = Take(stop: true);
+        var (replica, election, earlierReset) = Take(reset: null);
+        await earlierReset;
         if (TakeLoading() is { } loading)
         {
             await loading.DisposeAsync();
@@ -252,13 +253,14 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
         }
     }
 
-    private (ReplicaHost? Replica, ElectionHost? Election) Take(bool stop)
+    /// <param name="reset">Completes when the tree may start again; null to stop it permanently.</param>
+    private (ReplicaHost? Replica, ElectionHost? Election, Task EarlierReset) Take(Task? reset)
     {
         lock (_gate)
         {
-            _stopped |= stop;
-            _closing = true;
-            var taken = (_replica, _election);
+            var taken = (_replica, _election, _reset);
+            _stopped |= reset is null;
+            _reset = reset ?? _reset;
             _replica = null;
             _election = null;
             _replicaStarted = false;

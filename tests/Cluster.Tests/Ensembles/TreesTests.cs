@@ -2,6 +2,7 @@ using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
@@ -159,6 +160,35 @@ public sealed class TreesTests
         Volatile.Write(ref maxTrees, int.MaxValue);
         await RunsAsync(cluster, "a");
         await RunsAsync(cluster, "b");
+    }
+
+    [Fact]
+    public async Task Tree_restarts_with_its_data_after_both_of_its_grains_were_deactivated_at_once()
+    {
+        await using var cluster = await Ensemble.StartAsync(1, WithAdministrator);
+        await cluster.WaitForLeaderAsync();
+        await using var client = await cluster.ConnectAsync(1);
+        await client.CreateAsync("/precious", default);
+        var tree = cluster[1].Services.GetRequiredService<TreeHosts>().Find(TreeName.Root)!;
+        var (entered, released) = (new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously), new TaskCompletionSource());
+        var busy = tree.Replica!.InspectAsync(_ =>
+        {
+            entered.SetResult();
+            return released.Task.Wait(Ensemble.TimeoutMilliseconds) ? "released" : "timed out";
+        });
+        await entered.Task;
+
+        // Each grain resets the tree when it is deactivated. The busy replica still locks the directory.
+        Task[] resets = [tree.ResetAsync(), tree.ResetAsync()];
+        var hasEndedEarly = Array.Exists(resets, r => r.IsCompleted);
+        var startedEarly = tree.StartReplica();
+        released.SetResult();
+        await Task.WhenAll(resets);
+
+        Assert.Equal((false, null, "released"), (hasEndedEarly, startedEarly, await busy));
+        await cluster.WaitForLeaderAsync();
+        await using var reader = await cluster.ConnectAsync(1);
+        Assert.NotNull(await reader.ExistsAsync("/precious"));
     }
 
     [Fact]

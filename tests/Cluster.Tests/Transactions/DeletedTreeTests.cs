@@ -6,9 +6,12 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
@@ -75,11 +78,7 @@ public sealed class DeletedTreeTests
         foreach (var server in bank.Cluster.Running)
         {
             var services = server.Services;
-            var (trees, existence) = (services.GetRequiredService<TreeHosts>(), services.GetRequiredService<TransactionHosts>().Existence);
-            var left = trees.Find(TreeBankCluster.Left)!;
-            trees.Remove(left);
-            Assert.False(await existence.IsDeletedAsync(TreeBankCluster.Left));
-            trees.Add(left);
+            var existence = CheckerWithOnlyRoot(services);
 
             // No tree is reported as deleted until the leader answers in time.
             bool[] gone = [];
@@ -96,6 +95,16 @@ public sealed class DeletedTreeTests
         }
 
         Assert.False(await bank.Cluster[leader].Services.GetRequiredService<TransactionHosts>().Existence.IsDeletedAsync("never"));
+    }
+
+    // The server's own list of trees stays unchanged: it would start a missing tree a second time.
+    private static TreeExistenceChecker CheckerWithOnlyRoot(IServiceProvider services)
+    {
+        var (options, running) = (services.GetRequiredService<GrainKeeperServerOptions>(), services.GetRequiredService<TreeHosts>());
+        var trees = new TreeHosts(options) { ReplicaStarted = running.ReplicaStarted };
+        trees.Add(running.Find(TreeName.Root)!);
+        return new TreeExistenceChecker(
+            options.Self, trees, services.GetRequiredService<IGrainFactory>(), services.GetRequiredService<IPeerLiveness>(), TimeSpan.FromSeconds(5), NullLogger.Instance);
     }
 
     // The leader, and with it the coordinator, may have changed.
