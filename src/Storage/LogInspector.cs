@@ -75,9 +75,9 @@ public static class LogInspector
             }
 
             var verdict = TailInspector.Inspect(file, header with { IsReused = header.IsReused && isLast }, scanner.NextOffset, last ?? header.After);
-            if (scanner.NextOffset < length && !files.FileExists(file.Path))
+            if (scanner.NextOffset < length)
             {
-                throw new StorageException($"{file.Path} was purged by the running server while it was being read: repeat the command, or read a copy of the directory");
+                files.ThrowIfPurged(file.Path);
             }
 
             // A running server may have appended records since the scanner read this offset. They are not followed, because the log may grow without end.

@@ -19,7 +19,7 @@ public static class SnapshotDump
     /// <param name="output">The output.</param>
     /// <param name="path">A replica's directory or a snapshot file.</param>
     /// <returns>The number of damaged places.</returns>
-    /// <exception cref="StorageException">The file or directory cannot be read.</exception>
+    /// <exception cref="StorageException">The file or directory cannot be read, or the server has purged a snapshot in the meantime.</exception>
     public static int Write(TextWriter output, string path) => Write(output, path, DiskFileSystem.Instance);
 
     internal static int Write(TextWriter output, string path, IFileSystem files)
@@ -71,6 +71,7 @@ public static class SnapshotDump
         }
         catch (StorageCorruptException e)
         {
+            files.ThrowIfPurged(path);
             Line(output, $"DAMAGED {path} at offset {e.Offset}: {e.What}");
             return 1;
         }
@@ -110,7 +111,7 @@ public sealed record SnapshotInspection(string File, Zxid Zxid, Zxid End, long L
     /// <summary>Reads every snapshot of a directory and verifies its checksums. Read-only; can run while the server runs.</summary>
     /// <param name="directory">A replica's directory.</param>
     /// <returns>The snapshots, oldest first.</returns>
-    /// <exception cref="StorageException">The directory cannot be read.</exception>
+    /// <exception cref="StorageException">The directory cannot be read, or the server has purged a snapshot in the meantime.</exception>
     public static IReadOnlyList<SnapshotInspection> ReadAll(string directory) => ReadAll(directory, DiskFileSystem.Instance);
 
     internal static IReadOnlyList<SnapshotInspection> ReadAll(string directory, IFileSystem files)
@@ -143,6 +144,7 @@ public sealed record SnapshotInspection(string File, Zxid Zxid, Zxid End, long L
         }
         catch (StorageCorruptException e)
         {
+            files.ThrowIfPurged(path);
             return new SnapshotInspection(path, named, named, length, $"offset {e.Offset}: {e.What}");
         }
     }

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
@@ -59,6 +60,22 @@ public sealed class DumpTests
 
         Assert.Equal($"{path} was purged by the running server while it was being read: repeat the command, or read a copy of the directory", error.Message);
         Assert.IsType<LogInspectionItem.Segment>(Assert.Single(items));
+    }
+
+    [Fact]
+    public void Snapshot_that_the_server_purges_while_it_is_read_is_not_reported_as_damaged()
+    {
+        var path = WriteSnapshot();
+        var expected = $"{path} was purged by the running server while it was being read: repeat the command, or read a copy of the directory";
+        using var text = new PurgingWriter(() =>
+        {
+            using var file = _files.OpenWrite(path);
+            _files.Rename(path, StorageHarness.Path("purged.tmp"));
+            file.SetLength(file.Length - 20);
+        });
+
+        Assert.Equal(expected, Assert.Throws<StorageException>(() => SnapshotDump.Write(text, path, _files)).Message);
+        Assert.DoesNotContain("DAMAGED", text.ToString(), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -218,5 +235,19 @@ public sealed class DumpTests
         using var text = new StringWriter { NewLine = "\n" };
         var damaged = SnapshotDump.Write(text, path, _files);
         return (text.ToString().TrimEnd('\n').Split('\n'), damaged);
+    }
+
+    /// <summary>Purges a file when the first line of its dump is written.</summary>
+    private sealed class PurgingWriter(Action purge) : StringWriter(CultureInfo.InvariantCulture)
+    {
+        public override void WriteLine(string? value)
+        {
+            if (GetStringBuilder().Length == 0)
+            {
+                purge();
+            }
+
+            base.WriteLine(value);
+        }
     }
 }

@@ -69,6 +69,16 @@ internal static class FileSystemExtensions
         files.Delete(path);
     }
 
+    /// <summary>For tools that read beside a running server: a file that the server purges is truncated, which looks like damage.</summary>
+    /// <exception cref="StorageException">The file no longer has this path.</exception>
+    public static void ThrowIfPurged(this IFileSystem files, string path)
+    {
+        if (!files.FileExists(path))
+        {
+            throw new StorageException($"{path} was purged by the running server while it was being read: repeat the command, or read a copy of the directory");
+        }
+    }
+
     public static long OpenReadLength(this IFileSystem files, string path)
     {
         using var file = files.OpenRead(path);
