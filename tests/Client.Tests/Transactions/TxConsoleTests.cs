@@ -79,7 +79,9 @@ public sealed class TxConsoleTests : IAsyncLifetime
         string aborted;
         await using (var program = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions))
         {
+            await WaitForLaterTimeAsync(committed);
             aborted = await new EnlistedTransactionStore(program).CreateAsync(record with { Transaction = null });
+            await WaitForLaterTimeAsync(aborted);
             await store.CreateAsync(record with { Transaction = null });
         }
 
@@ -106,6 +108,13 @@ public sealed class TxConsoleTests : IAsyncLifetime
         await store.DeleteAsync(committed, -1, default);
         await ShowsAsync(transaction, [$"{committed} committed\n", .. past, "is removed: all databases have committed"]);
         Assert.Contains("no server knows transaction", (await GkAsync(["tx", "show", Guid.NewGuid().ToString()])).Error, StringComparison.Ordinal);
+
+        // The list is sorted by the time of creation, in milliseconds.
+        async Task WaitForLaterTimeAsync(string id)
+        {
+            var since = (await store.ReadAsync(id, default))!.Since;
+            await Eventually.Is(() => DateTimeOffset.UtcNow > since.AddMilliseconds(1), "the next millisecond");
+        }
 
         async Task ShowsAsync(string id, params string[] parts)
         {
