@@ -2,6 +2,8 @@ using System.Globalization;
 using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Console.Backups;
+using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 
@@ -28,6 +30,16 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
     }
 
     public void Dispose() => _directory.Dispose();
+
+    [Fact]
+    public void Incomplete_list_of_transactions_does_not_prove_that_the_trees_form_one_cut()
+    {
+        var complete = new TransactionList([], new Dictionary<int, string>());
+
+        Assert.True(BackupCutFinder.IsQuiet(complete));
+        Assert.False(BackupCutFinder.IsQuiet(complete with { Problems = new Dictionary<int, string> { [2] = "no answer within 3 s" } }));
+        Assert.False(BackupCutFinder.IsQuiet(complete with { Leaderless = [new TreeStanding("orders", Server: 1, Leader: 0, LeaderlessFor: 500, LastLogged: 7, IsLoading: false)] }));
+    }
 
     [Fact]
     public async Task Backup_taken_under_load_is_consistent()

@@ -164,13 +164,16 @@ internal static class BackupCutFinder
         }
     }
 
+    /// <summary>Whether the list proves that no transaction is in progress.</summary>
+    internal static bool IsQuiet(TransactionList list) => list is { Problems.Count: 0, Leaderless.Count: 0 } && list.Transactions.All(t => t.IsFinished);
+
     private static async Task<(long[] Zxids, bool IsOne)> AwaitQuietAsync(List<GrainKeeperClient> trees, ITransactions transactions, CancellationToken token)
     {
         var begun = Stopwatch.GetTimestamp();
         var before = await ReadZxidsAsync(trees, token);
         while (true)
         {
-            var isQuiet = (await transactions.ListAsync(cancellationToken: token)).Transactions.All(t => t.IsFinished);
+            var isQuiet = IsQuiet(await transactions.ListAsync(cancellationToken: token));
             var after = await ReadZxidsAsync(trees, token);
             if (isQuiet && after.SequenceEqual(before))
             {

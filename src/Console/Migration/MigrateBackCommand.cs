@@ -55,6 +55,17 @@ internal static class MigrateBackCommand
         : list.Leaderless is [{ Tree: var tree }, ..] ? $"those of tree '{tree}' are unknown while it has no leader. Repeat the command when 'gk tx list' succeeds"
         : null;
 
+    /// <summary>Whether every session has a connection. Only a serving leader knows all sessions.</summary>
+    internal static bool AreAllConnected(IReadOnlyList<ServerStatus> servers) =>
+        servers.Any(s => s is { Role: ServerRole.Leading, Phase: ServerPhase.Broadcast }) && servers.Max(s => s.Sessions) <= servers.Sum(s => s.Connections);
+
+    /// <summary>Whether a server may serve clients without a change. A server that is not serving receives the change before it serves again.</summary>
+    /// <param name="server">Null if the server has not answered.</param>
+    /// <param name="changed">The zxid of the change.</param>
+    /// <param name="needsAnswer">False to assume that a server that does not answer has stopped.</param>
+    internal static bool MayLack(ServerStatus? server, long changed, bool needsAnswer) =>
+        server is null ? needsAnswer : server.Phase == ServerPhase.Broadcast && server.LastCommitted < changed;
+
     private static async Task<int> PrepareAsync(CommandContext context, ParseResult parsed, bool isUndone, bool isJson, CancellationToken token)
     {
         if (context.Tree(parsed) != TreeName.Root)
@@ -90,8 +101,8 @@ internal static class MigrateBackCommand
                 if (isUndone || ZooKeeperPasswords.Parse((await client.GetDataAsync(ZooKeeperPasswords.Path, cancellationToken: token)).Data.Span) != ZooKeeperPasswordUse.Issued)
                 {
                     // A client that gets a new password may connect to any server next, so all servers must accept both passwords first.
-                    await ChangeAsync(context, parsed, client, ZooKeeperPasswordUse.Accepted, token);
-                    await ChangeAsync(context, parsed, client, isUndone ? ZooKeeperPasswordUse.Replaced : ZooKeeperPasswordUse.Issued, token);
+                    await ChangeAsync(context, parsed, client, ZooKeeperPasswordUse.Accepted, needsAllServers: !isUndone, token);
+                    await ChangeAsync(context, parsed, client, isUndone ? ZooKeeperPasswordUse.Replaced : ZooKeeperPasswordUse.Issued, needsAllServers: !isUndone, token);
                 }
 
                 if (isUndone)
@@ -99,7 +110,7 @@ internal static class MigrateBackCommand
                     // Clients that are not connected now have ZooKeeper's passwords until they return or their sessions expire.
                     await context.Terminal.Error.WriteLineAsync(string.Create(CultureInfo.InvariantCulture, $"gk: waiting {client.SessionTimeout.TotalSeconds:0} s, the longest session timeout, until ZooKeeper's passwords can be refused"));
                     await Task.Delay(client.SessionTimeout, token);
-                    await ChangeAsync(context, parsed, client, ZooKeeperPasswordUse.Refused, token);
+                    await ChangeAsync(context, parsed, client, ZooKeeperPasswordUse.Refused, needsAllServers: false, token);
                 }
                 else
                 {
@@ -134,7 +145,7 @@ internal static class MigrateBackCommand
         while (Stopwatch.GetElapsedTime(begun) < 2 * timeout)
         {
             var servers = (await EnsembleStatusPoller.ReadAsync(context, parsed, allTrees: false, token)).Servers.Select(s => s.Status).OfType<ServerStatus>().ToList();
-            if (servers.Count > 0 && servers.Max(s => s.Sessions) <= servers.Sum(s => s.Connections))
+            if (AreAllConnected(servers))
             {
                 return;
             }
@@ -143,7 +154,7 @@ internal static class MigrateBackCommand
         }
     }
 
-    private static async Task ChangeAsync(CommandContext context, ParseResult parsed, GrainKeeperClient client, ZooKeeperPasswordUse use, CancellationToken token)
+    private static async Task ChangeAsync(CommandContext context, ParseResult parsed, GrainKeeperClient client, ZooKeeperPasswordUse use, bool needsAllServers, CancellationToken token)
     {
         await context.LimitAsync(parsed, async limited =>
         {
@@ -157,8 +168,7 @@ internal static class MigrateBackCommand
                 throw new UnauthorizedAccessException("only the administrator may change the passwords of sessions: put digest:USER:PASSWORD into the variable GK_AUTH");
             }
 
-            // A server that is not serving receives the change before it serves again.
-            while ((await EnsembleStatusPoller.ReadAsync(context, parsed, allTrees: false, limited)).Servers.Any(s => s.Status is { Phase: ServerPhase.Broadcast } status && status.LastCommitted < changed))
+            while ((await EnsembleStatusPoller.ReadAsync(context, parsed, allTrees: false, limited)).Servers.Any(s => MayLack(s.Status, changed, needsAllServers)))
             {
                 await Task.Delay(_pause, limited);
             }

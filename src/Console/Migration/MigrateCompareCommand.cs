@@ -41,6 +41,11 @@ internal static class MigrateCompareCommand
                 (differences, count) = await CompareNodesAsync(context, parsed, compared, connection, token);
             }
 
+            foreach (var (server, _, reason) in compared.Servers.Where(s => s.Status is null))
+            {
+                await context.Terminal.Error.WriteLineAsync($"gk: server {server.Id} was not compared: {reason}");
+            }
+
             Print(context.Terminal, compared, isEqual, differences, count, OutputFormat.IsJson(parsed, output));
             return differences.Count == 0 ? ExitCode.Ok : ExitCode.Failed;
         });

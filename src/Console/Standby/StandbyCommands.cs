@@ -335,7 +335,7 @@ internal static class StandbyCommands
             }
 
             await own.RefreshAsync(token);
-            if (leader.Inconsistency.Length == 0 && own.Leader is { Inconsistency: { Length: > 0 } arisen })
+            if (leader.Inconsistency.Length == 0 && (own.Leader ?? throw own.NoLeader()).Inconsistency is { Length: > 0 } arisen)
             {
                 // The last part of a copy may have arrived in the meantime.
                 throw new GrainKeeperException(ErrorCode.SystemError, $"{arisen}. Nothing has changed: repeat the command to promote {leader.Name} nevertheless");

@@ -26,8 +26,8 @@ internal sealed class FakeRpcClientPool : IRpcClientPool
     /// <summary>The servers with an unreachable gateway.</summary>
     public HashSet<int> Down { get; } = [];
 
-    /// <summary>The transactions in the servers' logs. Servers without an entry have an earlier version.</summary>
-    public Dictionary<int, LoggedTransactions> Logs { get; } = [];
+    /// <summary>Whether the connection ends when a server is asked for the transactions in its logs. Otherwise that call fails as on an earlier version.</summary>
+    public bool LosesConnectionAtLogs { get; set; }
 
     /// <summary>The server that all servers name as the leader; 0 for none.</summary>
     public int Leader { get; set; } = 1;
@@ -60,7 +60,7 @@ internal sealed class FakeRpcClientPool : IRpcClientPool
     {
         public ServerInfo Info => new(server, [.. servers.Coordinators.Keys.Select(k => new ServerDescription(k, Observer: false))], ["root"], "test");
 
-        public bool IsLost => false;
+        public bool IsLost => servers.LosesConnectionAtLogs;
 
         public Task<ServerStatus> GetStatusAsync(int asked, string tree, TimeSpan deadline, CancellationToken cancellationToken) => throw new NotSupportedException("not used by these tests");
 
@@ -87,7 +87,8 @@ internal sealed class FakeRpcClientPool : IRpcClientPool
             [new TransactionSummary("root:7:1", server, server == 1 ? "coordinator" : $"account.{server}", 1, "Prepared", server != 1, false, 1_000 - server, ["account.2"]) { Host = "root", Decision = server == 1 ? 1 : 0 }]);
 
         public Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof) =>
-            servers.Logs.TryGetValue(server, out var log) ? Task.FromResult(log) : Task.FromException<LoggedTransactions>(new ArgumentException("an earlier version does not know the method"));
+            Task.FromException<LoggedTransactions>(
+                servers.LosesConnectionAtLogs ? new ServerConnectionException("the connection was reset") : new ArgumentException("an earlier version does not know the method"));
 
         public Task<DatabaseSummary[]> ListDatabases() => Task.FromResult<DatabaseSummary[]>(
         [

@@ -20,6 +20,16 @@ public sealed class TransactionClientTests
     private TransactionClient Client => new(new GrainKeeperClientOptions { Servers = ConnectString.Parse("localhost:1/app") }, _servers, () => _transactionProof);
 
     [Fact]
+    public async Task List_is_reported_as_incomplete_if_the_connection_ends_before_the_logs_were_read()
+    {
+        Assert.Empty((await Client.ListAsync()).Problems);
+
+        _servers.LosesConnectionAtLogs = true;
+
+        Assert.Equal(Enumerable.Range(1, 3).ToDictionary(s => s, _ => "the connection was lost, so the answer may be incomplete"), (await Client.ListAsync()).Problems);
+    }
+
+    [Fact]
     public async Task Client_follows_the_redirect_to_the_leader_and_submits_all_settings()
     {
         var leader = _servers.SetLeader(2);

@@ -55,6 +55,20 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     }
 
     [Fact]
+    public void Way_back_waits_for_servers_that_do_not_answer_and_for_a_leader()
+    {
+        var leader = new ServerStatus { Tree = "root", Server = 1, Role = ServerRole.Leading, Phase = ServerPhase.Broadcast, LastCommitted = 7, Sessions = 2, Connections = 1 };
+        var follower = leader with { Server = 2, Role = ServerRole.Following };
+        var loading = new ServerStatus { Tree = "root", Server = 3 };
+
+        Assert.Equal([true, true, false], new[] { null, leader, loading }.Select(s => MigrateBackCommand.MayLack(s, 8, needsAnswer: true)));
+        Assert.Equal([false, false, false], new[] { null, leader, loading }.Select(s => MigrateBackCommand.MayLack(s, 7, needsAnswer: false)));
+        Assert.True(MigrateBackCommand.AreAllConnected([leader, follower, loading]));
+        Assert.False(MigrateBackCommand.AreAllConnected([leader, loading]));
+        Assert.False(MigrateBackCommand.AreAllConnected([loading]));
+    }
+
+    [Fact]
     public async Task Way_back_is_prepared_although_clients_die_all_the_time_and_a_repetition_disconnects_nobody()
     {
         // The command begins while a session has no connection, and others lose theirs until it has ended.

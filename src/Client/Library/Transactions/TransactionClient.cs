@@ -278,6 +278,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             try
             {
                 answers.Add(await asked.ConfigureAwait(false));
+                if (access.IsLost)
+                {
+                    // A call may consist of several queries, and treat a failed one as unknown to an earlier version.
+                    problems[server] = "the connection was lost, so the answer may be incomplete";
+                }
             }
             catch (TimeoutException)
             {
