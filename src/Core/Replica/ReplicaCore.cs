@@ -41,7 +41,7 @@ namespace GrainKeeper.Core.Replica;
 /// </remarks>
 public sealed class ReplicaCore : IZabApplication
 {
-    // Session ids start at firstChannel * 8. The host derives firstChannel from the start time, at 8,192 per millisecond.
+    // Session ids start at firstChannel * 8. The host sets firstChannel to the start time in milliseconds * 8,192.
     // So a server can use 65,536 session ids for each millisecond between two starts.
     private const int SessionBits = 3;
 
@@ -79,7 +79,7 @@ public sealed class ReplicaCore : IZabApplication
     private bool _isStarted;
     private bool _isEnded;
     private bool _isShuttingDown;
-    private bool _isStandby;
+    private bool _followsZooKeeper;
 
     /// <summary>Creates a replica that looks for a leader.</summary>
     /// <param name="self">This server.</param>
@@ -88,7 +88,7 @@ public sealed class ReplicaCore : IZabApplication
     /// <param name="history">What is on this server's disk.</param>
     /// <param name="state">The state with all of that history applied. The replica owns it from now on.</param>
     /// <param name="firstChannel">The first number for ZAB's channels. It must far exceed the numbers that earlier starts have used, because session ids are derived from it.</param>
-    /// <param name="seed">Seeds the jitter of automatic snapshots, and hash tables.</param>
+    /// <param name="seed">Seeds hash tables and the jitter of automatic snapshots.</param>
     /// <exception cref="ArgumentException">An option is out of range. The message names it, its range and the remedy.</exception>
     public ReplicaCore(
         ServerId self,
@@ -132,7 +132,7 @@ public sealed class ReplicaCore : IZabApplication
 
         if (options.Standby)
         {
-            _isStandby = _clients.IsStandby = true;
+            _followsZooKeeper = _clients.IsStandby = true;
             state.Tree.BeginHashing();
         }
     }
@@ -163,7 +163,7 @@ public sealed class ReplicaCore : IZabApplication
         _connections.Count,
         _connections.Waiting,
         _peer.OutstandingCount,
-        _isServing && !_isStandby,
+        _isServing && !_followsZooKeeper,
         _peer.IsHistoryLost)
     {
         LeaderlessSince = _isServing ? null : _stoppedAt,
@@ -212,7 +212,7 @@ public sealed class ReplicaCore : IZabApplication
     /// <summary>Whether clients have created nodes. Between steps only.</summary>
     public bool HasNodes => _state.HasNodes;
 
-    /// <summary>The number of the planned switch to the standby ensemble that currently blocks writes to this tree, or null. Between steps only.</summary>
+    /// <summary>The number of the planned switch between ensembles, if that switch blocks writes to this tree; otherwise null. Between steps only.</summary>
     public long? ClosedForSwitch => _standby.ClosedForSwitch;
 
     /// <summary>Begins a fuzzy copy of the state, as for a snapshot. The copy is read between steps only.</summary>
@@ -313,7 +313,7 @@ public sealed class ReplicaCore : IZabApplication
             _leaderClockOffset = header.Time - now.Monotonic;
         }
 
-        if (_isStandby && _state.Tree is { IsExact: true, Hash: { } hash })
+        if (_followsZooKeeper && _state.Tree is { IsExact: true, Hash: { } hash })
         {
             effects.Add(new ReplicaEffect.TreeHashed(txn.Zxid, hash));
         }
@@ -330,9 +330,9 @@ public sealed class ReplicaCore : IZabApplication
 
     void IZabApplication.RoleChanged(ReplicaRole role, ZabPhase phase, ServerId? leader, Now now, List<Effect> effects)
     {
-        if (_isStandby)
+        if (_followsZooKeeper)
         {
-            // Read-only sessions do not depend on the leader.
+            // Local sessions are read-only in this mode, so a change of role does not disconnect them.
             _isServing = phase == ZabPhase.Broadcast;
             return;
         }
@@ -420,7 +420,7 @@ public sealed class ReplicaCore : IZabApplication
                 _peer.Step(zab.Input, _now, effects);
                 break;
             case ReplicaInput.StandbyEnded:
-                _isStandby = false;
+                _followsZooKeeper = false;
                 _state.Tree.EndHashing();
                 break;
             case ReplicaInput.ConnectionOpened opened:
@@ -574,7 +574,7 @@ public sealed class ReplicaCore : IZabApplication
             if (_isServing)
             {
                 // Step down, because requests and outcomes may be in transit. Learners match outcomes to requests by order.
-                // If this leader resumed serving, they would confuse those in transit with later ones.
+                // If this leader resumed serving, a learner could match an outcome to the wrong request.
                 StopServing("another ensemble serves clients now; connect to it", _now, effects);
                 _standby.Leave("another ensemble serves clients now");
             }
@@ -589,7 +589,7 @@ public sealed class ReplicaCore : IZabApplication
             }
         }
 
-        _clients.IsStandby = _isStandby || _standby.IsStandby;
+        _clients.IsStandby = _followsZooKeeper || _standby.IsStandby;
         _clients.CopyAge = _standby.CopyAge;
         _leader?.Hold(_standby.IsHolding);
     }

@@ -42,7 +42,7 @@ public sealed class ZabPeer
     private Zxid _committedBefore;
     private Zxid _reportedVersion;
 
-    /// <summary>Creates the core of a server that has just started. The server looks for a leader; no effect reports that initial role.</summary>
+    /// <summary>Creates the core of a server that has just started. Its initial role is Looking. The core does not emit <see cref="ZabEffect.RoleChanged"/> at the start.</summary>
     /// <param name="self">This server.</param>
     /// <param name="configuration">The newest configuration known to be committed. If <see cref="RecoveredHistory.Recent"/> contains newer configurations,
     /// they are in force together with this one until they are known to be committed.</param>
@@ -122,7 +122,7 @@ public sealed class ZabPeer
     /// <summary>The positions of the learners; empty unless this server leads.</summary>
     public IReadOnlyList<LearnerPosition> Learners => _role is LeaderRole leader ? leader.Learners.Positions : [];
 
-    /// <summary>On a leader: whether only this server can lead. This is the case if every other candidate lacks transactions that the witness no longer has.</summary>
+    /// <summary>On a leader: whether only this server can lead. True if every other candidate still needs transactions that the witness has already purged.</summary>
     public bool IsIrreplaceable => _role is LeaderRole leader && leader.Learners.IsLeaderIrreplaceable;
 
     /// <summary>A message that explains why this server, as leader, cannot count the witness in its quorum, and states the remedy. Null if no obstacle is known.</summary>
@@ -403,7 +403,7 @@ public sealed class ZabPeer
 
     internal bool WasStalledBeyondSyncTimeout => _stall.IsBeyondSyncTimeout;
 
-    /// <summary>Whether a learner's channel is newer than all earlier ones on the present connection. A late or repeated first message opens no channel.</summary>
+    /// <summary>Whether a learner's channel number is higher than all that were seen on the present connection. A late or repeated first message opens no channel.</summary>
     internal bool AdmitChannel(ServerId from, long channel)
     {
         if (!ZabChannel.IsOpenedBy(channel, from, Self) || (_channelsSeen.TryGetValue(from, out var last) && channel <= last))

@@ -402,7 +402,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     private void StepMessages(PeerMessageBatch batch, bool isInline, bool moreFollows)
     {
-        // Do not report PeerLost when a batch arrives over a new transport link: the core would close a channel that was just opened over that link.
+        // This method does not check whether the transport link is new. Reporting a new link as PeerLost would make the core close a channel that was just opened over it.
         // The core detects lost messages by their numbers.
         // If the core requests a restart, skip the remaining messages: they belong to a channel of the old core.
         for (var i = 0; i < batch.Messages.Count && _effects!.RestartReason is null; i++)
@@ -587,7 +587,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         await OpenAsync();
     }
 
-    /// <summary>Rejects all queued inputs while the replica's data is damaged. The replica may be unavailable for days, so callers must not wait for it, and the queue must not grow.</summary>
+    /// <summary>Rejects queued inputs while the replica's data is damaged. Only <see cref="ReplicaEvent.ListenerAdded"/> is queued again. The replica may be unavailable for days, so callers must not wait for it, and the queue must not grow.</summary>
     private void RejectQueued()
     {
         foreach (var input in Queue.Drain())
