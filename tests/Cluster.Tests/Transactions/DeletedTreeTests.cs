@@ -78,13 +78,17 @@ public sealed class DeletedTreeTests
         foreach (var server in bank.Cluster.Running)
         {
             var services = server.Services;
-            var existence = CheckerWithOnlyRoot(services);
+            foreach (var existence in new[] { services.GetRequiredService<TransactionHosts>().Existence, CheckerWithOnlyRoot(services) })
+            {
+                Assert.False(await existence.IsDeletedAsync(TreeBankCluster.Left));
 
-            // No tree is reported as deleted until the leader answers in time.
-            bool[] gone = [];
-            await Eventually.Is(
-                async () => (gone = await Task.WhenAll(new[] { TreeBankCluster.Right, "never", "never", TreeBankCluster.Left, TreeName.Root }.Select(existence.IsDeletedAsync))).Any(g => g), "something is gone");
-            Assert.Equal([true, true, true, false, false], gone);
+                // No tree is reported as deleted until the leader answers in time.
+                bool[] gone = [];
+                await Eventually.Is(
+                    async () => (gone = await Task.WhenAll(new[] { TreeBankCluster.Right, "never", "never", TreeBankCluster.Left, TreeName.Root }.Select(existence.IsDeletedAsync))).Any(g => g), "something is gone");
+                Assert.Equal([true, true, true, false, false], gone);
+            }
+
             var listed = await bank.Monitor(server.Id).ListTrees();
             Assert.Equal(server.Id == leader ? [TreeBankCluster.Left] : null, listed);
         }
@@ -104,7 +108,7 @@ public sealed class DeletedTreeTests
         var trees = new TreeHosts(options) { ReplicaStarted = running.ReplicaStarted };
         trees.Add(running.Find(TreeName.Root)!);
         return new TreeExistenceChecker(
-            options.Self, trees, services.GetRequiredService<IGrainFactory>(), services.GetRequiredService<IPeerLiveness>(), TimeSpan.FromSeconds(5), NullLogger.Instance);
+            options.Self, trees, services.GetRequiredService<IGrainFactory>(), services.GetRequiredService<IPeerLiveness>(), services.GetRequiredService<TransactionHosts>().CallTimeout, NullLogger.Instance);
     }
 
     // The leader, and with it the coordinator, may have changed.
