@@ -181,7 +181,7 @@ class SteadyBlock(Block):
 
     @staticmethod
     def _measure(setting, ensemble):
-        parts, part = setting.scale(10, 3), setting.scale(60, 2)
+        parts, part = setting.scale(setting.steady_minutes, 3), setting.scale(60, 2)
         kinds = (('set', 128), ('mixed:50', 128), ('multi', 128), ('ephemeral', 128), ('set', 4096))
         for size in (128, 4096):
             load_keys(setting, ensemble, size=size)

@@ -102,7 +102,7 @@ ROWS = {row.name: row for row in (
     Row('reconnect', '50,000 sessions, then SIGKILL of the leader',
         (Goal('sessions_s', 3, ZOOKEEPER), Goal('bytes_per_session', 8_000), Goal('back_ms', 1, ZOOKEEPER), Goal('expired', 0, take='sum')), 'Sessions'),
     Row('leader-hang', 'SIGSTOP of the leader, 3 servers', (Goal('longest_gap_ms', 1_200, take='max'), Goal('lost_acked', 0, take='sum')), 'Failures of the leader'),
-    Row('steady', '10 minutes of full load, 3 servers', (Goal('elections', 0, take='sum'),), 'Failures of the leader', (OURS,)),
+    Row('steady', 'at least 10 minutes of full load, 3 servers', (Goal('elections', 0, take='sum'),), 'Failures of the leader', (OURS,)),
 )}
 
 

@@ -12,6 +12,7 @@ class Setting:
     quick: bool
     missing: list = field(default_factory=list)  # servers that are not installed
     tick: int = 2000
+    steady_minutes: int = 10
 
     @property
     def tools(self):
