@@ -40,8 +40,8 @@ public static class Invariant
 
 /// <summary>Formats the message of <see cref="Invariant"/> only when the check has failed, so that a passing check costs one branch.</summary>
 /// <remarks>
-/// Each check has such a variable on the stack of its method. So the type has only one field, and formatting is never inlined: a passing check
-/// would otherwise clear and copy the formatter's state, and its method would be several times as large.
+/// Each check puts a variable of this type on the stack of the calling method. So the type has only one field, and formatting is never inlined. Otherwise
+/// even a passing check would clear and copy the formatter's state, and the calling method would be several times as large.
 /// </remarks>
 [InterpolatedStringHandler]
 public ref struct InvariantMessage

@@ -11,7 +11,7 @@ public sealed class LatencyHistogram
     private readonly long[] _counts = new long[_bounds.Length + 1];
     private long _sum;
 
-    /// <summary>The upper bound in µs of each count except the last, which contains all longer durations.</summary>
+    /// <summary>The upper bound in µs of each bucket except the last. The last bucket counts all longer durations.</summary>
     public static ReadOnlySpan<long> Bounds => _bounds;
 
     /// <summary>The sum of all durations in µs.</summary>

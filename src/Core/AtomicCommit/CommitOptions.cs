@@ -79,6 +79,9 @@ public sealed record CommitOptions
         Ranges.Check(nameof(MaxResendInterval), MaxResendInterval, ResendInterval, Hour);
     }
 
-    /// <summary>The pause before the next repetition.</summary>
+    /// <summary>
+    /// The pause in ms before a message is sent again. It starts at <paramref name="first"/> and doubles with each
+    /// repetition, up to <see cref="MaxResendInterval"/>.
+    /// </summary>
     internal int Pause(int first, int repetitions) => (int)Math.Min((long)first << Math.Min(repetitions, 20), Math.Max(first, MaxResendInterval));
 }

@@ -236,7 +236,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         ScheduleResend(Options.ResendInterval);
     }
 
-    /// <summary>Schedules a report to the caller in case the decision takes long.</summary>
+    /// <summary>Schedules an "in doubt" reply to the caller, which is sent if the transaction is still undecided after the vote timeout.</summary>
     private protected void ScheduleInDoubtReport() => Set(TransactionTimer.Inquiry, Options.VoteTimeout);
 
     private protected void Ignore(TransactionMessage message) => Note($"ignored as {State}: {message.Describe()}");
@@ -263,7 +263,8 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         RestartResendTimer();
     }
 
-    // Never longer than the option, because participants of 3PC and Paxos Commit rely on the coordinator having stopped by then.
+    // The request can only shorten the configured vote timeout. Participants of 3PC and Paxos Commit rely on the coordinator no longer
+    // collecting votes after the configured time.
     private int VoteTimeout => _request is { VoteTimeout: > 0 and var wanted } ? Math.Min(wanted, Options.VoteTimeout) : Options.VoteTimeout;
 
     private void RequestVotes()

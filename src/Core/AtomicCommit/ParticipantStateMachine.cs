@@ -1,15 +1,15 @@
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>
-/// The common part of all participants. A participant makes the resource execute, forces undo and redo to the log before it votes Yes, and its own
-/// abort before it votes No. It forces a commit before the resource applies it, and acknowledges a decision only after it was carried out. Each
-/// protocol defines what a participant in doubt does.
+/// The common part of all participants. A participant asks its resource to execute the operations. It forces undo and redo data to the log before it votes
+/// Yes, and forces an abort record before it votes No. It forces a commit record before the resource applies the commit, and acknowledges a decision only
+/// after the resource has carried it out. Each protocol defines what a participant in doubt does.
 /// </summary>
 public abstract class ParticipantStateMachine : TransactionStateMachine
 {
     private readonly List<TransactionRole> _waiting = [];
     private IReadOnlyList<TransactionRecord> _records;
-    private string _reason = string.Empty; // The reason of its own abort, which it may send again. Empty for an abort that it received.
+    private string _reason = string.Empty; // The reason for this participant's own abort, kept to repeat the No vote. Empty if another role decided the abort.
     private bool _holds;
     private bool _votesNo;
     private bool _isConfirmed;
@@ -43,15 +43,16 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
     public TransactionDescriptor? Descriptor { get; private set; }
 
     /// <summary>
-    /// A mark that must be in the log before the resource receives the request. It is for a resource that stores its prepared transactions itself,
-    /// and would keep them forever if no other server knew of them. Empty for other resources. Once the mark is in the log, every abort is sent to
-    /// the resource until it has answered.
+    /// The data by which a database finds this transaction again; empty for other resources. A database stores its prepared transactions itself, and would
+    /// keep one forever if no server knew of it. So the participant logs the mark (<see cref="TransactionRecord.Announced"/>) before the resource receives
+    /// the request. Once the mark is in the log, every abort is sent to the resource until the resource has answered.
     /// </summary>
     public ReadOnlyMemory<byte> Mark { get; init; }
 
     /// <summary>
-    /// Whether the participant logs that its resource has carried out the decision. This is required for every resource except the tree that stores the
-    /// log. Otherwise the next leader would repeat all remembered decisions, and a resource recognizes only its last transactions.
+    /// Whether the participant logs that its resource has carried out the decision. This is required for every resource except the tree that stores
+    /// the log. Without that record, the next leader would send all remembered decisions to the resource again, but a resource recognizes only its
+    /// most recent transactions as repetitions.
     /// </summary>
     public bool LogsCompletion { get; init; }
 
@@ -60,16 +61,21 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
     /// <summary>Whether a read-only participant leaves the transaction after the first phase.</summary>
     private protected virtual bool DropsReadOnly => false;
 
-    /// <summary>Whether other servers rely on this participant's record of an abort.</summary>
+    /// <summary>Whether an abort that the participant receives is forced to the log, because other servers rely on that record.</summary>
     private protected virtual bool ForcesAbort => false;
 
-    /// <summary>Whether the resource may hold locks for the transaction. Before the vote it means that the vote is being written to the log.</summary>
+    /// <summary>
+    /// Whether the resource may hold locks for the transaction. If this is true before the participant has voted, the record
+    /// for the vote is being written to the log.
+    /// </summary>
     public bool MayHoldLocks => _holds && State is not (ParticipantState.Committed or ParticipantState.Aborted);
 
-    /// <summary>The data for a commit, once the resource has prepared. It is cleared after the commit, unless <see cref="Mark"/> was announced.</summary>
+    /// <summary>
+    /// The data for a commit, once the resource has prepared. It is cleared when the decision has been carried out, unless a <see cref="Mark"/> was logged.
+    /// </summary>
     public ReadOnlyMemory<byte> Redo { get; private set; }
 
-    /// <summary>The data for an abort, with the same lifetime.</summary>
+    /// <summary>The data for an abort. It is cleared together with <see cref="Redo"/>.</summary>
     public ReadOnlyMemory<byte> Undo { get; private set; }
 
     private protected override void OnStart()
@@ -134,7 +140,7 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         }
         else if (answer.Vote.Kind == VoteKind.No)
         {
-            // After an announcement, only the resource's answer to an undo proves that it holds nothing.
+            // If a mark was logged, a No vote does not prove that the resource holds nothing. Only the resource's answer to an undo request does.
             AbortUnilaterally(answer.Vote.Reason, holds: _announced);
         }
         else if (answer.Vote.Kind == VoteKind.ReadOnly && DropsReadOnly && !_announced)
@@ -161,22 +167,23 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         State = Decision == AtomicCommit.Decision.Commit ? ParticipantState.Committed : ParticipantState.Aborted;
         if (!_announced)
         {
-            // The record is kept for a long time, and redo and undo may take megabytes. A resource that stores its prepared transactions itself needs
-            // them for as long to recognize the transaction, but there they are short.
+            // Release redo and undo, because they may take megabytes and the transaction is remembered for a long time. They are kept only for a resource
+            // that stores its prepared transactions itself. Such a resource needs them to recognize the transaction, and its redo and undo are short.
             (Redo, Undo) = (default, default);
         }
 
         Answer();
         if (LogsCompletion && _wasAsked)
         {
-            // A resource that stores its prepared transactions itself can be asked again, and thereby reveal a commit that a failover has lost. So
-            // the completion is logged as late as possible.
+            // Until the completion is logged, a restarted participant sends the decision to the resource again. If the resource stores its prepared
+            // transactions itself, that repetition can reveal a commit that was lost in a failover of the resource. So for such a resource the
+            // completion is logged as late as possible.
             Set(TransactionTimer.LogCompletion, _announced ? Options.MaxResendInterval : 0);
         }
 
         if (InquiresAfterManualDecision && IsByHand && !_isConfirmed)
         {
-            // The protocol's decision may differ. This participant must not be forgotten before the contradiction is detected.
+            // The protocol's decision may differ from the administrator's. This participant must not be forgotten before it can detect such a contradiction.
             Inquire();
         }
         else
@@ -228,7 +235,8 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         }
         else if (timer == TransactionTimer.LogCompletion)
         {
-            // The same record again, but without the descriptor. Versions that do not support this read it as a repeated decision, and carry it out again.
+            // The completion is logged as a second Decided record, without the descriptor. Older versions read it as a repeated
+            // decision, and carry the decision out again.
             Append(new TransactionRecord.Decided(Decision!.Value, null, _reason) { ByHand = IsByHand });
         }
     }
@@ -372,8 +380,8 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         {
             case ParticipantState.Initial when decision == AtomicCommit.Decision.Commit:
             case ParticipantState.ReadOnly:
-                // The participant has finished long ago and removed its records, because a commit requires its Yes vote. Or its tree was replaced by
-                // another one with the same name, and the prepared data of the old one is lost.
+                // A commit requires this participant's Yes vote. So a participant without records has finished long ago and removed them. Or its tree was
+                // replaced by another tree with the same name, and the prepared data of the old tree is lost.
                 if (State == ParticipantState.Initial)
                 {
                     Note("no record of the transaction: it has finished and was removed, or was prepared in a deleted tree with the same name");

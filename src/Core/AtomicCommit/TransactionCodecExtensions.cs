@@ -111,7 +111,10 @@ internal static class TransactionReaderExtensions
 /// <summary>Writes the fields that the messages and records of atomic commit have in common.</summary>
 internal static class TransactionWriterExtensions
 {
-    /// <summary>A flag in the count of sites: each takes two bytes, because the id of at least one server does not fit into one.</summary>
+    /// <summary>
+    /// A flag in the count of <see cref="TransactionDescriptor.Sites"/>. If it is set, each server id takes two bytes,
+    /// because at least one id is outside 1 to 255.
+    /// </summary>
     public const int LongSites = 0x80;
 
     public static void Id(this ref FixedWidthWriter w, TransactionId id)

@@ -12,7 +12,7 @@ public sealed record TransactionDescriptor(CommitProtocol Protocol, IReadOnlyLis
     /// <summary>The maximum number of acceptors.</summary>
     public const int MaxAcceptors = 15;
 
-    /// <summary>The maximum number of a site.</summary>
+    /// <summary>The highest server id that <see cref="Sites"/> may contain.</summary>
     public const int MaxSite = 65_535;
 
     /// <summary>

@@ -10,25 +10,26 @@ public abstract record TransactionRecord
     }
 
     /// <summary>
-    /// Participant with a resource, a database, that stores its prepared transactions itself. Forced before the resource receives the request, so that the
-    /// mark identifies everything that the resource holds afterwards.
+    /// Forced by a participant whose resource stores its prepared transactions itself, as a database does. The record is durable before the resource receives
+    /// the request, so the mark identifies everything that the resource holds afterwards.
     /// </summary>
     /// <param name="Descriptor">The participants and the protocol.</param>
     /// <param name="Mark">The data by which the resource finds the transaction.</param>
     public sealed record Announced(TransactionDescriptor Descriptor, ReadOnlyMemory<byte> Mark) : TransactionRecord;
 
-    /// <summary>Participant, forced before it votes Yes: it can commit and it can abort, even after a crash.</summary>
+    /// <summary>Forced by a participant before it votes Yes. With this record the participant can commit or abort, even after a crash.</summary>
     /// <param name="Descriptor">The participants and the protocol.</param>
     /// <param name="Redo">The data for a commit.</param>
     /// <param name="Undo">The data for an abort.</param>
     public sealed record Prepared(TransactionDescriptor Descriptor, ReadOnlyMemory<byte> Redo, ReadOnlyMemory<byte> Undo) : TransactionRecord;
 
-    /// <summary>3PC participant, forced before it acknowledges PreCommit.</summary>
+    /// <summary>Forced by a 3PC participant before it acknowledges PreCommit.</summary>
     public sealed record PreCommitted : TransactionRecord;
 
     /// <summary>
-    /// A decision. Coordinator: Commit is forced before it is sent to any role or to the caller. Participant: Commit is forced before it is carried
-    /// out, and its own Abort before it votes No; a decision by hand is always forced. Acceptor: written when all participants have decided.
+    /// A decision. A coordinator forces Commit before it sends the decision to any role or to the caller. A participant forces Commit before
+    /// it carries the commit out, and forces its own Abort before it votes No. A decision by hand is always forced. An acceptor writes this
+    /// record when all participants have decided.
     /// </summary>
     /// <param name="Decision">The decision.</param>
     /// <param name="Descriptor">The participants and the protocol. For a 2PC coordinator, only the participants that must receive the decision; null if no participant must, or they are unknown.</param>
@@ -42,12 +43,12 @@ public abstract record TransactionRecord
     /// <summary>All participants have carried out the decision. For a participant with a decision by hand: the protocol's decision is known. Not forced.</summary>
     public sealed record End : TransactionRecord;
 
-    /// <summary>Acceptor, forced before Phase1b.</summary>
+    /// <summary>Forced by an acceptor before it sends Phase1b.</summary>
     /// <param name="Ballot">The ballot.</param>
     /// <param name="Descriptor">The participants and the protocol.</param>
     public sealed record Promised(Ballot Ballot, TransactionDescriptor Descriptor) : TransactionRecord;
 
-    /// <summary>Acceptor, forced before Phase2b.</summary>
+    /// <summary>Forced by an acceptor before it sends Phase2b.</summary>
     /// <param name="Descriptor">The participants and the protocol.</param>
     /// <param name="Votes">The accepted values, all in one ballot.</param>
     public sealed record Accepted(TransactionDescriptor Descriptor, IReadOnlyList<AcceptedVote> Votes) : TransactionRecord;

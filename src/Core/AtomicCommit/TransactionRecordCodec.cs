@@ -82,8 +82,8 @@ public static class TransactionRecordCodec
     }
 
     /// <summary>
-    /// Whether a role with this as its last entry is unfinished: a participant may have voted Yes and does not know the decision, or a coordinator
-    /// must still send its decision. Reads only the first bytes.
+    /// Whether a role is unfinished if this entry is its last one. A participant is unfinished if it may have voted Yes and does not know the decision. A
+    /// coordinator is unfinished if it must still send its decision. Reads only the first bytes.
     /// </summary>
     /// <param name="entry">The bytes of one entry.</param>
     /// <returns>Null if the entry does not change the previous result, or was written by a newer version.</returns>

@@ -77,11 +77,11 @@ public abstract record SubmissionOutcome
 
     /// <summary>All participants have aborted or will abort.</summary>
     /// <param name="Votes">The No votes. Empty if no participant voted No: one did not answer, or the coordinator crashed before it decided.</param>
-    /// <param name="Reason">The reason, for people.</param>
+    /// <param name="Reason">A human-readable reason.</param>
     public sealed record Aborted(IReadOnlyList<AbortVote> Votes, string Reason) : SubmissionOutcome;
 
     /// <summary>The outcome is unknown. The caller must ask again with the id. All participants will either commit or abort.</summary>
     /// <param name="Id">The id of the transaction.</param>
-    /// <param name="Reason">The reason, for people.</param>
+    /// <param name="Reason">A human-readable reason.</param>
     public sealed record InDoubt(TransactionId Id, string Reason) : SubmissionOutcome;
 }

@@ -6,9 +6,9 @@ using GrainKeeper.Core.AtomicCommit.TwoPhase;
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>
-/// One role in one transaction: a deterministic state machine without clock, thread or I/O. The first input must be <see
-/// cref="TransactionInput.Start"/>. While a forced record is in progress, all other inputs are queued, so no rule has to handle an incomplete write.
-/// Not thread-safe.
+/// The base class for one role in one transaction: a deterministic state machine without clock, thread or I/O. The first input must be
+/// <see cref="TransactionInput.Start"/>. While a forced record is being written, all other inputs are queued, so that derived classes never have to
+/// handle an incomplete write. Not thread-safe.
 /// </summary>
 public abstract class TransactionStateMachine
 {
@@ -334,7 +334,7 @@ public abstract record TransactionEffect : Effect
     /// <param name="Token">The token for the answer.</param>
     public sealed record ForceLog(KeyedTransactionRecord Entry, long Token) : TransactionEffect;
 
-    /// <summary>Writes a record at some time. A crash may lose it.</summary>
+    /// <summary>Writes a record without waiting until it is durable. A crash may lose the record.</summary>
     /// <param name="Entry">The record.</param>
     public sealed record AppendLog(KeyedTransactionRecord Entry) : TransactionEffect;
 
@@ -410,7 +410,7 @@ public static class TransactionStateMachineFactory
     /// <param name="options">The time limits.</param>
     /// <param name="records">The log records of the role.</param>
     /// <param name="mayBegin">Whether the present incarnation has allocated the id and has not begun the transaction.</param>
-    /// <param name="number">For leaders: an incarnation greater than that of every earlier state machine.</param>
+    /// <param name="number">For leaders: returns an incarnation that is greater than that of every earlier state machine.</param>
     /// <param name="mark">For participants: <see cref="ParticipantStateMachine.Mark"/>.</param>
     /// <param name="notes">For participants: <see cref="ParticipantStateMachine.LogsCompletion"/>.</param>
     public static TransactionStateMachine Create(

@@ -15,7 +15,7 @@ public enum VoteKind
 
 /// <summary>A vote with its reason.</summary>
 /// <param name="Kind">The kind of vote.</param>
-/// <param name="Reason">The reason for a No vote, for people, truncated to <see cref="MaxReasonLength"/> characters. Otherwise empty.</param>
+/// <param name="Reason">The human-readable reason for a No vote, truncated to <see cref="MaxReasonLength"/> characters. Otherwise empty.</param>
 public readonly record struct TransactionVote(VoteKind Kind, string Reason)
 {
     /// <summary>The maximum length of a reason in characters. Longer ones are truncated.</summary>

@@ -4,17 +4,18 @@ namespace GrainKeeper.Core.Balance;
 
 /// <summary>
 /// Decides when a tree's leadership moves, so that the leaders spread evenly over the servers. Every server decides independently, and all reach the
-/// same result. One leadership moves at a time, from a server that leads at least two trees more than another. It moves only after all servers have
-/// been available, caught up and unchanged for a while. A move is itself a change, so the next one waits as long again.
+/// same result. One leadership moves at a time, from a server that leads at least two trees more than another server. A leadership moves only after
+/// a quiet period, in which all servers were available and caught up, no leader changed and no replica restarted. A move changes a leader, so the
+/// next move waits for another quiet period.
 /// </summary>
 /// <param name="self">The server that decides.</param>
-/// <param name="quiet">The time in milliseconds for which nothing may have changed.</param>
+/// <param name="quiet">The length of the quiet period in milliseconds.</param>
 public sealed class LeaderBalancePolicy(ServerId self, long quiet)
 {
     // The tree that ZooKeeper clients use and that lists all others. It moves last.
     private const string RootTree = "root";
 
-    // A difference of one counts as balanced: a move would only swap the two servers.
+    // A difference of one tree counts as balanced, because a move would only reverse the difference between the two servers.
     private const int MinImbalance = 2;
 
     // After moves without the expected effect, the waiting time doubles, up to this multiple.
@@ -94,7 +95,10 @@ public sealed class LeaderBalancePolicy(ServerId self, long quiet)
             : null;
     }
 
-    /// <summary>Whether every server serves every tree under one leader, and has by now all that was committed at the last evaluation.</summary>
+    /// <summary>
+    /// Whether the ensemble is stable: every server serves every tree, all agree on each tree's leader, and all have the transactions that
+    /// were committed at the previous evaluation.
+    /// </summary>
     private bool IsEnsembleStable(QuorumConfiguration configuration, IReadOnlyList<ReportedReplica> seats, out Dictionary<string, ServerId> leaders)
     {
         leaders = new Dictionary<string, ServerId>(StringComparer.Ordinal);
@@ -135,6 +139,6 @@ public sealed record LeadershipTransfer(string Tree, ServerId From, ServerId To)
 /// <param name="Server">The server.</param>
 /// <param name="Leader">The leader that the server follows, or the server itself if it leads; null unless it serves.</param>
 /// <param name="Epoch">The epoch of the replica.</param>
-/// <param name="Incarnation">The start of the replica.</param>
+/// <param name="Incarnation">The number of the replica's present start. It changes when the replica restarts.</param>
 /// <param name="Committed">The last zxid that the replica knows to be committed.</param>
 public sealed record ReportedReplica(string Tree, ServerId Server, ServerId? Leader, Epoch Epoch, long Incarnation, Zxid Committed);

@@ -27,7 +27,7 @@ public static class ElectionMessageCodec
     private const byte ChallengeKind = 5;
     private const int HeaderLength = 2;
 
-    // The length without the id.
+    // The lengths of votes, notifications and replies exclude the id of the server voted for, because its size depends on the format.
     private const int VoteLength = 8 + 4;
     private const int NotificationLength = 1 + VoteLength + 8;
     private const int ReplyLength = 8 + 1 + VoteLength;
@@ -171,7 +171,7 @@ public static class ElectionMessageCodec
         }
         else
         {
-            // Server 0 requires the long form, because 0 means no vote here.
+            // In the short format, 0 means no vote. So a vote for server 0 uses the long format.
             output[0] = vote.Leader == default ? (byte)0 : (byte)vote.Leader.Value;
         }
 
@@ -216,7 +216,7 @@ public static class ElectionMessageCodec
 /// <summary>A message between the servers of one election group. The sealed cases are declared in the folders of the algorithms.</summary>
 public abstract record ElectionMessage;
 
-/// <summary>Formats election messages in the terms of the ZooKeeper literature, for charts.</summary>
+/// <summary>Formats election messages for traces, the election history and the laboratory's diagrams, in the terms of the ZooKeeper literature.</summary>
 public static class ElectionMessageFormatter
 {
     /// <summary>Formats a message.</summary>

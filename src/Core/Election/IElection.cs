@@ -40,7 +40,9 @@ public interface IElection
     void Step(ElectionInput input, Now now, List<Effect> effects);
 }
 
-/// <summary>Messages that an election has ignored since its creation, by reason. An increasing number suggests a wrong configuration or an attack.</summary>
+/// <summary>
+/// Counts the messages that an election has ignored since its creation, by reason. An increasing number suggests a wrong configuration or an attack.
+/// </summary>
 /// <param name="UnknownSenders">From a server outside the configuration, or from this server itself.</param>
 /// <param name="Malformed">With values out of range, or a vote for a server that may not lead.</param>
 /// <param name="OtherAlgorithm">Of another electionAlg: the servers have different configurations.</param>

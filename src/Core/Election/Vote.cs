@@ -39,7 +39,10 @@ public readonly record struct Vote(ServerId Leader, Zxid LastZxid, Epoch PeerEpo
 /// <summary>The valid values of votes from peers, and the rules for candidates.</summary>
 internal static class VoteRules
 {
-    /// <summary>The maximum round. It is far above every round that can be reached, and far below an overflow, so that a corrupt number cannot exhaust the clock.</summary>
+    /// <summary>
+    /// The maximum round. It is far above every round that can be reached, and far below an overflow, so that a corrupt round in a message cannot make the
+    /// round counter (the logical clock) overflow.
+    /// </summary>
     internal const long MaxRound = 1L << 60;
 
     /// <summary>The vote of a server that may not lead and knows no candidate. It is lower than every other vote.</summary>

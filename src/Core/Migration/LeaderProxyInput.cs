@@ -13,7 +13,10 @@ public abstract record LeaderProxyInput
     /// <summary>The replica has no leader. Reported after the replica starts, and whenever it loses this proxy as its leader.</summary>
     public sealed record ReplicaLooking : LeaderProxyInput;
 
-    /// <summary>The replica has lost its history. After <see cref="End"/> it can get the history from this ensemble's leader. Until then this input has no effect, and the host must repeat it.</summary>
+    /// <summary>
+    /// The replica has lost its history. After <see cref="End"/>, the replica can get the history from this ensemble's leader. Before <see cref="End"/> this
+    /// input has no effect, so the host must repeat it.
+    /// </summary>
     public sealed record ReplicaLost : LeaderProxyInput;
 
     /// <summary>The replica has sent a message to its leader.</summary>
@@ -42,7 +45,8 @@ public abstract record LeaderProxyInput
 
     /// <summary>Continue without ZooKeeper. The proxy emits <see cref="LeaderProxyEffect.Ended"/> when the replica may take part in elections. This input can be repeated after a restart.</summary>
     /// <param name="EpochOffset">
-    /// The epoch to which <see cref="LeaderProxyOptions.SourceEpoch"/> is raised; later epochs rise by the same amount. It exceeds all epochs of ZooKeeper and of these servers' earlier data.
+    /// The epoch to which <see cref="LeaderProxyOptions.SourceEpoch"/> is raised. Later epochs are raised by the same amount. The value exceeds all epochs of
+    /// ZooKeeper, and all epochs in the data that this ensemble's servers had before.
     /// </param>
     public sealed record End(int EpochOffset) : LeaderProxyInput;
 
@@ -89,7 +93,7 @@ public abstract record LeaderProxyEffect : Effect
     /// <summary>The replica takes part in this ensemble's elections from now on.</summary>
     public sealed record Ended : LeaderProxyEffect;
 
-    /// <summary>Something prevents or delays the copy.</summary>
+    /// <summary>Reports a problem that prevents or delays the copy.</summary>
     /// <param name="Text">The description of the problem.</param>
     /// <param name="IsLasting">Whether a new full copy is needed, which may fail for the same reason. The host must pause before it starts that copy.</param>
     public sealed record Problem(string Text, bool IsLasting) : LeaderProxyEffect;

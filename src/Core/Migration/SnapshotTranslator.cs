@@ -242,7 +242,7 @@ internal sealed class SnapshotTranslator
         }
     }
 
-    /// <summary>Encodes all sessions. Each is listed twice, which marks it as created by ZooKeeper.</summary>
+    /// <summary>Encodes all sessions. Each session is listed twice, because the snapshot format marks sessions that ZooKeeper has created in this way.</summary>
     private ReadOnlyMemory<byte> SessionSlice()
     {
         var slice = new ArrayBufferWriter<byte>(64 + (_sessions.Count * 24));
@@ -262,7 +262,7 @@ internal sealed class SnapshotTranslator
 /// <summary>Nodes of ZooKeeper that are not copied, because each ensemble has its own.</summary>
 internal static class OwnNodes
 {
-    /// <summary>Whether the node is the server list.</summary>
+    /// <summary>Whether the node must not be copied. The only such node is the server list, <c>/zookeeper/config</c>.</summary>
     /// <exception cref="NotTransferableException">The node conflicts with GrainKeeper's list of trees.</exception>
     public static bool Contains(ReadOnlySpan<byte> path)
     {

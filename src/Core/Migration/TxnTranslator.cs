@@ -76,7 +76,7 @@ internal sealed class TxnTranslator(int maxBytes)
                 writer.SetAcl(operation.Path, AclOf(operation), operation.Version);
                 break;
             case OpCode.Check:
-                // ZooKeeper logs the checked version plus one, so the version is not checked again.
+                // ZooKeeper logs the checked version plus one, which is not the node's version. So the translated check uses -1, which matches any version.
                 writer.Check(operation.Path, -1);
                 break;
             case OpCode.CreateSession:

@@ -157,7 +157,8 @@ public sealed class ZooKeeperLeaderProxy
                 _replica = Learner.Looking;
                 if (_source > Connection.AwaitingReplica)
                 {
-                    // ZooKeeper's leader continues from the position that the replica reported earlier, but that position has changed.
+                    // ZooKeeper's leader continues from the position that the replica reported earlier. That position is no
+                    // longer valid, so the proxy must connect again.
                     Close("the replica starts again", effects);
                 }
 
@@ -233,7 +234,10 @@ public sealed class ZooKeeperLeaderProxy
         }
     }
 
-    /// <summary>Connects to ZooKeeper, or after the switch becomes the replica's leader to raise its epoch. Called when the replica has no leader and no connection exists.</summary>
+    /// <summary>
+    /// Connects to ZooKeeper. After the switch, it instead makes the proxy the replica's leader, in order to raise the replica's epoch. Called when the
+    /// replica has no leader and no connection exists.
+    /// </summary>
     private void Continue(List<Effect> effects)
     {
         if (_epochOffset is null)
@@ -328,7 +332,8 @@ public sealed class ZooKeeperLeaderProxy
                 Send(new ZabMessage.SyncDiff(new Zxid(packet.Zxid)), effects);
                 break;
             case QuorumPacketType.Trunc or QuorumPacketType.Snap when _source == Connection.AwaitingSync && packet.Zxid < _replicaCommitted.Value:
-                // ZooKeeper's leader reports a commit before it applies the transaction itself.
+                // ZooKeeper's leader reports a commit before it applies the transaction itself. So its state can briefly be behind a transaction that the
+                // replica has already applied and cannot discard. The proxy connects again.
                 var lag = $"ZooKeeper's leader is at 0x{packet.Zxid:x}, and has committed transactions up to {_replicaCommitted}: it is asked again";
                 effects.Add(new LeaderProxyEffect.Problem(lag, false));
                 Disconnect(lag, effects);
@@ -377,7 +382,7 @@ public sealed class ZooKeeperLeaderProxy
             case QuorumPacketType.UpToDate when _source == Connection.AwaitingUpToDate:
                 _source = Connection.UpToDate;
 
-                // An earlier leader may have proposed more, which was never committed.
+                // Overwrite SourceZxid even if it decreases: an earlier leader may have reported later transactions that were never committed.
                 Status = Status with { SourceZxid = Later(_committed, _historyEnd) };
                 SendToSource(QuorumPacketType.Ack, Zxid.Of(_epoch, 0).Value, default, effects);
                 var isSwitched = NamesOnlyNewServers(_lastServers, out var version) && version <= _committed;
@@ -471,7 +476,8 @@ public sealed class ZooKeeperLeaderProxy
         _committed = Later(_committed, zxid < _lastReceived ? zxid : _lastReceived);
         if (zxid > _proposedSwitch)
         {
-            // Nothing is committed after a complete switch. So this switch was interrupted, and the operator has put ZooKeeper back into service.
+            // ZooKeeper commits nothing after a completed switch. So a later commit means that the switch was interrupted, and that the
+            // operator has put ZooKeeper back into service.
             _proposedSwitch = null;
         }
 
@@ -697,8 +703,9 @@ public sealed class ZooKeeperLeaderProxy
         }
         else if (_lastEpoch is null)
         {
-            // Start from the current epoch, not the promised one: after a crash the replica may have promised the raised epoch without entering it. It cannot have promised
-            // a higher one. The promise must not affect the result, because all servers must raise their epochs by the same amount, so that the longest history wins the election.
+            // Compute the raised epoch from the replica's current epoch, not from its promised epoch. After a crash the replica may have promised the raised
+            // epoch without entering it, but it cannot have promised a higher epoch. All servers must raise their epochs by the same amount, regardless of
+            // such a promise, so that the longest history wins the election.
             _lastEpoch = new Epoch(offset + position.CurrentEpoch.Value - _options.SourceEpoch);
             Abandon("its epoch is known", effects);
         }

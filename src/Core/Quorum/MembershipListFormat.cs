@@ -6,7 +6,8 @@ namespace GrainKeeper.Core.Quorum;
 public static class MembershipListFormat
 {
     /// <summary>
-    /// The key of the line that names the witness. Its server line has the role <c>participant</c> and no client port, because ZooKeeper's clients know no other voting role, and ignore this line.
+    /// The key of the line that names the witness. ZooKeeper's clients ignore this line. The witness's own <c>server.N</c> line has no client port, and has
+    /// the role <c>participant</c>, because these clients know no other voting role.
     /// </summary>
     private const string Witness = "witness";
 

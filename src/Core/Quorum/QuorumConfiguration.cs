@@ -59,7 +59,7 @@ public sealed class QuorumConfiguration
             throw new ArgumentException("some participants belong to a group and others do not: give every participant a group", nameof(members));
         }
 
-        // Groups with a total weight of 0 do not count as groups. Built once, because every acknowledgement checks for a quorum.
+        // Groups with a total weight of 0 are ignored. The groups are built once, because quorums are checked frequently.
         _groups =
         [
             .. voters.GroupBy(m => m.Group)

@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.Quorum;
 /// <param name="Value">The number; -1 for no server.</param>
 public readonly record struct ServerId(int Value) : IComparable<ServerId>
 {
-    /// <summary>The maximum id, which session ids can contain.</summary>
+    /// <summary>The maximum id. A session id has at most two bytes for the id of its server.</summary>
     public const int Max = 65_535;
 
     // Stored with an offset of 1, so that an uninitialized value does not equal server 0.

@@ -17,7 +17,8 @@ public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISas
     /// <inheritdoc/>
     public SaslAnswer Answer(ReadOnlySpan<byte> token) => _step++ switch
     {
-        // An initial response would continue an earlier exchange. No exchange is kept, so the client gets a new challenge.
+        // The client's first token is ignored. If it is not empty, it tries to resume an earlier exchange. The server keeps no earlier
+        // exchanges, so it always sends a new challenge.
         0 => new SaslAnswer(Encoding.ASCII.GetBytes($"realm=\"{DigestMd5Users.Realm}\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess")),
         1 => Check(token),
         _ => Fail("the exchange was over"),
@@ -82,7 +83,7 @@ public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISas
 
     private static byte[] Hex(byte[] data) => Encoding.ASCII.GetBytes(Convert.ToHexStringLower(MD5.HashData(data)));
 
-    // Clients that send UTF-8 do not always declare it.
+    // The name is decoded both as UTF-8 and as ISO 8859-1, because clients that send UTF-8 do not always declare it.
     private static (string First, string Second) NamesOf(byte[] user) => (Encoding.UTF8.GetString(user), Encoding.Latin1.GetString(user));
 
     private static bool Is(Dictionary<string, byte[]> fields, string key, string value, bool optional = false) =>

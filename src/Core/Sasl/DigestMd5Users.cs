@@ -26,7 +26,8 @@ public sealed class DigestMd5Users
     /// <summary>Returns the hashes of a user's password, one for each encoding that clients use; null if the user does not exist.</summary>
     internal byte[][]? Find(string name) => _hashes.GetValueOrDefault(name);
 
-    // RFC 2831 requires ISO 8859-1 if it contains all characters, and Java clients comply. Other clients always use UTF-8.
+    // RFC 2831 requires ISO 8859-1 for a name or password that this encoding can represent, and Java clients comply. Other clients
+    // always use UTF-8. So both hashes are kept.
     private static byte[][] HashesOf(string name, string password)
     {
         var utf8 = Hash(Encoding.UTF8.GetBytes(name), Encoding.UTF8.GetBytes(password));

@@ -6,22 +6,22 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>A request from a replica in one ensemble to a replica of the same tree in the other ensemble. A request may be lost, and may be repeated.</summary>
-/// <param name="Pair">The pair.</param>
+/// <param name="Pair">The number that identifies the pair of ensembles.</param>
 /// <param name="Generation">The highest generation that the sender knows.</param>
 public abstract record StandbyQuestion(long Pair, int Generation)
 {
     /// <summary>Requests the committed transactions after a given zxid. If no such transaction exists yet, the receiver waits briefly for the next commit.</summary>
-    /// <param name="Pair">The pair.</param>
+    /// <param name="Pair">The number that identifies the pair of ensembles.</param>
     /// <param name="Generation">The highest generation that the sender knows.</param>
     /// <param name="After">The last transaction in the sender's log.</param>
     /// <param name="Committed">The last transaction that a quorum of the sender's ensemble has.</param>
     /// <param name="IsComplete">Whether the sender's ensemble has a complete copy of all trees.</param>
     /// <param name="MaxBytes">The approximate maximum size of the response.</param>
-    /// <param name="MaxTxns">The maximum number of transactions, because another request covers the following range; 0 for no limit.</param>
+    /// <param name="MaxTxns">The maximum number of transactions, used when another request covers the following range; 0 for no limit.</param>
     public sealed record Fetch(long Pair, int Generation, Zxid After, Zxid Committed, bool IsComplete, int MaxBytes, int MaxTxns) : StandbyQuestion(Pair, Generation);
 
     /// <summary>Requests a slice of a copy of the whole state.</summary>
-    /// <param name="Pair">The pair.</param>
+    /// <param name="Pair">The number that identifies the pair of ensembles.</param>
     /// <param name="Generation">The highest generation that the sender knows.</param>
     /// <param name="CopyId">The id of the copy, from the first response; 0 starts a new copy.</param>
     /// <param name="Index">The number of the slice, from 0.</param>
@@ -29,12 +29,12 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     public sealed record Copy(long Pair, int Generation, long CopyId, int Index, Zxid Last) : StandbyQuestion(Pair, Generation);
 
     /// <summary>Asks the leader for the last transaction that may have been committed before this request.</summary>
-    /// <param name="Pair">The pair.</param>
+    /// <param name="Pair">The number that identifies the pair of ensembles.</param>
     /// <param name="Generation">The highest generation that the sender knows.</param>
     public sealed record Position(long Pair, int Generation) : StandbyQuestion(Pair, Generation);
 
     /// <summary>Asks a server for permission to acknowledge writes. The replica of the root tree decides which ensemble may do so. Replicas of other trees only check whether they have transactions that the sender lacks.</summary>
-    /// <param name="Pair">The pair.</param>
+    /// <param name="Pair">The number that identifies the pair of ensembles.</param>
     /// <param name="Generation">The generation that the sender's ensemble has begun.</param>
     /// <param name="Last">The last transaction in the sender's log.</param>
     /// <param name="Promotion">The generation of the last promotion that the sender knows; 0 if it knows of no promotion. The sender need not have the transactions that this promotion replaced.</param>
@@ -118,7 +118,9 @@ public abstract record StandbyAnswer
 
     /// <summary>The requester needs a copy of the whole state: the requested transactions are no longer in the log, or the requester's last transaction was never in the log.</summary>
     /// <param name="Forks">The promotions in the history of the tree, see <see cref="StandbyRecord.FindFork"/>.</param>
-    /// <param name="IsUnknown">Whether the requester's last transaction is known never to have been in the log. If false, only the forks can show whether it was.</param>
+    /// <param name="IsUnknown">
+    /// True if the requester's last transaction was certainly never in the responder's log. If false, only <paramref name="Forks"/> can show whether it was.
+    /// </param>
     public sealed record Diverged(IReadOnlyList<StandbyFork> Forks, bool IsUnknown) : StandbyAnswer;
 
     /// <summary>A part of a copy of the state.</summary>

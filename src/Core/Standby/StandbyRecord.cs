@@ -12,8 +12,9 @@ namespace GrainKeeper.Core.Standby;
 /// <b>Generations.</b> Each change of the active ensemble begins a generation. The first ensemble uses odd numbers and the second even numbers, always above all generations that it knows, so the two never use the same number.
 /// </para>
 /// <para>
-/// <b>Epochs.</b> Each generation has its own range of epochs above <see cref="Base"/>: for the election in which a standby is promoted, for the active ensemble, and for its standby. So the zxids of a generation are greater
-/// than all earlier zxids, even if the ensembles do not know of each other's elections.
+/// <b>Epochs.</b> Each generation has its own range of epochs above <see cref="Base"/>. The range has three parts: for the election in which a standby is
+/// promoted, for the elections of the active ensemble, and for the elections of its standby. So the zxids of a generation are greater than all earlier zxids,
+/// even if the ensembles do not know of each other's elections.
 /// </para>
 /// </remarks>
 public sealed record StandbyRecord
@@ -34,7 +35,7 @@ public sealed record StandbyRecord
     private const byte NeedsCopyFlag = 4;
     private const byte AwaitsReturnFlag = 8;
 
-    /// <summary>The number of the pair, not 0.</summary>
+    /// <summary>The number that identifies this pair of ensembles; never 0.</summary>
     public required long Pair { get; init; }
 
     /// <summary>The current generation, starting at 1.</summary>
@@ -57,7 +58,7 @@ public sealed record StandbyRecord
     /// </summary>
     public bool AwaitsReturn { get; init; }
 
-    /// <summary>The number of the planned switch for which this tree is closed; 0 if it is open. Always 0 in the root tree.</summary>
+    /// <summary>The number of the planned switch for which this tree is closed to writes; 0 if the tree is open. Always 0 in the root tree.</summary>
     public long Switch { get; init; }
 
     /// <summary>
@@ -109,7 +110,7 @@ public sealed record StandbyRecord
     /// <summary>The first epoch of the standby's elections. It is above all epochs of the active ensemble, so the standby can log that ensemble's transactions.</summary>
     public Epoch FollowingEpoch(int generation) => EpochOf(generation, FirstFollowingEpoch);
 
-    /// <summary>Returns the generation if the epoch is reserved for the promotion that begins it; otherwise null.</summary>
+    /// <summary>Returns the generation that a promotion in this epoch begins; null if the epoch is not reserved for a promotion.</summary>
     public int? PromotedGenerationOf(Epoch epoch)
     {
         var offset = epoch.Value - Base.Value;
@@ -133,7 +134,10 @@ public sealed record StandbyRecord
         return false;
     }
 
-    /// <summary>Returns why this ensemble's servers no longer match the record of the pair, with the remedy; null if they match. Majorities of the servers in the record decide about permissions and promotions, so other servers must not vote.</summary>
+    /// <summary>
+    /// Checks that this ensemble's voting servers are still the servers in this record. Returns the problem and the remedy, or null if they match. No other
+    /// servers may vote, because permissions and promotions are decided by majorities of the servers in the record.
+    /// </summary>
     /// <param name="configuration">The current quorum configuration.</param>
     public string? FindServerListProblem(QuorumConfiguration configuration)
     {

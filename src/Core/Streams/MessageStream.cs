@@ -8,10 +8,10 @@ namespace GrainKeeper.Core.Streams;
 /// <summary>One end of one stream of a <see cref="StreamMultiplexer"/>: the messages that wait to be sent, and the large message that is being received.</summary>
 public sealed class MessageStream
 {
-    /// <summary>A part of a message follows its offset and the length of the message.</summary>
+    /// <summary>The size of the header that precedes each part of a large message: the offset of the part, and the length of the whole message.</summary>
     internal const int PartHeader = 2 * sizeof(int);
 
-    // One is filled while the other one is sent, so that neither grows under a load that never pauses.
+    // New messages are added to one buffer while the other buffer is sent. So each buffer is emptied regularly, even under continuous load.
     private MessageBuffer _filling = new();
     private MessageBuffer _sending = new();
     private int _partLength;
@@ -21,32 +21,35 @@ public sealed class MessageStream
 
     internal MessageStream(string name, long created, object owner) => (Name, Created, Owner) = (name, created, owner);
 
-    /// <summary>The owner, for the multiplexer's caller.</summary>
+    /// <summary>
+    /// The object that was passed to <see cref="StreamMultiplexer.Open"/>, by which the caller finds the user of this
+    /// stream. The multiplexer does not use it.
+    /// </summary>
     public object Owner { get; }
 
     /// <summary>The number of bytes that wait to be sent.</summary>
     public long Waiting => _filling.Remaining + _sending.Remaining;
 
-    /// <summary>Since when messages have waited for the other end; null when none do.</summary>
+    /// <summary>The time since which messages have waited for the peer to open its end of the stream; null if no messages wait for that.</summary>
     public long? WaitingSince { get; internal set; }
 
-    /// <summary>When its owner was last notified of an incomplete message; for the multiplexer's caller.</summary>
+    /// <summary>The time at which the owner was last notified of an incomplete message. Only the multiplexer's caller sets and reads it.</summary>
     public long PartialMessageReportedAt { get; set; }
 
-    /// <summary>Whether its owner has a backlog that did not shrink while reading was paused; for the multiplexer's caller.</summary>
+    /// <summary>Whether the owner still had a backlog after the caller had paused reading for it. Only the multiplexer's caller sets and reads it.</summary>
     public bool IsOwnerStalled { get; set; }
 
     internal string Name { get; }
 
     internal long Created { get; }
 
-    /// <summary>The number under which this end receives; 0 without a connection.</summary>
+    /// <summary>The stream number that the peer puts into its frames for this end; 0 without a connection.</summary>
     internal int Number { get; set; }
 
-    /// <summary>The number under which the peer's end receives; 0 while that is not open.</summary>
+    /// <summary>The stream number that this end puts into its frames for the peer's end; 0 while the peer's end is not open.</summary>
     internal int PeerNumber { get; set; }
 
-    /// <summary>Whether it waits for its turn to send.</summary>
+    /// <summary>Whether this stream is in the multiplexer's queue of streams that have data to send.</summary>
     internal bool HasTurn { get; set; }
 
     internal void Add<T>(T message, Action<IBufferWriter<byte>, T> encode) => _filling.Add(message, encode);
@@ -63,7 +66,9 @@ public sealed class MessageStream
     /// <summary>Discards the received part of an incomplete message.</summary>
     internal void DiscardPartialMessage() => _part = null;
 
-    /// <summary>Writes the next frame's body after the number: whole messages, or a part of one that is too large.</summary>
+    /// <summary>
+    /// Writes the part of the next frame that follows the stream number: whole messages, or a part of a message that is too large for one frame.
+    /// </summary>
     internal StreamFrameType Take(Span<byte> destination, out int length)
     {
         if (_sending.Remaining == 0)
@@ -144,7 +149,9 @@ public sealed class MessageStream
         return whole;
     }
 
-    /// <summary>A queue of messages as bytes, each after its length. Long payloads are referred to, and copied only when they are read.</summary>
+    /// <summary>
+    /// A queue of encoded messages, each preceded by its length. The queue holds long payloads by reference, and copies them only when they are read.
+    /// </summary>
     private sealed class MessageBuffer : IGatheringWriter
     {
         private const int InitialBufferSize = 1024;
@@ -163,7 +170,7 @@ public sealed class MessageStream
         /// <summary>The bytes up to the next long payload.</summary>
         public ReadOnlySpan<byte> Next => _short.WrittenSpan[_at..(_nextLong < _long.Count ? _long[_nextLong].At : _short.WrittenCount)];
 
-        /// <summary>Adds a message after its length.</summary>
+        /// <summary>Adds a message, preceded by its length.</summary>
         public void Add<T>(T message, Action<IBufferWriter<byte>, T> encode)
         {
             var (at, before) = (_short.WrittenCount, _longLeft);
@@ -174,7 +181,7 @@ public sealed class MessageStream
             BinaryPrimitives.WriteInt32BigEndian(written.AsSpan(at), checked((int)(written.Count - at - sizeof(int) + _longLeft - before)));
         }
 
-        /// <summary>Removes the next bytes, as many as fit.</summary>
+        /// <summary>Moves the next bytes from the queue to <paramref name="destination"/>, until the destination is full.</summary>
         public void Read(Span<byte> destination)
         {
             while (!destination.IsEmpty)
@@ -188,7 +195,7 @@ public sealed class MessageStream
                     _longLeft -= next.Length;
                     if (_atOfLong == _long[_nextLong].Bytes.Length)
                     {
-                        // Its memory is free again, however long the rest waits.
+                        // Drop the reference to the payload now, so that its memory can be freed even if the rest of the queue waits for a long time.
                         _long[_nextLong++] = default;
                         _atOfLong = 0;
                     }
@@ -204,7 +211,7 @@ public sealed class MessageStream
             }
         }
 
-        /// <summary>Discards all messages, and a large array.</summary>
+        /// <summary>Discards all messages. Also releases the buffer if it has grown beyond <see cref="MaxRetainedCapacity"/>.</summary>
         public void Clear()
         {
             _long.Clear();

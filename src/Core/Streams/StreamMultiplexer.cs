@@ -5,24 +5,29 @@ using System.Text;
 namespace GrainKeeper.Core.Streams;
 
 /// <summary>
-/// One server's end of the streams to one peer: each tree sends its messages in a stream of its own, and one connection carries all of them. In a stream messages arrive whole, once and in order, until it is
-/// lost: with the connection, with the peer's end of it, or because too much waits. Then messages that were sent may not have arrived, and the next message starts the stream again. Streams take turns, frame by
-/// frame, so that a large message does not delay other streams.
+/// Carries the messages of all trees between this server and one peer over a single connection. Each tree has its own stream, in which messages arrive whole,
+/// once and in order, until the stream is lost. A stream is lost when the connection ends, when the peer closes its end, or when too many bytes wait to be
+/// sent. Messages that were sent before the loss may not have arrived, and the next message starts the stream again. Streams take turns, frame by frame, so
+/// that a large message does not delay other streams.
 /// </summary>
 /// <remarks>
-/// Two servers can have several connections. One of the two chooses which one carries the streams: one to the newest process of the peer, and another one when that has ended. The other server follows these choices
-/// in their order, and ignores what still arrives over an earlier connection, messages and choices alike.
-/// Not thread-safe. A core: connections are only names here, which are compared by reference, and time is a value.
+/// Two servers can have several connections. One of the two servers chooses the connection that carries the streams. It chooses a connection to the peer's
+/// newest process, and chooses again when that connection has ended. The choices are numbered, and the other server follows them in that order. It ignores
+/// both messages and choices that still arrive over a connection that was chosen earlier. This class is not thread-safe, and has no clock and no I/O:
+/// connections are opaque objects that are compared by reference, and the caller passes the time.
 /// </remarks>
 /// <param name="limits">The limits.</param>
 /// <param name="choosesConnection">Whether this server chooses the connection.</param>
-/// <param name="lastChoice">Choices are numbered from the next number on. It must exceed those of an earlier process of this server that the peer may mistake for this one.</param>
+/// <param name="lastChoice">
+/// This server's first choice of a connection gets the number after this one. That number must exceed the choices of any earlier process of this server,
+/// because the peer may mistake the earlier process for this one.
+/// </param>
 public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnection, long lastChoice = 0)
 {
     /// <summary>The maximum size of a frame without its length, but with its type. A stream sends one frame per turn.</summary>
     public const int MaxFrame = 16 * 1024;
 
-    /// <summary>Bytes that may wait before a final message; more are discarded.</summary>
+    /// <summary>If more bytes than this wait in a stream when a final message is sent, all waiting messages are discarded first.</summary>
     public const int MaxBytesBeforeFinalMessage = 256 * 1024;
 
     private const int LengthBytes = 2;
@@ -47,7 +52,9 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
 
     /// <summary>Adds a connection that can carry the streams.</summary>
     /// <param name="connection">The connection.</param>
-    /// <param name="process">Which of the peer's processes is at its other end, in the order in which they were met.</param>
+    /// <param name="process">
+    /// The number of the peer's process at the other end of the connection. A process that this server has met later has a higher number.
+    /// </param>
     /// <param name="now">The time.</param>
     /// <param name="lost">Receives the streams that are lost because this connection replaces another one.</param>
     public void AddConnection(object connection, int process, long now, List<MessageStream> lost)
@@ -72,7 +79,7 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
 
     /// <summary>Follows the peer's choice of a connection: a <see cref="StreamFrameType.Begin"/> frame has arrived over it.</summary>
     /// <param name="connection">The connection.</param>
-    /// <param name="process">Which of the peer's processes is at its other end.</param>
+    /// <param name="process">The number of the peer's process at the other end of the connection.</param>
     /// <param name="body">The frame's body: the number of the choice.</param>
     /// <param name="now">The time.</param>
     /// <param name="lost">Receives the streams that are lost because this connection replaces another one.</param>
@@ -90,10 +97,12 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
         }
     }
 
-    /// <summary>Opens this end of a stream. Messages pass when the peer has opened one of the same name and creation.</summary>
+    /// <summary>
+    /// Opens this end of a stream. Messages are sent once the peer has opened a stream with the same <paramref name="name"/> and <paramref name="created"/>.
+    /// </summary>
     /// <param name="name">The stream's name.</param>
-    /// <param name="created">Distinguishes it from an earlier stream of that name.</param>
-    /// <param name="owner">The owner, for the caller.</param>
+    /// <param name="created">Distinguishes this stream from an earlier stream with the same name.</param>
+    /// <param name="owner">An object of the caller, which <see cref="MessageStream.Owner"/> returns.</param>
     public MessageStream Open(string name, long created, object owner)
     {
         var stream = new MessageStream(name, created, owner);
@@ -135,8 +144,11 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
     /// <param name="message">The message.</param>
     /// <param name="encode">Writes the bytes of the message.</param>
     /// <param name="now">The time.</param>
-    /// <param name="isFinal">Whether the receiver needs no earlier message once it has this one: then a large backlog is discarded.</param>
-    /// <returns>False when the stream is lost because too much waited.</returns>
+    /// <param name="isFinal">
+    /// Whether this message makes all earlier messages unnecessary for the receiver. If so, a backlog of more than
+    /// <see cref="MaxBytesBeforeFinalMessage"/> is discarded.
+    /// </param>
+    /// <returns>False if the stream is lost because more than <see cref="StreamLimits.MaxWaiting"/> bytes were waiting.</returns>
     public bool Send<T>(MessageStream stream, T message, Action<IBufferWriter<byte>, T> encode, long now, bool isFinal = false)
     {
         if (!IsOpen(stream))
@@ -168,9 +180,9 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
         return true;
     }
 
-    /// <summary>Discards messages that have waited too long for the other end.</summary>
+    /// <summary>Discards messages that have waited too long for a connection, or for the peer to open its end of the stream.</summary>
     /// <param name="now">The time.</param>
-    /// <param name="lost">Receives their streams.</param>
+    /// <param name="lost">Receives the streams whose messages were discarded.</param>
     /// <returns>When to call this again; null when nothing waits.</returns>
     public long? Expire(long now, List<MessageStream> lost)
     {
@@ -197,8 +209,8 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
         return next;
     }
 
-    /// <summary>Writes the frames that a connection must send next, each after its length in two bytes.</summary>
-    /// <param name="connection">The connection; only the one that carries the streams has any.</param>
+    /// <summary>Writes the frames that a connection must send next. Each frame is preceded by its length in two bytes.</summary>
+    /// <param name="connection">The connection. Nothing is written unless this connection carries the streams.</param>
     /// <param name="output">Receives the frames.</param>
     /// <param name="about">Stops after the frame that reaches this number of bytes.</param>
     /// <returns>The number of bytes written.</returns>
@@ -221,7 +233,7 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
             stream.HasTurn = false;
             if (stream.PeerNumber == 0 || stream.Waiting == 0)
             {
-                // It was lost while it waited for its turn.
+                // The stream was lost while it waited for its turn.
                 continue;
             }
 
@@ -241,12 +253,12 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
     }
 
     /// <summary>Processes a frame other than <see cref="StreamFrameType.Begin"/>.</summary>
-    /// <param name="connection">The connection that it arrived over; frames of any but the one that carries the streams are ignored.</param>
+    /// <param name="connection">The connection over which the frame arrived. The frame is ignored unless this connection carries the streams.</param>
     /// <param name="type">Its type.</param>
     /// <param name="body">The bytes after the type. They must not change later, unless the type is <see cref="StreamFrameType.Part"/>.</param>
     /// <param name="events">Receives messages and lost streams, in order.</param>
     /// <returns>The stream of a large message that has grown by this frame and is still incomplete; otherwise null.</returns>
-    /// <exception cref="FormatException">A correct peer does not send this: the connection must end.</exception>
+    /// <exception cref="FormatException">The frame violates the protocol. The caller must close the connection.</exception>
     public MessageStream? Receive(object connection, StreamFrameType type, ReadOnlyMemory<byte> body, List<StreamEvent> events)
     {
         if (Connection != connection)
@@ -344,7 +356,7 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
         }
     }
 
-    /// <summary>Loses the streams that were open at the other end.</summary>
+    /// <summary>Stops using the present connection. Every stream that was open at the peer's end is lost, and is added to <paramref name="lost"/>.</summary>
     private void Disconnect(List<MessageStream> lost)
     {
         Connection = null;
@@ -368,7 +380,7 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
 
     private bool IsOpen(MessageStream stream) => _streams.TryGetValue(stream.Name, out var open) && open == stream;
 
-    /// <summary>The stream that receives under a number; null when this end was closed while the message was under way.</summary>
+    /// <summary>Returns the stream with this number; null if this end was closed while the message was in transit.</summary>
     private MessageStream? Find(int number) =>
         number <= _lastNumber ? _own.GetValueOrDefault(number) : throw new FormatException($"a message for stream {number}, which was never open");
 
@@ -470,10 +482,10 @@ public enum StreamFrameType : byte
     /// <summary>This connection carries the streams from now on.</summary>
     Begin = 15,
 
-    /// <summary>This end of a stream is open, and receives under this number.</summary>
+    /// <summary>The sender has opened its end of a stream. Frames for that end must contain the stream number given in this frame.</summary>
     Open = 16,
 
-    /// <summary>It is closed. Messages that it has not received are lost.</summary>
+    /// <summary>The sender has closed its end of a stream. Messages that it has not received are lost.</summary>
     Close = 17,
 
     /// <summary>Contains whole messages for a stream number.</summary>

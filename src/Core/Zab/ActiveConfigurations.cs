@@ -3,9 +3,9 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>
-/// The committed configuration, and those of reconfigurations that are logged but not committed. All of them are in force together. An entry is added
-/// when its transaction is appended, removed when the transaction is truncated, and becomes the committed configuration when the transaction is
-/// committed.
+/// Tracks the quorum configurations in force: the committed configuration, and the configuration of each reconfiguration that is logged but not yet
+/// committed. A quorum is needed in all of them. A configuration is added when its transaction is appended, is removed when that transaction is truncated,
+/// and becomes the committed configuration when that transaction is committed.
 /// </summary>
 internal sealed class ActiveConfigurations
 {
@@ -70,7 +70,10 @@ internal sealed class ActiveConfigurations
         Recover(last);
     }
 
-    /// <summary>Adds the state's last configuration as pending if its transaction is no longer in memory.</summary>
+    /// <summary>
+    /// Adds the last configuration of the application's state as pending. Does nothing if that configuration is known to be committed, or if its transaction
+    /// or a later reconfiguration is already pending.
+    /// </summary>
     public void Recover(QuorumConfiguration? last)
     {
         if (last is not null && last.Version > Committed.Version && !_pending.Exists(e => e.Zxid >= last.Version))
@@ -97,7 +100,7 @@ internal sealed class ActiveConfigurations
         return Committed.IsQuorum(servers);
     }
 
-    /// <summary>Whether the other servers still hold a quorum of every configuration in force.</summary>
+    /// <summary>Whether the servers that are not in <paramref name="missing"/> form a quorum of every configuration in force.</summary>
     public bool IsQuorumWithout(IReadOnlyCollection<ServerId> missing)
     {
         var left = new List<ServerId>(Committed.Participants);

@@ -21,7 +21,10 @@ internal sealed class CommitRule(ZabPeer peer, LearnerTable learners, ProposalBr
 
     private readonly int _ownIndex = peer.History.Configurations.ServerIndexes.IndexOf(peer.Self);
 
-    /// <summary>The last zxid that learners may have committed although this leader has not.</summary>
+    /// <summary>
+    /// The highest zxid that the leader has reported to a learner as durable on the leader's disk. That learner may have
+    /// committed up to this zxid before the leader has.
+    /// </summary>
     public Zxid MaxLeaderDurableSent { get; private set; }
 
     /// <summary>Monotonic ms at which <see cref="Tick"/> sends delayed COMMITs; long.MaxValue when none are delayed.</summary>
@@ -176,7 +179,9 @@ internal sealed class CommitRule(ZabPeer peer, LearnerTable learners, ProposalBr
         }
     }
 
-    /// <summary>Steps down if the new configuration gives this server no vote. The learners know of the commit and elect a leader under that configuration.</summary>
+    /// <summary>
+    /// Steps down if the committed configuration does not let this server lead. The learners know of the commit and elect a leader under that configuration.
+    /// </summary>
     private void LeaveWithoutVote()
     {
         if (!peer.Configuration.CanLead(peer.Self))

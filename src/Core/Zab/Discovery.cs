@@ -97,7 +97,8 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
     }
 
     /// <summary>
-    /// Counts a learner's promise, unless the learner has more history than this server or had promised the epoch before. A witness with more history cannot lead, so this server takes its transactions first.
+    /// Counts a learner's promise, unless the learner has more history than this server or had promised the epoch before. If the learner with more history is
+    /// a witness, which cannot lead, this server first fetches the witness's transactions.
     /// </summary>
     /// <returns>Whether the promise counts.</returns>
     public bool TryCountPromise(LearnerProgress link, ZabMessage.AckEpoch m, List<Effect> effects)
@@ -213,7 +214,8 @@ internal sealed class EpochNegotiation(ActiveConfigurations configurations, Serv
     }
 
     /// <summary>
-    /// Records that a server had already promised the chosen epoch. Its promise never counts, unless this leader has received it before.
+    /// Records that a server had promised the chosen epoch before this join, possibly to another leader. That promise does not count,
+    /// unless this leader has already received it.
     /// </summary>
     /// <returns>Whether a quorum can still promise the epoch.</returns>
     public bool IsPromiseStillPossible(ServerId server)

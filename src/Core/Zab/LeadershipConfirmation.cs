@@ -32,7 +32,10 @@ internal sealed class LeadershipConfirmation(ZabPeer peer, LearnerTable learners
         }
     }
 
-    /// <summary>Repeats the question with each heartbeat, because a reconfiguration may have changed the voters or the quorum since the round began.</summary>
+    /// <summary>
+    /// Called with each heartbeat while a round is in progress. Asks the voters that were not asked yet and counts the answers again, because a
+    /// reconfiguration may have changed the voters or the quorum since the round began.
+    /// </summary>
     public void AskOnceMore(List<Effect> effects)
     {
         if (IsUnderWay)

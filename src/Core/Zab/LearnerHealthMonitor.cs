@@ -164,8 +164,9 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
             }
         }
 
-        // Joining needs only messages. Once a quorum has joined, progress depends on disks, which may be slow. A learner that has disconnected looks
-        // for a leader, and does not accept a leader that has no quorum.
+        // Joining needs only messages, so the short join timeout applies. Once a quorum has joined, progress depends on disks, which may be slow, so
+        // the init timeout applies. If learners disconnect and no quorum is left, the join timeout applies again: these learners look for a leader, and
+        // do not accept a leader that has no quorum.
         var isQuorumConnected = learners.IsQuorumInTouch(acknowledged: false);
         if (now.Monotonic - _progressAt > (choice.Chosen is not null && isQuorumConnected ? Options.InitTimeout : Options.JoinTimeout))
         {

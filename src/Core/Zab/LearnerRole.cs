@@ -305,7 +305,7 @@ internal sealed class LearnerRole : PeerRole
 
         if (_established is { } epoch && epoch != m.NewEpoch)
         {
-            // The leader has started a later epoch. It would count this server's promise and its empty log.
+            // The leader has since started a later epoch. It would count this server's promise and empty log toward its quorum, although the history is lost.
             Peer.Leave($"server {_leader} proposes epoch {m.NewEpoch}, but this server has lost its history and may follow only epoch {epoch}");
             return;
         }
@@ -552,7 +552,7 @@ internal sealed class AdaptiveLeaderTimeout(ZabOptions options)
 {
     private const int Period = 30_000;
 
-    /// <summary>The first milliseconds, in which the timeout is not adapted: a new leader is busy with work that it does only once.</summary>
+    /// <summary>The initial period in ms during which the timeout is not adapted, because a new leader is busy with one-time work.</summary>
     private const int WarmUpTime = 3_000;
 
     private const int Factor = 3;
@@ -590,7 +590,7 @@ internal sealed class AdaptiveLeaderTimeout(ZabOptions options)
 
         if ((isLonger || isOver || Timeout == options.SyncTimeout) && now - _since >= WarmUpTime)
         {
-            // At least three and a half heartbeats, so that one may be lost and the next one late.
+            // At least three and a half heartbeat intervals, so that one heartbeat may be lost and the next may be late.
             var min = options.HeartbeatInterval * 7L / 2;
             Timeout = Math.Min(options.SyncTimeout, Math.Max(min, Factor * Math.Max(_longest, _longestBefore)));
         }

@@ -117,7 +117,10 @@ internal sealed class LearnerTable(ZabPeer peer)
         return last + peer.Options.SyncTimeout + peer.Options.HeartbeatInterval;
     }
 
-    /// <summary>Records that a dropped learner receives this leader's messages late, and so serves its clients until about a monotonic time.</summary>
+    /// <summary>
+    /// Records that a dropped learner receives this leader's messages late. The learner continues to serve its clients until it notices the drop, at about
+    /// the monotonic time <paramref name="noticedAt"/>.
+    /// </summary>
     public void NoteLateDrop(ServerId learner, long noticedAt) => _lastMessageOfLost[learner] = noticedAt;
 
     public void Drop(LearnerProgress link, string reason, Now now, List<Effect> effects)
@@ -147,7 +150,8 @@ internal sealed class LearnerTable(ZabPeer peer)
         _lastOfRemoved[learner] = LastKnown(link);
         if (IsCutOff(link, 0, now.Monotonic))
         {
-            // A learner that has left or was killed is not silent before that, and its clients notice at once.
+            // The learner was silent before its channel ended, so it may be cut off and still serve its clients. A learner that has left or was killed needs
+            // no entry: it is not silent beforehand, and its clients notice immediately.
             _lastMessageOfLost[learner] = link.LastMessageAt;
         }
 

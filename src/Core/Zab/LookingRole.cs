@@ -3,8 +3,9 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>
-/// A server without a leader. Learners may learn the result of the election before the elected server does. So this server keeps the first message of
-/// each learner until it knows whether it leads. That time is limited, because the learner takes no part in an election while it waits.
+/// The role of a server without a leader. Learners may learn the result of the election before the elected server does. So this server keeps the
+/// first message of each learner until it knows whether it leads. After the join timeout it refuses the waiting learners, because a learner
+/// takes no part in an election while it waits.
 /// </summary>
 internal sealed class LookingRole(ZabPeer peer) : PeerRole(peer)
 {

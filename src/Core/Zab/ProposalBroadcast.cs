@@ -18,8 +18,8 @@ internal sealed class ProposalBroadcast(ZabPeer peer, LearnerTable learners)
     private const int MaxDeferredBytes = 32 * 1024;
 
     /// <summary>
-    /// Milliseconds for which deferred replication is suspended after a commit needed a learner outside the chosen quorum. The time doubles if this
-    /// soon happens again, up to the maximum.
+    /// The minimum time in ms for which deferred replication is suspended after a commit needed a learner outside the chosen quorum. If that soon happens
+    /// again, the time doubles, up to <see cref="MaxSuspension"/>.
     /// </summary>
     private const int MinSuspension = 50;
     private const int MaxSuspension = 1_600;

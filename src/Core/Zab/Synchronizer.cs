@@ -21,7 +21,10 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
     /// <summary>The last zxid of the history with which this leader has entered its epoch.</summary>
     public Zxid InitialEnd { get; set; } = peer.History.LastLogged;
 
-    /// <summary>Whether that history is committed. Observers are synchronized only after that, because they must not receive uncommitted transactions.</summary>
+    /// <summary>
+    /// Whether the history up to <see cref="InitialEnd"/> is committed. Observers are synchronized only after that, because they
+    /// must not receive uncommitted transactions.
+    /// </summary>
     public bool IsEstablished { get; set; }
 
     /// <summary>Starts to synchronize a learner. If the learner has to wait, <see cref="StartWaiting"/> tries again.</summary>
@@ -102,7 +105,7 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         }
         else if (last == History.OldestLogged || (last.Epoch == before.Epoch && last.Counter > 0))
         {
-            // Within one epoch the log contains every counter from 1, so it contains this one.
+            // Within one epoch the leader's log has no gaps, so it contains the learner's last transaction.
             Continue(link, last, new ZabMessage.SyncDiff(History.LastLogged), now, effects);
         }
         else
@@ -141,7 +144,8 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
 
     private void Cut(LearnerProgress link, Zxid common, Now now, List<Effect> effects)
     {
-        // A copy of ZooKeeper's state may end at counter 0. No transaction has that zxid, so the learner's log may lack it.
+        // The common zxid may have counter 0, because a state copied from ZooKeeper may end there. No transaction has such a zxid, so the learner's log may
+        // lack it, and the learner gets the whole state.
         if (common.Counter == 0 || common.Epoch != link.LastZxid.Epoch || common < link.OldestZxid)
         {
             SendState(link, now, effects);
@@ -357,10 +361,14 @@ internal sealed class LogBatchWindow
 /// <param name="min">The number of chunks that may always be in transit.</param>
 internal sealed class SnapshotChunkWindow(int min)
 {
-    /// <summary>The maximum number of chunks: 16 MiB, which the leader holds for each learner to which it sends its state.</summary>
+    /// <summary>
+    /// The maximum number of chunks in transit. They take up to 16 MiB, which the leader holds in memory for each learner to which it sends its state.
+    /// </summary>
     private const int MaxWindow = 64;
 
-    /// <summary>Milliseconds. With a shorter round trip the smallest window does not delay the transfer.</summary>
+    /// <summary>
+    /// The round trip time in ms below which the window stays at its minimum, because even the smallest window does not delay the transfer then.
+    /// </summary>
     private const int ShortRoundTrip = 5;
 
     /// <summary>

@@ -11,10 +11,13 @@ namespace GrainKeeper.Core.Zab;
 /// transaction, another leader has replaced the end of this server's log, so this server truncates its log first.
 /// </para>
 /// <para>
-/// The witness's promise counts only when this server has the witness's whole history on disk. This server continues without the witness if the other servers that promise the epoch
-/// form a quorum, because then the log with which it was elected contains all committed transactions. It also continues if the witness no longer has the transactions,
-/// or if the witness disconnects and the remaining servers form a quorum. In all three cases this server still needs the witness if this server has truncated
-/// its own log, if it must reload its state, or if another server that has promised the epoch has a more recent history than this server had at its election.
+/// The witness's promise counts only when this server has the witness's whole history on disk. This server continues without the witness in three cases.
+/// First, the other servers that promise the epoch form a quorum: the log with which this server was elected then contains all committed transactions.
+/// Second, the witness no longer has the transactions. Third, the witness disconnects and the remaining servers form a quorum.
+/// </para>
+/// <para>
+/// However, this server never continues without the witness if it has truncated its own log or must reload its state. The same applies if another server that
+/// has promised the epoch has a more recent history than this server had at its election.
 /// </para>
 /// </remarks>
 internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
@@ -302,7 +305,7 @@ internal sealed class HistorySource(ZabPeer peer, ZabChannel channel)
             return;
         }
 
-        // Null: the log was purged in the meantime.
+        // The transactions are null if the log was purged in the meantime. The leader then gets an empty answer.
         channel.Send(new ZabMessage.HistoryPart(_after, answer.Txns ?? []), effects);
     }
 

@@ -50,7 +50,10 @@ internal sealed class ZabHistory
 
     public Zxid LastDurable => _disk.Durable;
 
-    /// <summary>The lowest zxid after which the log can be read, and to which it can be truncated. The log may have been purged further since the start.</summary>
+    /// <summary>
+    /// The lowest zxid after which the log can be read, and to which it can be truncated. The log on disk may begin later, if
+    /// it was purged after this server started.
+    /// </summary>
     public Zxid OldestLogged { get; private set; }
 
     public long LastToken => _disk.LastIssued;
@@ -266,8 +269,8 @@ internal sealed class ZabHistory
     }
 
     /// <summary>
-    /// The disk effects in progress, in order, and the durable end of the log. A confirmed token always refers to the log as it is now, never to a
-    /// transaction that was truncated since: effects of an earlier role precede all later ones.
+    /// Tracks the disk effects in progress, in order, and the durable end of the log. A confirmation always refers to the log as it is now, so it never marks
+    /// a transaction as durable that was truncated in the meantime. The effects of an earlier role precede all effects of later roles.
     /// </summary>
     private sealed class PendingDiskWrites(Zxid durable)
     {

@@ -17,7 +17,10 @@ public sealed record ZabOptions
     /// </summary>
     public bool LearnsSilence { get; init; }
 
-    /// <summary>The maximum delay of small batches to learners without clients, while a quorum receives them immediately; 0 disables it. Default 0; a server uses 16.</summary>
+    /// <summary>
+    /// Deferred replication: the maximum time for which the leader delays small batches to learners without clients, while a quorum receives them
+    /// immediately. 0 disables deferred replication. Default 0; a server uses 16.
+    /// </summary>
     public int ThriftyDelay { get; init; }
 
     /// <summary>The maximum time without progress in discovery and synchronization (ZooKeeper's initLimit × tickTime). Default 10,000.</summary>
@@ -40,8 +43,8 @@ public sealed record ZabOptions
     public int MaxOutstanding { get; init; } = 20_000;
 
     /// <summary>
-    /// The maximum size of uncommitted proposals in bytes. One proposal is admitted whatever its size. Each is held several times: for the log, for
-    /// every learner, for the tree. Default 64 MiB.
+    /// The maximum total size of uncommitted proposals in bytes. A single proposal is admitted even if it exceeds this limit. Each proposal is held in memory
+    /// several times: for the log, for every learner, and for the tree. Default 64 MiB.
     /// </summary>
     public long MaxOutstandingBytes { get; init; } = 64 * 1024 * 1024;
 

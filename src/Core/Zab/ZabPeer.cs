@@ -577,7 +577,7 @@ internal sealed class StallDetector(ZabOptions options)
     private long _graceUntil = long.MinValue;
     private long _nextGraceFrom = long.MinValue;
 
-    /// <summary>The delay of the present step in ms.</summary>
+    /// <summary>The time in ms by which the present step is later than the role's deadline; 0 if the step is not late.</summary>
     public long Lateness { get; private set; }
 
     /// <summary>Whether this server was silent for so long that its peers have abandoned it.</summary>

@@ -1,9 +1,10 @@
 namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 
 /// <summary>
-/// A Paxos Commit acceptor. It has one promise for all instances of the transaction, and one accepted value in each. It forces both to the log before
-/// it sends them. Votes of ballot 0 that arrive together are written and answered together. When all participants have decided, it stores the
-/// decision instead, until all acceptors have done so.
+/// A Paxos Commit acceptor. A transaction has one Paxos instance for each participant. The acceptor keeps one promise for all instances, and one
+/// accepted value for each instance. It forces promises and values to the log before it reports them. Votes of ballot 0 that arrive together are
+/// written and answered together. When all participants have decided, the acceptor stores the decision in place of the votes. It keeps the
+/// decision until all acceptors have stored it.
 /// </summary>
 public sealed class PaxosAcceptor : TransactionStateMachine
 {

@@ -1,9 +1,10 @@
 namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 
 /// <summary>
-/// A Paxos Commit leader. Leader 0 is the coordinator, which requests the votes and receives the result of ballot 0. The other leaders run beside the
-/// acceptors, and participants in doubt activate them. A leader has no log, because the acceptors store the chosen values. To finish a transaction it
-/// starts its own ballot. For each participant it proposes the accepted value with the highest ballot in a majority, or Aborted if the majority has accepted none.
+/// A Paxos Commit leader. Leader 0 is the coordinator, which requests the votes and receives the result of ballot 0. Each other leader runs on the server of
+/// an acceptor, and is activated by a participant in doubt. A leader has no log, because the acceptors store the chosen values. To finish a transaction, a
+/// leader starts its own ballot and collects the promises of a majority of the acceptors. For each participant it then proposes the value that these
+/// acceptors have accepted in the highest ballot, or Aborted if they have accepted none.
 /// </summary>
 public sealed class PaxosLeader : CoordinatorStateMachine
 {
@@ -69,7 +70,7 @@ public sealed class PaxosLeader : CoordinatorStateMachine
 
     private protected override void OnVoteWithoutRecords(TransactionRole from) => Note($"ignored: a vote of {from}; recovery will determine the outcome");
 
-    /// <summary>A participant that has voted No never proposes Prepared, so its instance can only choose Aborted.</summary>
+    /// <summary>Aborts without a ballot. A participant that has voted No never proposes Prepared, so its Paxos instance can only choose Aborted.</summary>
     private protected override void OnNo(TransactionRole from, string reason) => Finish(AtomicCommit.Decision.Abort, $"{from} voted No: {reason}");
 
     private protected override void OnOther(TransactionRole from, TransactionMessage message)
@@ -143,9 +144,10 @@ public sealed class PaxosLeader : CoordinatorStateMachine
     }
 
     /// <summary>
-    /// Whether the leader must stop its recovery. Acceptors without votes mean abort, unless they have removed the records of a finished transaction.
-    /// They do that after the retention time, so a leader that has not finished by half of it stops. It starts again only on a request by a participant
-    /// in doubt, which proves that no records were removed, or by a caller, whose ticket expires after half of the retention time.
+    /// Whether the leader must stop its recovery. A leader aborts the transaction if the acceptors have no votes. That would be wrong if the acceptors have
+    /// removed the records of a finished transaction, which they do after the retention time. So a leader stops if it has not finished within half of that
+    /// time. Only a request starts the recovery again. A request of a participant in doubt proves that no records were removed. A request of a caller is safe
+    /// because the caller's ticket expires after half of the retention time.
     /// </summary>
     private bool IsTooLate => Now.Monotonic - _recoveringSince >= Options.Retention / 2;
 
@@ -172,7 +174,10 @@ public sealed class PaxosLeader : CoordinatorStateMachine
         }
     }
 
-    /// <summary>Phase 1a. The delay between attempts grows with the leader's number and with each repetition, so that one of them succeeds.</summary>
+    /// <summary>
+    /// Starts phase 1a of a new ballot. The delay before the next attempt grows with the leader's number and with each repetition, so that one of
+    /// several competing leaders eventually succeeds.
+    /// </summary>
     private void StartBallot()
     {
         if (State != CoordinatorState.Recovering)
@@ -258,7 +263,10 @@ public sealed class PaxosLeader : CoordinatorStateMachine
         }
     }
 
-    /// <summary>An acceptor has stored the decision for a long time, and has not learned that all others have stored it too.</summary>
+    /// <summary>
+    /// Handles Done from an acceptor. The acceptor sends it if it has stored the decision for a long time without learning
+    /// that all other acceptors have stored it too.
+    /// </summary>
     private void OnDone(TransactionRole from, TransactionMessage.Done message)
     {
         DetectContradiction(from, message.Decision);

@@ -18,8 +18,8 @@ public sealed class PaxosParticipant(TransactionId id, ParticipantId participant
     private protected override CommitProtocol Protocol => CommitProtocol.PaxosCommit;
 
     /// <summary>
-    /// The acceptors remove their records when all participants have acknowledged. A participant that lost its abort after that would propose
-    /// Prepared again, to acceptors without records.
+    /// An abort is forced, because the acceptors remove their records when all participants have acknowledged. If a crash lost the abort record after that,
+    /// this participant would propose Prepared again, to acceptors without records.
     /// </summary>
     private protected override bool ForcesAbort => true;
 
@@ -55,7 +55,7 @@ public sealed class PaxosParticipant(TransactionId id, ParticipantId participant
         }
         else if (timer == TransactionTimer.Resend)
         {
-            // One of the first acceptors may be down, and only this participant can send its value to another one.
+            // The vote went only to the first F+1 acceptors, and one of them may be down. Only this participant can send the vote to the remaining acceptors.
             Propose(Descriptor!.Acceptors);
         }
         else
@@ -89,7 +89,7 @@ public sealed class PaxosParticipant(TransactionId id, ParticipantId participant
         Propose(Descriptor!.Acceptors);
         Send(TransactionRole.Coordinator, new TransactionMessage.Inquiry(Descriptor!));
 
-        // Another leader would abort the transaction while the first one may still be collecting votes.
+        // Ask another leader only after the vote timeout. That leader would abort the transaction, although the coordinator may still be collecting votes.
         if (Now.Monotonic - _preparedAt >= Options.VoteTimeout)
         {
             Send(TransactionRole.Leader(1 + ((Descriptor!.IndexOf(Participant) + _inquiries) % Descriptor.Acceptors)), new TransactionMessage.Inquiry(Descriptor));

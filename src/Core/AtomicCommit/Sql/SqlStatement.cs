@@ -116,7 +116,7 @@ public sealed record SqlStatement(string Text, IReadOnlyList<SqlValue> Parameter
         return text;
     }
 
-    // Skips blanks, nested comments, parentheses and empty statements.
+    // Returns the first keyword of a statement. Skips leading whitespace, comments (also nested ones), parentheses and empty statements.
     private static string FirstWord(string text)
     {
         var rest = Skipped(text);

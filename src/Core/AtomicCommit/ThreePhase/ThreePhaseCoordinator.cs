@@ -109,7 +109,8 @@ public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions option
         }
         else if (timer == TransactionTimer.Termination && State == CoordinatorState.WithoutRecords)
         {
-            // A participant that has removed the records of a finished transaction would report abort.
+            // Inquire only for half of the retention time. Later, a participant may have removed the records of a finished
+            // transaction, and would report abort.
             if (Now.Monotonic - _inquiringSince < Options.Retention / 2)
             {
                 if (Now.Monotonic - _inquiringSince >= Options.RoundTrip)
@@ -169,10 +170,10 @@ public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions option
     }
 
     /// <summary>
-    /// Delegates the decision after a restart, when no participant has reported a decision. A participant that has reported its state to this
-    /// coordinator accepts no PreCommit from the earlier incarnation. So the participants need not wait for such messages in transit: the first one that
-    /// has not restarted becomes the substitute immediately. If all have restarted, their states can no longer change, and every server that knows all
-    /// states makes the same decision.
+    /// Delegates the decision to a participant. Called after this coordinator has restarted, when no participant has reported a decision. A participant that
+    /// has reported its state to this coordinator accepts no PreCommit from the coordinator's earlier incarnation. So the participants need not wait for such
+    /// messages in transit: the first participant that has not restarted becomes the substitute immediately. If all participants have restarted, their states
+    /// can no longer change, and every server that knows all states makes the same decision.
     /// </summary>
     private void DelegateDecision()
     {

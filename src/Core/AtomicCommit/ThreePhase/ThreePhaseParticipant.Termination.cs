@@ -1,10 +1,10 @@
 namespace GrainKeeper.Core.AtomicCommit.ThreePhase;
 
 /// <summary>
-/// The termination protocol. The first live participant, in the order of names, becomes the substitute coordinator. It asks all participants for
-/// their states, and decides by the states of those that have not restarted. The state of a restarted participant proves nothing: another participant
-/// may have made a decision in the meantime and crashed since. Only if every participant and the coordinator have restarted do the states of all of
-/// them decide, because these can no longer change.
+/// The termination protocol. The first live participant, in the order of names, becomes the substitute coordinator. It asks all participants for their
+/// states, and decides by the states of the participants that have not restarted. The state of a restarted participant proves nothing: while it was down,
+/// another participant may have made a decision and then crashed. The states of restarted participants count only if every participant and the coordinator
+/// have restarted, because then no state can change any longer.
 /// </summary>
 public sealed partial class ThreePhaseParticipant
 {
@@ -62,7 +62,7 @@ public sealed partial class ThreePhaseParticipant
         }
         else if (IsRecovered)
         {
-            // The sender need not wait for this participant.
+            // Answer immediately, so that the sender need not wait for this participant to become the substitute.
             Note("cannot be the substitute, because it has restarted");
             Send(from, new TransactionMessage.StateReport(State == ParticipantState.PreCommitted, Recovered: true));
         }
@@ -107,7 +107,7 @@ public sealed partial class ThreePhaseParticipant
         _reports[from] = report;
         if (_reports.Count == Descriptor!.Participants.Count)
         {
-            // The reports of all other participants and of the coordinator.
+            // The reports of all other participants and of the coordinator have arrived.
             if (!IsRecovered)
             {
                 Conclude();
@@ -190,7 +190,10 @@ public sealed partial class ThreePhaseParticipant
         ForceDecision(decision, decision == AtomicCommit.Decision.Abort ? reason : string.Empty);
     }
 
-    /// <summary>Handles doubt after a restart: asks all participants until one knows the decision, or none can make one.</summary>
+    /// <summary>
+    /// Called when this participant is in doubt after a restart. Asks the coordinator and all other participants repeatedly, until one of them knows the
+    /// decision or all of them report that they have restarted.
+    /// </summary>
     private protected override void Inquire()
     {
         SendToOthers(new TransactionMessage.Inquiry(Descriptor!));

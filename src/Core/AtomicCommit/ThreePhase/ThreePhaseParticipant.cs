@@ -30,7 +30,7 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
 
     private protected override bool ForcesAbort => true;
 
-    /// <summary>In 3PC each decision is sent to all other participants, and they do not distinguish which role made it.</summary>
+    /// <summary>False, because in 3PC a decision by hand is sent to all other participants, and they treat it like a decision of the protocol.</summary>
     private protected override bool InquiresAfterManualDecision => false;
 
     private protected override void ReplayRecord(TransactionRecord record)
@@ -228,7 +228,8 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
     /// <summary>Answers a request for this participant's state. A participant that has not voted aborts first, so that the answer is final.</summary>
     private void OnStateRequest(TransactionRole from)
     {
-        // A coordinator that sends this request without a decision has restarted.
+        // A coordinator asks an undecided participant for its state only after a restart. A PreCommit of the coordinator that
+        // arrives later is from before that restart.
         _isCoordinatorLost |= from.Kind == TransactionRoleKind.Coordinator;
         if (Decision is { } decision)
         {

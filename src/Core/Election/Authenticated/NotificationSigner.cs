@@ -58,7 +58,9 @@ internal sealed class NotificationSigner(ReadOnlyMemory<byte> secret)
         return CryptographicOperations.FixedTimeEquals(mac, message.Mac.Span);
     }
 
-    /// <summary>Creates a value that is unpredictable without the secret, and that differs for each number, server and start.</summary>
+    /// <summary>
+    /// Creates a nonce that is unpredictable without the secret. It differs for each <paramref name="number"/>, each server and each start of a server.
+    /// </summary>
     internal byte[] Nonce(ServerId self, int seed, Now start, long number)
     {
         Span<byte> text = stackalloc byte[1 + 4 + 4 + 8 + 8 + 8];

@@ -201,7 +201,10 @@ public sealed class FastLeaderElection : IElection
         }
     }
 
-    /// <summary>Answers a server outside the configuration. It is about to be added or was removed, and has no vote, but it may follow as a learner and needs to know the leader.</summary>
+    /// <summary>
+    /// Answers a server outside the configuration, which is about to be added or was removed. Such a server has no vote, but it may follow as a
+    /// learner and so needs to know the leader.
+    /// </summary>
     private void AnswerNonMember(ServerId from, VoteNotification notification, List<Effect> effects)
     {
         if (from == Self || !from.IsServer || !VoteRules.IsRound(notification.Round) || !VoteRules.IsWellFormed(notification.Vote))
@@ -223,8 +226,8 @@ public sealed class FastLeaderElection : IElection
     }
 
     /// <summary>
-    /// Answers a looking server without adopting its vote. While this server looks too, a sender that believes it has a vote replies with the same
-    /// notification. Every second repetition gets no answer, which ends that exchange.
+    /// Answers a looking server without adopting its vote. If this server is looking too, and the sender believes that it has a vote, the sender replies to
+    /// the answer with the same notification again. To end that loop, this server ignores every second identical notification.
     /// </summary>
     private void AnswerWithoutCounting(ServerId from, VoteNotification notification, List<Effect> effects)
     {
@@ -241,7 +244,7 @@ public sealed class FastLeaderElection : IElection
         {
             _looking.Add(from);
 
-            // Its notifications as follower or leader are out of date, and must not help to identify a leader.
+            // The sender's earlier notifications as follower or leader are out of date, and must not help to identify a leader.
             _outOfElection.Forget(from);
         }
         else
@@ -417,7 +420,7 @@ public sealed class FastLeaderElection : IElection
 
         if (CurrentVote.Leader == peer || (_abstainsUntil is not null && !_configuration.CanElectWithout(Self, _down)))
         {
-            // Electing the lost server would cost a failed attempt to follow it, and only a new round makes the others drop their votes for it.
+            // Electing the lost server would cost a failed attempt to follow it. Only a new round makes the other servers drop their votes for it.
             BeginRound(now, effects);
         }
         else

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Election.Polling;
 /// </summary>
 public sealed class PollingElection : IElection
 {
-    /// <summary>Milliseconds up to which late replies extend the timeout of a poll.</summary>
+    /// <summary>The maximum in ms to which late replies can extend the timeout of a poll.</summary>
     private const int MaxExtendedTimeout = 5_000;
 
     private readonly ElectionOptions _options;
@@ -183,7 +183,7 @@ public sealed class PollingElection : IElection
         }
         else if (Looks && _extendedInPoll != _poll && !_replies.ContainsKey(from))
         {
-            // The round trip may be longer than the timeout. Then no poll would ever count a reply.
+            // The reply is late, so the round trip may be longer than the timeout. Extend the timeout, because otherwise no poll would ever count a reply.
             (_timeout, _extendedInPoll) = (Math.Max(_timeout, Math.Min(2 * _timeout, MaxExtendedTimeout)), _poll);
         }
     }
