@@ -3,7 +3,8 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 
-// Clients without Orleans use these records, too, so they are in another assembly. This one has what Orleans needs to send them: codecs for aliases and enumerations are generated, the surrogates cover the rest.
+// The message records are in the assembly of src/Messages, because clients without Orleans use them too. This assembly contains what Orleans
+// needs to serialize them. The attribute below generates the codecs for aliases and enumerations, and surrogates cover the other types.
 [assembly: GenerateCodeForDeclaringAssembly(typeof(TreeName))]
 
 // Programs compiled against 0.1.0 look for these types in this assembly.

@@ -6,9 +6,11 @@ namespace GrainKeeper.Orleans;
 public static class GrainFencingExtensions
 {
     /// <summary>
-    /// Returns a number that grows with each registration of the grain in its grain directory. Store it in another system when the grain is activated, before you read the data there, and unless a larger one is stored:
-    /// <c>INSERT INTO t (id, fence) VALUES (@id, @token) ON CONFLICT (id) DO UPDATE SET fence = excluded.fence WHERE t.fence &lt;= excluded.fence</c>. Then let each change require it:
-    /// <c>UPDATE t … WHERE id = @id AND fence = @token</c>. From the first statement on, an activation that was replaced, for example because its silo was suspended, can no longer change the data.
+    /// Returns a fencing token: a number that grows with each registration of the grain in its grain directory. When the grain is
+    /// activated, store the token in the external system before you read the data there, unless a larger token is already stored:
+    /// <c>INSERT INTO t (id, fence) VALUES (@id, @token) ON CONFLICT (id) DO UPDATE SET fence = excluded.fence WHERE t.fence &lt;= excluded.fence</c>.
+    /// Then make each change conditional on the token: <c>UPDATE t … WHERE id = @id AND fence = @token</c>. Once the new activation has run
+    /// the first statement, an activation that was replaced, for example because its silo was suspended, can no longer change the data.
     /// </summary>
     /// <param name="grain">The grain, from <see cref="IGrainBase.OnActivateAsync"/> on.</param>
     /// <exception cref="InvalidOperationException">The activation is not registered in a grain directory of GrainKeeper.</exception>

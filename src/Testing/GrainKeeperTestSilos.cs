@@ -54,7 +54,7 @@ public sealed class GrainKeeperTestSilos : IDisposable
     /// <summary>Changes the options of the grains.</summary>
     internal Func<GrainKeeperServerOptions, GrainKeeperServerOptions>? Change { get; init; }
 
-    /// <summary>Makes a silo a server of the ensemble: the one with the lowest id that does not run. The silo continues with that server's data.</summary>
+    /// <summary>Makes a silo a server of the ensemble. The silo takes the lowest server id that is not in use, and continues with that server's data.</summary>
     /// <param name="silo">The silo.</param>
     public void AddTo(ISiloBuilder silo)
     {
@@ -76,7 +76,8 @@ public sealed class GrainKeeperTestSilos : IDisposable
         // Servers find each other by their silos' names. The test cluster sets its own names after all other options.
         silo.Services.PostConfigure<SiloOptions>(o => o.SiloName = SiloNames.Of(self));
 
-        // By default each silo reserves 18 MB for the locations of a million grains. Orleans collects all garbage at each start of a silo, which takes longer with them.
+        // By default each silo reserves 18 MB to cache the locations of a million grains. Orleans runs a full garbage
+        // collection whenever a silo starts, and these large caches slow it down.
         silo.Services.PostConfigure<GrainDirectoryOptions>(o => o.CacheSize = o.CacheSize == GrainDirectoryOptions.DEFAULT_CACHE_SIZE ? DirectoryCache : o.CacheSize);
         silo.AddServerPinning(self);
         silo.AddGrainKeeperGrains(Change?.Invoke(options) ?? options);

@@ -23,7 +23,7 @@ public static class GrainKeeperBuilderExtensions
     /// <param name="builder">The application.</param>
     /// <param name="name">The name of the resource and of its connection string.</param>
     /// <param name="servers">The number of servers, 1 to 9. With three servers the ensemble tolerates the failure of one.</param>
-    /// <param name="port">The first port. Server N uses the ten ports from this one + 10 × (N − 1).</param>
+    /// <param name="port">The first port of server 1. Server N uses ten consecutive ports, starting at <paramref name="port"/> + 10 × (N − 1).</param>
     public static IResourceBuilder<GrainKeeperResource> AddGrainKeeper(this IDistributedApplicationBuilder builder, [ResourceName] string name, int servers = 1, int port = 21_800)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(servers, 1);

@@ -97,7 +97,10 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
         }
     }
 
-    /// <summary>Repeats a call with an unknown outcome. This is safe for both calls: the server accepts each batch once, and keeps frames that were not confirmed.</summary>
+    /// <summary>
+    /// Repeats a call that has timed out, and so has an unknown outcome. This is safe for both Send and Receive: the
+    /// server accepts each batch only once, and keeps outgoing frames until the client has confirmed them.
+    /// </summary>
     private async Task<T> RetryAfterTimeoutAsync<T>(Func<Task<T>> call)
     {
         for (var repeat = 0; ; repeat++)

@@ -61,7 +61,7 @@ internal sealed class ClusterClientDialer(GrainKeeperClientOptions options, IGra
         var gateway = new ClusterClientConnection(grains);
         var info = await GrainInvoker.InvokeAsync(gateway, g => g.GetGrain<IServerInfoGrain>(0).GetInfo(), cancellationToken).ConfigureAwait(false);
 
-        // The server that answers first is near, perhaps in the same process.
+        // Start the rotation at the server that answered GetInfo, because it is nearby, perhaps in the same process.
         var servers = info.Servers.Select(s => s.Id).Order().ToList();
         var turn = (uint)Interlocked.Increment(ref _dialed) + (uint)Math.Max(servers.IndexOf(info.Server), 0);
         return await GrainDialer.OpenAsync(gateway, options, servers.Count > 0 ? servers[(int)(turn % (uint)servers.Count)] : info.Server, cancellationToken).ConfigureAwait(false);

@@ -107,7 +107,7 @@ internal static class GrainInvoker
         }
     }
 
-    // A gateway that is stopping lists no grains, which Orleans reports as a wrong argument.
+    // A gateway that is stopping lists no grain types. Orleans reports this as an ArgumentException, so that exception also counts as a server failure.
     private static bool IsServerFailure(Exception e) =>
         e is not (TimeoutException or OperationCanceledException or ServerConnectionException)
         && (e is OrleansException or SocketException or IOException or InvalidOperationException or ArgumentException

@@ -338,7 +338,10 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     /// <summary>Whether the session has ended permanently.</summary>
     internal bool IsSessionEnded => _session.Completion.IsCompleted;
 
-    /// <summary>Waits for a task that a one-time watch completes. If the session ends permanently before, throws its error, because the watch can no longer fire.</summary>
+    /// <summary>
+    /// Waits for a task that a one-time watch completes. If the session ends permanently first, throws the session's
+    /// error, because the watch can no longer fire.
+    /// </summary>
     internal Task WaitForWatchAsync(Task fired) => Task.WhenAny(fired, _session.Completion).Unwrap();
 
     /// <summary>Removes the callback of a one-time watch on a node's data, so that an abandoned wait does not keep its memory until the node changes.</summary>
@@ -350,7 +353,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     /// <summary>The records of transactions over the program's own database connections.</summary>
     internal EnlistedTransactionStore EnlistedTransactions { get; }
 
-    /// <summary>Repeats failed changes of these records.</summary>
+    /// <summary>Retries failed changes of the records in <see cref="EnlistedTransactions"/>.</summary>
     internal EnlistedTransactionCleaner TransactionCleaner { get; }
 
     internal string Tree => _options.Tree;
@@ -381,7 +384,10 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     internal async Task<NoNodeException> MissingNodeAsync(string operation, string path, CancellationToken cancellationToken) =>
         await _session.FindMissingChrootAsync(path, _options.ReadConsistency, cancellationToken).ConfigureAwait(false) ?? new NoNodeException($"{operation} {path}: the node does not exist", path);
 
-    /// <summary>Completes when all callbacks that were due at the call have run. An event is due before the answer to the request that caused it.</summary>
+    /// <summary>
+    /// Completes when all callbacks that were queued before this call have run. The callback of an event is queued
+    /// before the answer to the request that caused the event is processed.
+    /// </summary>
     internal Task DrainCallbacksAsync() => _session.DrainCallbacksAsync();
 
     internal TimeProvider Time => _options.TimeProvider;

@@ -48,7 +48,10 @@ public sealed record GrainKeeperClientOptions
     /// fail as throttled. Requests in the queue are still carried out. Above 0, up to 1 day. The default is 1 day, because programs may rely on a long queue being processed eventually.</summary>
     public TimeSpan MaxQueueDelay { get; init; } = TimeSpan.FromDays(1);
 
-    /// <summary>The maximum number of watch events that wait for their callbacks; twice as many with one-time watches. When more arrive, the client closes the connection and attaches the session again. 1 to 10,000,000; default 100,000.</summary>
+    /// <summary>
+    /// The maximum number of watch events that wait for their callbacks. Events of one-time watches may fill the queue to twice this
+    /// number. When more events arrive, the client closes the connection and attaches the session again. 1 to 10,000,000; default 100,000.
+    /// </summary>
     public int MaxPendingEvents { get; init; } = 100_000;
 
     /// <summary>The maximum size of a request in bytes (the servers' <c>jute.maxbuffer</c>). Default 0xfffff.</summary>

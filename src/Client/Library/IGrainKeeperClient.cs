@@ -100,11 +100,12 @@ public interface IGrainKeeperClient : IAsyncDisposable
     /// <summary>Deletes a node with all nodes below it, in one transaction. Succeeds if the node does not exist.</summary>
     /// <param name="path">Its path.</param>
     /// <param name="limit">
-    /// The maximum number of nodes to delete, with the node itself: 1 to <see cref="MaxDeletedNodes"/>. The answer may have nine bytes for each of them, and the servers store at most 1 MiB of answers for the writes of
-    /// a session in flight. So a second call with a high limit, and all later requests, wait for the first one.
+    /// The maximum number of nodes to delete, including the node itself: 1 to <see cref="MaxDeletedNodes"/>. The answer may
+    /// take nine bytes per node, and the servers store at most 1 MiB of answers for a session's writes in flight. With a
+    /// high limit, a second call therefore waits until the first call is answered, and all later requests wait behind it.
     /// </param>
     /// <param name="cancellationToken">Cancels the wait; the nodes may still be deleted.</param>
-    /// <exception cref="NotEmptyException">There are more nodes. None is deleted.</exception>
+    /// <exception cref="NotEmptyException">The subtree has more nodes than the limit allows. No node is deleted.</exception>
     /// <exception cref="NoAuthException">The session may not delete all of them. None is deleted.</exception>
     /// <exception cref="UnimplementedException">The server or its leader runs an earlier version, or this implementation of the interface does not support it.</exception>
     Task DeleteSubtreeAsync(string path, int limit = MaxDeletedNodes, CancellationToken cancellationToken = default) =>
@@ -127,7 +128,7 @@ public interface IGrainKeeperClient : IAsyncDisposable
     /// <exception cref="NoNodeException">The node does not exist; no watch is set.</exception>
     Task<NodeData> GetDataAsync(string path, Action<WatchEvent>? watch = null, ReadConsistency? consistency = null, CancellationToken cancellationToken = default);
 
-    /// <summary>Reads all of a node at one moment: data, ACL, stat, and its kind and time to live, which the stat does not contain.</summary>
+    /// <summary>Reads everything about a node atomically: its data, ACL and stat, and also its kind and time to live, which the stat does not contain.</summary>
     /// <param name="path">Its path.</param>
     /// <param name="consistency">The guarantee of the read; null for <see cref="GrainKeeperClientOptions.ReadConsistency"/>.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>

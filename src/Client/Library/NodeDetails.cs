@@ -3,11 +3,11 @@ using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client;
 
-/// <summary>All of a node at one moment.</summary>
+/// <summary>A node's data and all its metadata, read atomically.</summary>
 /// <param name="Data">The bytes; empty when the node has none.</param>
 /// <param name="Acl">The permissions. Hashes of digests are masked for sessions that may not change the ACL.</param>
 /// <param name="Kind">The kind of node.</param>
-/// <param name="TimeToLive">Of a TTL node: how long it is kept without children after its last change; otherwise null.</param>
+/// <param name="TimeToLive">For a TTL node: how long it is kept without children after its last change; otherwise null.</param>
 /// <param name="Stat">Its stat.</param>
 public sealed record NodeDetails(ReadOnlyMemory<byte> Data, AclList Acl, NodeKind Kind, TimeSpan? TimeToLive, Stat Stat)
 {

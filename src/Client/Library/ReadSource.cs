@@ -8,6 +8,9 @@ namespace GrainKeeper.Client;
 /// </param>
 public readonly record struct ReadSource(int Server, long Zxid, bool WithoutQuorum)
 {
-    /// <summary>For a server of a standby ensemble: the answer includes everything that the active ensemble had acknowledged this long before; null if that is unknown, and for other servers.</summary>
+    /// <summary>
+    /// For a server of a standby ensemble: the maximum staleness of the answer. The answer includes every write that the
+    /// active ensemble had acknowledged at least this long before. Null if the staleness is unknown, and for other servers.
+    /// </summary>
     public TimeSpan? Age { get; init; }
 }

@@ -39,13 +39,13 @@ public interface ITreeAdministrationGrain : IGrainWithStringKey
     [AlwaysInterleave, Alias("Migrate")]
     Task<MigrationStatus> Migrate(MigrationRequest request);
 
-    /// <summary>Changes a pair of ensembles, or returns its state on this server.</summary>
+    /// <summary>Changes the state of an active/standby pair of ensembles, or returns that state as this server knows it.</summary>
     /// <param name="request">An encoded <see cref="Standby.StandbyRequest"/>.</param>
     /// <returns>An encoded <see cref="Standby.StandbyReport"/>.</returns>
     [AlwaysInterleave, Alias("ManageStandby")]
     Task<byte[]> ManageStandby(byte[] request);
 
-    /// <summary>Answers a question of the other ensemble of a pair, which is signed with their common key.</summary>
+    /// <summary>Answers a request from the other ensemble of an active/standby pair. The request is signed with the key that both ensembles share.</summary>
     [AlwaysInterleave, Alias("AskStandby")]
     Task<byte[]> AskStandby(byte[] question);
 }
@@ -72,7 +72,7 @@ public sealed record ConsistentCutResponse([property: Id(0)] long[] Zxids, [prop
 /// <summary>A request to pause a tree's writes, or to query the tree during a pause.</summary>
 /// <param name="PauseId">The pause's number, not 0.</param>
 /// <param name="StartsPause">True starts the pause; false only queries the tree.</param>
-/// <param name="QueriedTransactions">Further transactions of atomic commit. The answer must include their state.</param>
+/// <param name="QueriedTransactions">The ids of additional distributed transactions whose state the answer must include.</param>
 /// <param name="Proofs">The caller's proofs of identity.</param>
 [GenerateSerializer, Immutable, Alias("gk.PauseRequest")]
 public sealed record WritePauseRequest([property: Id(0)] long PauseId, [property: Id(1)] bool StartsPause, [property: Id(2)] string[] QueriedTransactions, [property: Id(3)] TransactionProof[] Proofs);
@@ -80,12 +80,12 @@ public sealed record WritePauseRequest([property: Id(0)] long PauseId, [property
 /// <summary>The state of a tree while its writes are paused.</summary>
 /// <param name="Epoch">The epoch of the leader.</param>
 /// <param name="LastChange">The last transaction that may have changed nodes.</param>
-/// <param name="Transactions">Transactions of atomic commit that the tree has voted for and not finished, and those of the request.</param>
+/// <param name="Transactions">The distributed transactions that the tree has voted for and not finished, and those that the request has named.</param>
 /// <param name="Reason">Why the tree is not paused; empty if it is.</param>
 [GenerateSerializer, Immutable, Alias("gk.PauseAnswer")]
 public sealed record WritePauseResponse([property: Id(0)] int Epoch, [property: Id(1)] long LastChange, [property: Id(2)] PausedTreeTransaction[] Transactions, [property: Id(3)] string Reason);
 
-/// <summary>The state of a transaction of atomic commit in a paused tree.</summary>
+/// <summary>The state of a distributed transaction (an atomic commit) in a paused tree.</summary>
 /// <param name="Transaction">Its id.</param>
 /// <param name="IsOpen">Whether the tree has voted for it and has neither applied nor aborted it.</param>
 /// <param name="IsCommitted">Whether the tree's records contain its commit.</param>

@@ -5,8 +5,9 @@ using Orleans.Concurrency;
 namespace GrainKeeper.Contracts.Monitoring;
 
 /// <summary>
-/// Data that only the server itself has. Each server requests it from the others, so that its dashboard shows the whole ensemble. Key: <see cref="ServerGrainKey"/> of the root tree. Servers of earlier versions do not
-/// implement this interface. A call without a proof returns nothing.
+/// Provides monitoring data that only one server has. Each server requests this data from the others, so that its dashboard
+/// shows the whole ensemble. Key: <see cref="ServerGrainKey"/> of the root tree. Servers of earlier versions do not implement
+/// this interface. A call returns no data unless it proves that the caller is a server (see <see cref="DelegatedCredentials"/>).
 /// </summary>
 [Alias("gk.IServerMonitorGrain")]
 public interface IServerMonitorGrain : IGrainWithStringKey
@@ -66,8 +67,8 @@ public interface IServerMonitorGrain : IGrainWithStringKey
     [AlwaysInterleave, Alias("KeepLeaders")]
     Task KeepLeaders(DelegatedCredentials call);
 
-    /// <summary>Reports that another server has little memory or disk space left for data.</summary>
-    /// <param name="call">A call of that server.</param>
+    /// <summary>Notifies this server that the calling server has little memory or disk space left for data.</summary>
+    /// <param name="call">The proof that the call comes from a server.</param>
     /// <param name="server">Its id.</param>
     /// <param name="lasting">Bytes left for persistent nodes.</param>
     /// <param name="passing">Bytes left for ephemeral nodes and small values.</param>
@@ -76,7 +77,7 @@ public interface IServerMonitorGrain : IGrainWithStringKey
     Task HearRoom(DelegatedCredentials call, int server, long lasting, long passing, long log);
 
     /// <summary>Exchanges what two servers know about a migration from ZooKeeper. The newer record replaces the older one.</summary>
-    /// <param name="call">A call of the other server.</param>
+    /// <param name="call">The proof that the call comes from a server.</param>
     /// <param name="record">Its record.</param>
     /// <returns>This server's record; null without one, or without a proof.</returns>
     [AlwaysInterleave, Alias("ExchangeMigration")]
@@ -120,7 +121,10 @@ public sealed record ServerLoad([property: Id(0)] long Now, [property: Id(1)] Lo
     public const int MostSamples = 300;
 }
 
-/// <summary>The credentials of the user that a server acts for when it calls another one, and the proof that the caller is a server: any client of a gateway can call every grain, and could claim any identity.</summary>
+/// <summary>
+/// The credentials of the user on whose behalf one server calls another, and the proof that the caller is a server. The
+/// proof is needed because any client of a gateway can call every grain, and could claim any identity.
+/// </summary>
 /// <param name="EncodedCredentials">The user's encoded credentials.</param>
 /// <param name="Proof">An HMAC under the ensemble's secret over the called server and <paramref name="EncodedCredentials"/>.</param>
 [GenerateSerializer, Immutable, Alias("gk.MonitorCall")]

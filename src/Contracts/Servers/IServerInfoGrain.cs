@@ -1,8 +1,8 @@
 namespace GrainKeeper.Contracts.Servers;
 
 /// <summary>
-/// Answers on the silo that receives the call (a stateless worker; key 0). A client asks its gateway for its server id and then calls the grains of that
-/// server, so that its traffic needs no second hop.
+/// Identifies the server whose silo receives the call (a stateless worker; key 0). A client asks for the server id of
+/// its gateway, and then calls the grains of that server, so that its traffic needs no second hop.
 /// </summary>
 [Alias("gk.IServerInfoGrain")]
 public interface IServerInfoGrain : IGrainWithIntegerKey

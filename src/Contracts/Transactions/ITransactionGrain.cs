@@ -9,7 +9,10 @@ namespace GrainKeeper.Contracts.Transactions;
 [Alias("gk.ITransactionGrain")]
 public interface ITransactionGrain : ICommitGrain
 {
-    /// <summary>Allocates a transaction id, sealed so that only its owner can submit it. Only the current leadership can start it. An unused id costs nothing.</summary>
+    /// <summary>
+    /// Allocates a transaction id, with a seal (the servers' signature) that the caller needs to submit it. The
+    /// transaction can start only during the current leadership of the tree. An unused id costs nothing.
+    /// </summary>
     [AlwaysInterleave, Alias("AllotTransaction")]
     Task<TransactionAnswer> AllotTransaction();
 
@@ -57,7 +60,10 @@ public interface ITransactionGrain : ICommitGrain
 [GenerateSerializer, Immutable, Alias("gk.HeldTransaction")]
 public sealed record PreparedTransaction([property: Id(0)] string Transaction, [property: Id(1)] byte[] Redo, [property: Id(2)] byte[] Undo);
 
-/// <summary>Sent by a participant's grain to claim the participant, with the transactions that it holds.</summary>
+/// <summary>
+/// Sent by an activation of a participant's grain to register itself as the valid activation of that participant. It
+/// lists the transactions for which the activation holds locks.
+/// </summary>
 /// <param name="Call">The participant, and the proof that the call comes from a silo of the ensemble.</param>
 /// <param name="Activation">This activation of the grain.</param>
 /// <param name="IsNewActivation">Whether it was just activated. The claims of earlier activations are then invalid.</param>

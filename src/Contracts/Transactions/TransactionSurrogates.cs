@@ -1,6 +1,7 @@
-// Surrogates by which Orleans sends the transaction records of src/Messages: its generator cannot create codecs outside of their project. Field ids identify the fields. They never change and are never
-// reused. Fields that an earlier server does not send are empty. Orleans serializes constructor parameters without an id first and then marks their end. These records have none, but write the
-// mark, too.
+// Surrogates with which Orleans serializes the transaction records of src/Messages, because its generator cannot create codecs
+// for them outside their project. Field ids never change and are never reused. Fields that an earlier server does not send are
+// empty. Orleans first serializes a record's constructor parameters that have no id, and then writes an end marker. These records
+// have no such parameters, but their wire format includes the marker, so the surrogates set IncludePrimaryConstructorParameters.
 namespace GrainKeeper.Contracts.Transactions;
 
 [GenerateSerializer(IncludePrimaryConstructorParameters = true), Immutable]

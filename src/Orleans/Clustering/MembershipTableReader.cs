@@ -116,8 +116,9 @@ internal sealed class MembershipTableReader(ProviderNamespace nodes)
 }
 
 /// <summary>
-/// The name of a node of the membership table: its subject, the version of the table that created it, and a random part that makes it unique forever. Such a node never changes; it is replaced. A list of the children at one
-/// moment therefore contains the version of the table and of each row.
+/// The name of a node of the membership table. It consists of the subject (a silo, or the table itself), the table's
+/// version when the node was created, and a random part that makes the name unique forever. Such a node is never
+/// changed, only replaced. A single listing of the children therefore yields the versions of the table and of every row.
 /// </summary>
 /// <param name="Subject">A silo, or <see cref="Table"/>.</param>
 /// <param name="ETag">The version and the random part.</param>

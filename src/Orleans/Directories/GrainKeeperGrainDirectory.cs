@@ -18,7 +18,9 @@ namespace GrainKeeper.Orleans.Directories;
 /// <param name="self">This silo.</param>
 /// <param name="context">Returns the context of the caller: the activation that Orleans registers.</param>
 /// <param name="logger">Receives failures of the deletion in the background.</param>
-/// <param name="stopping">Ends that deletion when the silo stops: it could no longer recognize new silos as alive.</param>
+/// <param name="stopping">
+/// Stops the background deletion of dead silos' entries when this silo stops, because a stopped silo can no longer recognize new silos as alive.
+/// </param>
 internal sealed class GrainKeeperGrainDirectory(
     string name, ProviderNamespace nodes, IClusterMembershipService membership, ILocalSiloDetails self, Func<IGrainContext?> context, ILogger<GrainKeeperGrainDirectory> logger, CancellationToken stopping) : IGrainDirectory, ILifecycleParticipant<ISiloLifecycle>
 {
@@ -42,7 +44,7 @@ internal sealed class GrainKeeperGrainDirectory(
         nodes.ConnectAtSiloStart(lifecycle, $"{nameof(GrainKeeperGrainDirectory)} {name}");
         lifecycle.Subscribe($"{nameof(GrainKeeperGrainDirectory)} {name}", ServiceLifecycleStage.Active, cancellationToken =>
         {
-            // After a failure of all silos, Orleans reports none of them.
+            // Clean up at startup, because after a failure of all silos Orleans does not report any of them as dead.
             if (IsOldest)
             {
                 _ = Task.Run(DeleteDeadEntriesAsync, cancellationToken);
@@ -74,7 +76,7 @@ internal sealed class GrainKeeperGrainDirectory(
                 var registered = Decode(_table.PathOf(key), address.GrainId, entry);
                 if (!registered.Matches(previousAddress) && !await IsDeadAsync(registered))
                 {
-                    // It is the activation's own entry if an earlier call has written it, and its answer was lost.
+                    // The existing entry belongs to this activation if an earlier call has written it and the answer to that call was lost.
                     return registered.Matches(address) ? Attach(entry, registered) : registered;
                 }
 
@@ -108,7 +110,10 @@ internal sealed class GrainKeeperGrainDirectory(
         throw Busy(address);
     }
 
-    /// <summary>Returns after the entries of all dead silos are deleted, if this is the oldest silo. Orleans waits for it in the background, and would stop reporting dead silos after an exception.</summary>
+    /// <summary>
+    /// If this is the oldest silo, deletes the entries of all dead silos, and completes when that is done. Orleans
+    /// awaits this method in the background. It must not throw, because Orleans would then stop reporting dead silos.
+    /// </summary>
     public Task UnregisterSilos(List<SiloAddress> siloAddresses)
     {
         foreach (var silo in siloAddresses)
@@ -181,8 +186,9 @@ internal sealed class GrainKeeperGrainDirectory(
     }
 
     /// <summary>
-    /// Whether the silo of an entry is dead. Every silo is in the membership table before it registers a grain, so a silo that is missing in the current table is dead too. Orleans itself would use its entry until the
-    /// table has a higher version than at the grain's registration, which takes long if the table was deleted and created again.
+    /// Returns whether the silo of an entry is dead. Every silo is in the membership table before it registers a grain, so a silo that
+    /// is missing from the current table is dead too. Orleans itself would keep using the entry of a missing silo until the table's
+    /// version is higher than it was when the grain was registered. That takes long if the table was deleted and created again.
     /// </summary>
     private async ValueTask<bool> IsDeadAsync(GrainAddress address, CancellationToken cancellationToken = default)
     {

@@ -3,8 +3,9 @@ using GrainKeeper.Client;
 namespace GrainKeeper.Orleans.Nodes;
 
 /// <summary>
-/// The registration of an activation in a grain directory, which attaches it to the activation's <see cref="IGrainContext"/>. Writes can require in the same multi that it still exists, so they fail after another activation
-/// was registered, or the entry was deleted because the silo was declared dead.
+/// The registration of an activation in a grain directory. The directory attaches this object to the activation's
+/// <see cref="IGrainContext"/>. A write can check in the same multi that the registration still exists. The write then
+/// fails if another activation has been registered, or if the entry was deleted because the silo was declared dead.
 /// </summary>
 /// <param name="directory">The directory's entries.</param>
 /// <param name="key">The grain's key.</param>
@@ -13,10 +14,10 @@ internal sealed class GrainRegistration(NodeTable directory, EntryKey key, Table
 {
     private readonly int _version = entry.Tag.Version;
 
-    /// <summary>The bucket's number of deletions when the entry was last known to be this one.</summary>
+    /// <summary>The number of deletions in the entry's bucket when the entry was last confirmed to belong to this registration.</summary>
     private int _deletions = entry.Tag.Deletions;
 
-    /// <summary>The transaction of the registration: later registrations of the grain have larger ones.</summary>
+    /// <summary>The zxid of the registration. Later registrations of the grain have larger zxids.</summary>
     public long FencingToken { get; } = entry.Zxid;
 
     /// <summary>The session of the directory.</summary>
@@ -26,7 +27,10 @@ internal sealed class GrainRegistration(NodeTable directory, EntryKey key, Table
     /// Returns the operations that fail a multi unless the registration exists: the entry must have its version, and no entry of its bucket may have been deleted since. The version alone is not sufficient, because it restarts
     /// when the entry is deleted and created again.
     /// </summary>
-    /// <param name="isOutdated">Whether earlier operations have failed. The entry is then read again: another one of the bucket may have been deleted.</param>
+    /// <param name="isOutdated">
+    /// Whether previously returned checks have failed. The method then reads the entry again, because the failure may
+    /// only mean that another entry of the bucket was deleted.
+    /// </param>
     /// <param name="cancellationToken">Cancels the read.</param>
     /// <returns>The operations; null if the registration no longer exists.</returns>
     public async ValueTask<TreeOperation[]?> ChecksAsync(bool isOutdated, CancellationToken cancellationToken)

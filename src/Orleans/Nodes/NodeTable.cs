@@ -29,7 +29,9 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
 
     private readonly string _path = $"{nodes.RootPath}/{name}";
 
-    /// <summary>The last known number of deletions in each bucket, which creations try first.</summary>
+    /// <summary>
+    /// The last known number of deletions in each bucket. A create assumes this number, and reads the bucket only if the check of the number fails.
+    /// </summary>
     private readonly int[] _deletions = new int[1 << (4 * EntryKey.BucketLetters)];
 
     /// <summary>The session that reads and writes the entries.</summary>
@@ -38,7 +40,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     /// <summary>Returns the path of an entry's node.</summary>
     public string PathOf(EntryKey key) => $"{_path}/{key.Path}";
 
-    /// <summary>Returns the path of the node with a bucket's number of deletions, which is its version.</summary>
+    /// <summary>Returns the path of the node of a key's bucket. The version of that node counts the deletions in the bucket.</summary>
     public string BucketOf(EntryKey key) => $"{_path}/{key.BucketPath}";
 
     /// <summary>Returns the last known number of deletions in a key's bucket.</summary>
@@ -143,7 +145,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
         throw Busy(key);
     }
 
-    /// <summary>Reads the nodes of all entries in a range of hashes, in order. Other clients may have written some of them.</summary>
+    /// <summary>Reads the nodes of all entries in a range of hashes, in order. The result may include nodes that this library did not write.</summary>
     /// <param name="above">The exclusive lower bound; null to start with the first entry.</param>
     /// <param name="upTo">The inclusive upper bound.</param>
     /// <param name="cancellationToken">Cancels the read.</param>
@@ -160,9 +162,14 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     }
 
     /// <summary>Deletes all entries that meet a condition.</summary>
-    /// <param name="condition">Receives the path and the content of an entry, again if it changes concurrently. Other clients may have written it.</param>
+    /// <param name="condition">
+    /// Receives the path and the content of an entry, and is called again if the entry changes concurrently. It may
+    /// receive nodes that this library did not write.
+    /// </param>
     /// <param name="refused">Receives the reason why a node cannot be changed, for example a missing permission. The other entries are still deleted.</param>
-    /// <param name="cancellationToken">Cancels the deletion. Nothing is deleted on the basis of a condition that was evaluated later.</param>
+    /// <param name="cancellationToken">
+    /// Cancels the deletion. A result of <paramref name="condition"/> that is obtained after the cancellation never leads to a deletion.
+    /// </param>
     public async Task DeleteAsync(Func<string, NodeData, ValueTask<bool>> condition, Action<GrainKeeperException> refused, CancellationToken cancellationToken = default)
     {
         await foreach (var paths in PathsAsync(null, uint.MaxValue, cancellationToken))
@@ -229,7 +236,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
         // A silo that takes over a range must see what others have written into it, and this server may lag behind.
         await nodes.Client.SyncAsync("/", cancellationToken);
 
-        // A period follows the hyphen in the character set, so this path sorts after all names with that hash.
+        // Entry names have a hyphen after the hash. A period sorts directly after a hyphen, so this path sorts after all entries with that hash.
         var after = above is { } hash ? $"{_path}/{EntryKey.PathPrefix(hash)}." : null;
         while (true)
         {
@@ -266,7 +273,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
         {
             if (attempt > 0 || deletions != _deletions[key.Bucket])
             {
-                // An entry of the bucket was deleted since this one was written, possibly this one.
+                // Some entry of the bucket has been deleted since this entry was written. Read this entry again, because it may be the deleted one.
                 (deletions, var entry) = await ReadWithBucketAsync(key, cancellationToken);
                 if (entry?.Tag != tag)
                 {

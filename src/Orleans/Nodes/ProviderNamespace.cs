@@ -34,7 +34,10 @@ internal sealed class ProviderNamespace(IGrainKeeperClient client, string root, 
             ? new AclList([new AclEntry(Permissions.All, "auth", string.Empty)])
             : AclList.Open;
 
-    /// <summary>Makes a silo wait for the servers when it starts. If they are unavailable, the start fails with a message that states the reason, instead of the first call of a grain.</summary>
+    /// <summary>
+    /// Makes a silo wait for the servers when it starts. If they are unavailable, the silo fails to start with a
+    /// message that states the reason. Otherwise the failure would appear only in the first grain call.
+    /// </summary>
     public void ConnectAtSiloStart(ISiloLifecycle lifecycle, string provider) => lifecycle.Subscribe(provider, ServiceLifecycleStage.RuntimeInitialize, client.ConnectedAsync);
 
     /// <summary>Creates a parent node and its ancestors if they are missing.</summary>
@@ -44,7 +47,7 @@ internal sealed class ProviderNamespace(IGrainKeeperClient client, string root, 
         {
             try
             {
-                // The nodes above the root also belong to other clusters and services.
+                // Ancestors of the root get an open ACL, because other clusters and services share them.
                 await client.CreateAsync(path, default, CreateMode.Persistent, path.Length < root.Length ? AclList.Open : await AclAsync(cancellationToken), null, cancellationToken);
                 return;
             }
@@ -113,7 +116,7 @@ internal static class NodeNameEncoder
         }
     }
 
-    // Unshortened names never contain the # before the hash.
+    // A shortened name cannot collide with an unshortened one, because only shortened names contain #.
     private static string Shorten(string name) =>
         name.Length <= Longest ? name : $"{name.AsSpan(0, Longest - 65)}#{Convert.ToHexStringLower(SHA256.HashData(Encoding.ASCII.GetBytes(name)))}";
 }

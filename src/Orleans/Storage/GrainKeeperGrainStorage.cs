@@ -19,7 +19,10 @@ internal sealed class GrainKeeperGrainStorage(
     string name, GrainKeeperGrainStorageOptions options, ProviderNamespace nodes, IOptions<ClusterOptions> cluster, IActivatorProvider activators, Func<IGrainContext?> context, ILogger<GrainKeeperGrainStorage> logger)
     : IGrainStorage, ILifecycleParticipant<ISiloLifecycle>
 {
-    /// <summary>The size of the other parts of a request in bytes: two paths, an ACL and numbers. A request that checks the registration has as much again.</summary>
+    /// <summary>
+    /// The bytes reserved for the parts of a request other than the state: two paths, an ACL and numbers. A request
+    /// that also checks the activation's registration needs twice as many.
+    /// </summary>
     private const int BesideState = 1024;
 
     private readonly NodeTable _table = new(nodes, $"storage-{NodeNameEncoder.Of(name)}");
@@ -86,8 +89,9 @@ internal sealed class GrainKeeperGrainStorage(
     }
 
     /// <summary>
-    /// Returns the registration that a write needs; null if it needs none. Orleans' transactional states need it whenever the grain has one: Orleans lets an activation decide that a transaction is aborted if it finds no commit
-    /// record, and writes nothing to prevent that the previous activation still commits.
+    /// Returns the grain directory registration that a write must check; null if it needs no check. Writes of Orleans' transactional states
+    /// always check the registration if the grain has one. The reason is that Orleans lets a new activation treat a transaction as aborted
+    /// if it finds no commit record, and writes nothing that would prevent the previous activation from still committing that transaction.
     /// </summary>
     private GrainRegistration? WriterOf<T>(string stateName, GrainId grainId)
     {

@@ -1,8 +1,9 @@
 namespace GrainKeeper.Testing.Members;
 
 /// <summary>
-/// A folder for the data of a test's servers, which is deleted with this object, or, if the process was killed, by the first folder of a later process. It is in memory if enough is available: writes are durable there
-/// without waiting for a disk.
+/// A temporary folder for the data of a test's servers, which is deleted when this object is disposed of. If the
+/// process was killed, a later process deletes the folder when it creates its first <see cref="TestFolder"/>. The
+/// folder is in memory (<c>/dev/shm</c>) if enough space is available there, so that flushes do not wait for a disk.
 /// </summary>
 internal sealed class TestFolder : IDisposable
 {

@@ -85,7 +85,7 @@ internal static class TestTimeExtensions
         {
             await using (await member.BeginSessionAsync(tree, cancellationToken).ConfigureAwait(false))
             {
-                // The server learns of the session after everything that was committed before.
+                // Opening the session is sufficient: the server applies its creation only after everything that was committed before.
             }
         }
     }

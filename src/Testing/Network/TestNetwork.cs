@@ -229,8 +229,9 @@ internal sealed class PausableTransport(IDuplexPipe transport, Func<Task> pass) 
 }
 
 /// <summary>
-/// Reserves free loopback ports for this process until it releases them, so that a restarted server gets its previous ports. Each port is bound without a listener, and a server can bind it
-/// in addition. The system assigns it neither to a request for any free port nor to an outgoing connection. Only Linux shares ports in this way; on other systems they are released immediately.
+/// Reserves free loopback ports until this object is disposed of, so that a restarted server gets its previous ports. Each port is bound to a
+/// socket that does not listen, and a server can still bind the same port. The operating system does not assign such a port to a request for
+/// any free port, or to an outgoing connection. Only Linux shares ports in this way; on other systems the ports are released immediately.
 /// </summary>
 internal sealed class ReservedPorts : IDisposable
 {

@@ -12,7 +12,7 @@ public sealed class GrainKeeperResource : ExecutableResource, IResourceWithConne
     /// <summary>The number of servers.</summary>
     public int Servers { get; }
 
-    /// <summary>The first port. Server N uses the ten ports from this one + 10 × (N − 1).</summary>
+    /// <summary>The first port of server 1. Server N uses ten consecutive ports, starting at <see cref="Port"/> + 10 × (N − 1).</summary>
     public int Port { get; }
 
     /// <summary>The directory in which the servers store their data.</summary>

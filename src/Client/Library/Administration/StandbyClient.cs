@@ -8,7 +8,10 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Administration;
 
-/// <summary>Manages one ensemble of a pair. Needs no session, because a standby refuses sessions. Keeps a connection to one server until it is disposed of. Safe for any thread.</summary>
+/// <summary>
+/// Manages one ensemble of an active/standby pair. Needs no session, because a standby refuses sessions. Keeps a
+/// connection to one server until it is disposed of. Thread-safe.
+/// </summary>
 internal sealed class StandbyClient : IAsyncDisposable
 {
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(15);

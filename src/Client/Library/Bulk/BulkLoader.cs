@@ -8,8 +8,9 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Client.Bulk;
 
 /// <summary>
-/// Creates many nodes in transactions of many creates each, several in flight. The session applies them in order, so parents are created first. A transaction that fails because nodes exist already is repeated without
-/// them; then the transactions that failed because they depended on it are repeated.
+/// Creates many nodes in batches. Each batch is one transaction, and several are in flight at a time. The session applies
+/// them in order, so parents are created first. If a transaction fails because some nodes already exist, the loader
+/// repeats it without those nodes, and then repeats the later transactions that failed because they depended on it.
 /// </summary>
 internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions options, IProgress<BulkLoadProgress>? progress)
 {

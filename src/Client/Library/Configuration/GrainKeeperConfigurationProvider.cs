@@ -101,7 +101,8 @@ internal sealed class GrainKeeperConfigurationProvider(GrainKeeperConfigurationS
             }
             catch (AggregateException e)
             {
-                // A subscriber of OnReload has failed, for example on a value that it cannot bind. The correction must still be loaded.
+                // A subscriber of OnReload has failed, for example on a value that it cannot bind. Keep the loop
+                // running, so that a corrected value is still loaded.
                 client.ReportCallbackFailure(e);
             }
             catch (OperationCanceledException)

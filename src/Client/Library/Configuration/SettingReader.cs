@@ -6,8 +6,9 @@ using Microsoft.Extensions.Options;
 namespace GrainKeeper.Client.Configuration;
 
 /// <summary>
-/// Reads the values of a configuration section, and collects all errors. .NET's binder ignores a text where a list is expected, and reads the time <c>5</c> as five days. This reader interprets such a value as intended, or
-/// rejects it with a message that states the correct form. An empty value is treated as missing.
+/// Reads the values of a configuration section, and collects all errors. It replaces .NET's configuration binder, which
+/// ignores a single string where a list is expected, and reads the duration <c>5</c> as five days. This reader interprets
+/// such a value as intended, or rejects it with a message that states the correct form. An empty value is treated as missing.
 /// </summary>
 internal sealed class SettingReader
 {

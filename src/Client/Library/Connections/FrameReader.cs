@@ -84,7 +84,10 @@ internal sealed class FrameReader(Stream stream)
         return length is >= 0 and <= MaxFrameSize ? length : throw new ServerConnectionException($"the peer sent a frame of {length} bytes: it is not a GrainKeeper server");
     }
 
-    /// <summary>Ensures space behind the buffered bytes for the rest of a partial frame, but never much more than has already been received.</summary>
+    /// <summary>
+    /// Makes space in the buffer for the rest of a partial frame. The buffer grows with the data actually received, not
+    /// with the length that the frame announces.
+    /// </summary>
     private void EnsureBufferSpace()
     {
         var left = _end - _start;

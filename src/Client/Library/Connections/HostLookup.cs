@@ -4,8 +4,9 @@ using System.Net.Sockets;
 namespace GrainKeeper.Client.Connections;
 
 /// <summary>
-/// Resolves the addresses of a host. It asks the system each time, because the host may move to another address. That takes 5 s and longer while the first of the machine's name servers is down, and fails when all
-/// are. In these cases it returns the last known addresses; a caller that has none yet receives the late answer with its next call. Clients and servers both compile this file.
+/// Resolves the addresses of a host. It asks the operating system each time, because the host may move to another address. A lookup takes 5 s or longer while
+/// the machine's first name server is down, and fails when all name servers are down. In both cases this class returns the last known addresses. If none are
+/// known yet, the call fails, but a slow lookup continues and a later call uses its result. This file is compiled into both the client and the server.
 /// </summary>
 /// <param name="resolve">Asks the system, and blocks until it answers.</param>
 /// <param name="freshness">How long to wait for a new answer when an older one exists.</param>

@@ -12,7 +12,10 @@ internal interface IServerConnection : IAsyncDisposable
     /// <summary>The number of bytes received, incomplete frames included; 0 if the transport cannot detect within <see cref="TcpLiveness.LossTimeout"/> that sent data no longer reaches the server.</summary>
     long BytesReceived => 0;
 
-    /// <summary>Whether the server's machine has acknowledged some of the outstanding data since the last call, and more is still outstanding: a large request, behind which pings wait.</summary>
+    /// <summary>
+    /// Whether the server's machine has acknowledged more data since the last call, while other data is still
+    /// unacknowledged. This indicates that a large request is still being transmitted, and that pings are queued behind it.
+    /// </summary>
     bool HasSendProgress() => false;
 
     /// <summary>Sends complete frames, each with its length prefix. The caller may reuse the buffer once the call has ended.</summary>
@@ -36,7 +39,10 @@ internal interface IServerDialer
     Task<IServerRpcClient> OpenRpcClientAsync(ServerEndpoint endpoint, CancellationToken cancellationToken);
 }
 
-/// <summary>Calls all servers of an ensemble through one of them, for requests to servers rather than to nodes. Safe for any thread; each call ends by its deadline.</summary>
+/// <summary>
+/// Makes remote calls to any server of an ensemble over a connection to one of them. It carries requests for status,
+/// transactions and administration, not operations on nodes. Thread-safe; each call ends by its deadline.
+/// </summary>
 internal interface IServerRpcClient : IAsyncDisposable
 {
     /// <summary>The default deadline of calls that do not wait by design.</summary>

@@ -8,7 +8,10 @@ using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Connections;
 
-/// <summary>Identifies the kind of server at a port that does not speak the protocol of a client or gateway port. Most often a neighbouring port was given.</summary>
+/// <summary>
+/// Identifies the kind of server that listens on a port which does not speak the client or gateway protocol, so that
+/// the error can name it. The usual cause is that the user has specified a neighbouring port by mistake.
+/// </summary>
 /// <remarks>The number of probes per endpoint is limited, so that they add little load to a server that is only overloaded.</remarks>
 /// <param name="connect">Opens a connection for a probe.</param>
 internal sealed class ProtocolDetector(Func<ServerEndpoint, CancellationToken, Task<Socket>> connect)
@@ -52,7 +55,7 @@ internal sealed class ProtocolDetector(Func<ServerEndpoint, CancellationToken, T
             return kind;
         }
 
-        // Counted first, so that the limit also holds if the caller cancels every probe.
+        // Count the probe before sending it, so that the limit also holds if the caller cancels every probe.
         _results.AddOrUpdate((endpoint, probe), (1, null), static (_, old) => (old.Sent + 1, old.Kind));
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(FirstTimeout * (1 << sent));

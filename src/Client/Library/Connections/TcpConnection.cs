@@ -114,7 +114,10 @@ internal static class TcpLiveness
     /// <summary>How long the peer may leave sent data unacknowledged.</summary>
     public static readonly TimeSpan LossTimeout = TimeSpan.FromSeconds(3);
 
-    /// <summary>The number of retransmissions required. Their intervals double, starting at 0.2 s or more. Without this condition a connection that was idle would look lost right after a send, because its last acknowledgement is old.</summary>
+    /// <summary>
+    /// The number of retransmissions required before a connection counts as lost. Their intervals double, starting at 0.2 s or more.
+    /// Without this condition, a connection that was idle would look lost right after a send, because its last acknowledgement is old.
+    /// </summary>
     private const int Repetitions = 4;
 
     // Offsets in Linux' struct tcp_info: single bytes, then 4-byte numbers.

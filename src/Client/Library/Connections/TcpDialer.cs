@@ -42,7 +42,7 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
         {
             (stream, var refusal) = await SecureAsync(stream, tls, endpoint, cancellationToken).ConfigureAwait(false);
 
-            // A resumed TLS session does not provide the reason again.
+            // Remember why the server would probably reject this client, because the handshake of a resumed TLS session does not reveal it again.
             _refusal = refusal ?? _refusal;
         }
 
@@ -176,7 +176,10 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     }
 }
 
-/// <summary>Opens connections over sockets. Connects to an older server, which does not support them, as an Orleans client of its gateway if the program includes the package for that.</summary>
+/// <summary>
+/// Opens socket connections to servers. Older servers do not support these connections. For such a server, this class falls back to
+/// an Orleans client connection to its gateway, provided that the program references the package <c>GrainKeeper.Client.Orleans</c>.
+/// </summary>
 /// <param name="options">The client's options.</param>
 /// <param name="orleans">Creates the dialer for gateways; null when the program does not include it.</param>
 internal sealed class ServerDialer(GrainKeeperClientOptions options, Func<GrainKeeperClientOptions, IServerDialer>? orleans) : IServerDialer
@@ -198,7 +201,7 @@ internal sealed class ServerDialer(GrainKeeperClientOptions options, Func<GrainK
     private IServerDialer Gateways() => _gateways ??= orleans?.Invoke(options)
         ?? throw new ServerConnectionException("the peer closed the connection at once: it is not a GrainKeeper server, or one of the first release. To connect to that release, add the package GrainKeeper.Client.Orleans to the program, or run gk on .NET");
 
-    /// <summary>Finds at run time whether the program includes the package.</summary>
+    /// <summary>Detects at run time whether the program references the package <c>GrainKeeper.Client.Orleans</c>.</summary>
     private static class OrleansPackage
     {
         [DynamicallyAccessedMembers(DynamicallyAccessedMemberTypes.PublicConstructors)]
@@ -216,7 +219,11 @@ internal static class TlsClient
     /// <param name="tls">The client's settings.</param>
     /// <param name="endpoint">The server.</param>
     /// <param name="cancellationToken">Cancels the handshake.</param>
-    /// <returns>The secured stream, and the probable reason if the server closes the connection later. A server validates the client's certificate after the client has finished the handshake, and closes the connection without a reason. The reason is null if the client has no certificate and the server has not requested one.</returns>
+    /// <returns>
+    /// The secured stream, and the explanation to report if the server closes the connection later. A server validates the
+    /// client's certificate only after the client has finished the handshake, and rejects it by closing the connection
+    /// without a message. The explanation is null if the client has no certificate and the server has not requested one.
+    /// </returns>
     /// <exception cref="ServerConnectionException">The handshake failed; the message states the reason.</exception>
     internal static async Task<(Stream Stream, string? Refusal)> SecureAsync(Stream plain, ClientTls tls, ServerEndpoint endpoint, CancellationToken cancellationToken)
     {

@@ -74,7 +74,7 @@ internal sealed class TcpRpcClient : IServerRpcClient
         await _connection.DisposeAsync().ConfigureAwait(false);
     }
 
-    /// <summary>Writes the server and tree that a call is for. Every call but the first starts with them.</summary>
+    /// <summary>Writes the server and tree that a call is for. Every call starts with these two fields, except the initial <c>GetServerInfo</c>.</summary>
     internal static void WriteTarget(CallWriter writer, int server, string tree)
     {
         writer.Int(server);

@@ -3,8 +3,9 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Client.Errors;
 
 /// <summary>
-/// The session ended while a write was in flight. The write was carried out once or not at all, and no server remembers which. Its ephemeral nodes no longer exist
-/// either way; everything else that it created or changed has a zxid greater than <paramref name="lastZxid"/>.
+/// The session ended while a write was in flight. The write was applied either once or not at all, and the servers no
+/// longer store its result. In both cases the session's ephemeral nodes no longer exist. If the write was applied,
+/// every other node that it created or changed has a zxid greater than <paramref name="lastZxid"/>.
 /// </summary>
 /// <param name="message">A description of the error, with the path if one is involved.</param>
 /// <param name="operation">The type of the write.</param>

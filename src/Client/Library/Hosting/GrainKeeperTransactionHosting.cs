@@ -9,8 +9,9 @@ namespace GrainKeeper.Client.Hosting;
 public static class GrainKeeperTransactionHosting
 {
     /// <summary>
-    /// Registers a worker that finishes the transactions of programs that have died (<see cref="TransactionBuilder.Enlist"/>). Register it in every instance: several do no harm, and each finishes the transactions of all. It uses
-    /// the host's <see cref="IGrainKeeperClient"/>, which must have the same tree and chroot as that of the programs.
+    /// Registers a recovery worker, which finishes the transactions of programs that have died (<see cref="TransactionBuilder.Enlist"/>). Register
+    /// it in every instance of the program: several workers can safely run at once, and each finishes the transactions of all instances. The
+    /// worker uses the host's <see cref="IGrainKeeperClient"/>, which must have the same tree and chroot as the clients that run the transactions.
     /// </summary>
     /// <example>
     /// <code>
@@ -23,7 +24,7 @@ public static class GrainKeeperTransactionHosting
     public static IServiceCollection AddGrainKeeperTransactions(this IServiceCollection services, Action<TransactionRecoveryOptions> configure) =>
         services.AddGrainKeeperTransactions((_, options) => configure(options));
 
-    /// <summary>Registers the worker like the other overload, for databases that are services themselves.</summary>
+    /// <summary>Registers the worker like the other overload, for databases that are resolved from the host's service provider.</summary>
     /// <param name="services">The host's services.</param>
     /// <param name="configure">Names the databases.</param>
     public static IServiceCollection AddGrainKeeperTransactions(this IServiceCollection services, Action<IServiceProvider, TransactionRecoveryOptions> configure)

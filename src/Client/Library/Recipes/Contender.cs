@@ -5,8 +5,9 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
-/// An entry in a queue of ephemeral sequential nodes below one parent, which the recipes share. The node's name contains a random part, so that the client can find its node even if the answer to the
-/// create was lost. Names have the form of Apache Curator's recipes, so that clients of both can share a queue.
+/// An entry in a queue of ephemeral sequential nodes below one parent. The lock, semaphore and election recipes are built on
+/// this class. The node's name contains a random part, so that the client can find its node even if the answer to the create was
+/// lost. Names have the same form as in Apache Curator's recipes, so Curator clients and GrainKeeper clients can share a queue.
 /// </summary>
 internal sealed class Contender
 {
@@ -29,7 +30,7 @@ internal sealed class Contender
 
     internal string Name { get; }
 
-    /// <summary>The zxid of the node's creation, which is greater than that of every earlier entry, past ones included.</summary>
+    /// <summary>The zxid of the node's creation. It is greater than that of every earlier entry, including entries that were already removed.</summary>
     internal long FencingToken { get; }
 
     /// <summary>Adds an entry at the end of the queue.</summary>
@@ -207,7 +208,8 @@ internal sealed class Contender
         }
     }
 
-    // The create may still be applied after its answer was lost. If the client cannot check this now, it removes the entry once it appears: no client would own it, and all later entries would wait for it.
+    // The create may still be applied after its answer was lost. If the client cannot check this now, it keeps checking in the
+    // background and removes the entry if it finds it. Otherwise no caller would own the entry, and all later entries would wait for it.
     private static async Task<Contender?> FindOrLeaveAsync(GrainKeeperClient client, string parent, string id)
     {
         try
@@ -223,7 +225,7 @@ internal sealed class Contender
 
     private static async Task<Contender?> FindAsync(GrainKeeperClient client, string parent, string id)
     {
-        // A resent create is applied before this read.
+        // Sync first, so that a resent create is applied before the following read.
         await client.SyncAsync(parent).ConfigureAwait(false);
         try
         {

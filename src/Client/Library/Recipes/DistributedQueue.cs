@@ -5,8 +5,8 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
-/// A queue of items in the order of their creation. Consumers wait in a queue of their own, and only the first of them watches the items, so a new item wakes one consumer. Suitable for hundreds of items, not for
-/// millions, because each consumer reads all names to find the first item.
+/// A first-in, first-out queue of items. Consumers line up in a separate queue, and only the first consumer watches the items, so a new item
+/// wakes only one consumer. Suitable for hundreds of items, not for millions, because each consumer reads all names to find the first item.
 /// </summary>
 /// <param name="client">The client.</param>
 /// <param name="path">The queue's node; created if it is missing.</param>

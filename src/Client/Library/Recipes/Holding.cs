@@ -18,7 +18,7 @@ public sealed class Holding : IAsyncDisposable
         _leaseEnd = continuity.UnsafeRegister(static lost => ((CancellationTokenSource)lost!).Cancel(), _lost);
     }
 
-    /// <summary>The path of the node that represents it.</summary>
+    /// <summary>The path of the ephemeral node that represents the lock, permit or leadership.</summary>
     public string Path => _contender.Path;
 
     /// <summary>
@@ -32,12 +32,15 @@ public sealed class Holding : IAsyncDisposable
     /// </summary>
     public CancellationToken Lost { get; }
 
-    /// <summary>Releases it. While no server can be reached it remains taken; after the client has ended, at most for the session timeout.</summary>
+    /// <summary>
+    /// Releases the lock, permit or leadership. If no server can be reached, it remains held while the client retries
+    /// in the background. After the client has ended, it remains held for at most the session timeout.
+    /// </summary>
     public async ValueTask DisposeAsync()
     {
         await _contender.LeaveAsync().ConfigureAwait(false);
 
-        // The session's lease can last for months, and would keep the token source of each holding.
+        // Unregister from the session's lease. The lease can last for months, and would otherwise keep the token source of every released holding in memory.
         _leaseEnd.Unregister();
     }
 

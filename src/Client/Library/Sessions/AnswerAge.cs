@@ -3,7 +3,10 @@ using System.Collections.Concurrent;
 
 namespace GrainKeeper.Client.Sessions;
 
-/// <summary>Computes how old the answers of a standby ensemble's server can be, from its answers to pings. No clocks are compared.</summary>
+/// <summary>
+/// Computes the maximum staleness of reads from a server of a standby ensemble, from the ages that the server reports
+/// in its answers to pings. It does not compare the clocks of different machines.
+/// </summary>
 internal sealed class AnswerAge(TimeProvider time)
 {
     private readonly ConcurrentQueue<long> _asked = [];
@@ -12,10 +15,13 @@ internal sealed class AnswerAge(TimeProvider time)
     /// <summary>The maximum age of an answer that arrives now; null if it is unknown.</summary>
     internal TimeSpan? Current => _known is var (askedAt, before) ? time.GetElapsedTime(askedAt) + before : null;
 
-    /// <summary>A ping is sent.</summary>
+    /// <summary>Records the time at which a ping is sent.</summary>
     internal void Asked() => _asked.Enqueue(time.GetTimestamp());
 
-    /// <summary>A ping is answered. Only servers of a standby add the age of their copy in ms; a negative one is unknown.</summary>
+    /// <summary>
+    /// Processes the answer to a ping. Only servers of a standby ensemble include the age of their copy of the tree, in
+    /// milliseconds. A negative value means that the age is unknown.
+    /// </summary>
     internal void Answered(ReadOnlySpan<byte> body)
     {
         if (_asked.TryDequeue(out var askedAt) && body.Length == sizeof(long))

@@ -26,7 +26,8 @@ internal sealed partial class ClientSession
                 throw new AuthFailedException("the servers accept only authenticated clients (enforce.auth.schemes): specify credentials of a scheme that they require");
             }
 
-            // A ping follows the requests that restore identities and watches. Until its reply, events of earlier changes may be missing.
+            // Replies to Auth and SetWatches must not advance the last zxid, because events of earlier changes may still
+            // be missing. The client sends a ping after these requests, and the reply to that ping advances the zxid.
             if (!sessionConnection.WithoutQuorum && header.Xid is not (ReservedXid.Auth or ReservedXid.SetWatches))
             {
                 UpdateLastZxid(header.Zxid);

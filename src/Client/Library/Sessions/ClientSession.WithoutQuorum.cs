@@ -3,8 +3,9 @@ using GrainKeeper.Client.Connections;
 namespace GrainKeeper.Client.Sessions;
 
 /// <content>
-/// While no server accepts the session, reads that any server may answer go to a server that is disconnected from the quorum or belongs to a standby ensemble, in a local session of that server. Their answers do not affect
-/// the order guarantees of the client's session. The client continues to try the other servers.
+/// Serves reads with <see cref="ReadConsistency.Eventual"/> while no server accepts the session. The client sends them to a
+/// server that is disconnected from the quorum or belongs to a standby ensemble, in a session that is local to that server. Their
+/// answers do not affect the ordering guarantees of the client's own session. The client continues to try the other servers.
 /// </content>
 internal sealed partial class ClientSession
 {

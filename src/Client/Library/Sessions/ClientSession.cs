@@ -46,7 +46,10 @@ internal sealed partial class ClientSession : IAsyncDisposable
     private ClientState _state = ClientState.Connecting;
     private long _lastZxid;
 
-    /// <summary>The lowest zxid at which one of those watches was set. That server may be behind <see cref="LastZxid"/>.</summary>
+    /// <summary>
+    /// The lowest zxid at which a watch in <see cref="_watchedWithoutQuorum"/> was set. It may be lower than
+    /// <see cref="LastZxid"/>, because a server without a quorum may be behind.
+    /// </summary>
     private long _oldestWatchedRead = long.MaxValue;
     private bool _closing;
     private volatile PendingRequest<bool>? _close;
@@ -64,7 +67,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
         _callbacks = new CallbackQueue(options.MaxPendingEvents, options.CallbackFailed ?? (options.Logger is null ? null : e => SessionLogMessages.CallbackFailed(_log, e)));
         foreach (var credentials in options.Credentials)
         {
-            // Rejected credentials end the session, which reports the error.
+            // The result is not awaited: rejected credentials end the session, and the session reports the error.
             _ = _identities.Add(credentials.Scheme, credentials.Auth.ToArray()).Exception;
         }
 
@@ -571,7 +574,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
         _identities.Close(reason);
         if (_firstAttachment.TrySetException(reason))
         {
-            // Possibly no caller waits for it any longer.
+            // Mark the exception as observed, because there may be no caller that awaits the task.
             _ = _firstAttachment.Task.Exception;
         }
 
@@ -606,7 +609,8 @@ internal sealed class CallbackQueue : IAsyncDisposable
     internal bool TryAdd(Action callback) => _queue.Reader.Count < _capacity && _queue.Writer.TryWrite(callback);
 
     /// <summary>
-    /// Like <see cref="TryAdd"/>, with twice the capacity. For one-time watches: a new connection sends their events before any reply, and a blocked callback may be waiting for a reply.
+    /// Like <see cref="TryAdd"/>, but with twice the capacity, for events of one-time watches. On a new connection the server sends these
+    /// events before any reply. If they did not fit into the queue, a callback that is blocked waiting for a reply would never receive it.
     /// </summary>
     internal bool TryAddOneTime(Action callback) => _queue.Writer.TryWrite(callback);
 

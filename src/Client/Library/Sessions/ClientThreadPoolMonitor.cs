@@ -41,7 +41,8 @@ internal static class ClientThreadPoolMonitor
             pause = ThreadPoolStarvationGuard.OfProcess.CheckForStarvation(Environment.TickCount64);
             lock (Gate)
             {
-                // A server in the same process monitors the pool more thoroughly. A pool that has grown must shrink first.
+                // Stop if a server in the same process has taken over, because it monitors the pool more thoroughly.
+                // Otherwise continue after the last session has ended, until a pool that has grown has shrunk again.
                 if (ThreadPoolStarvationGuard.IsTakenOver || (_sessions == 0 && ThreadPoolStarvationGuard.OfProcess.Problem is null))
                 {
                     _runs = false;

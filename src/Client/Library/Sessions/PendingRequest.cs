@@ -31,7 +31,10 @@ internal abstract class PendingRequest(OpCode type, ReadOnlyMemory<byte> body, s
     /// <summary>Whether its answer registers a one-time watch.</summary>
     internal virtual bool SetsWatch => false;
 
-    /// <summary>Whether it can be sent again after a lost connection: it changes only watches on the server, and the client registers those only after the answer.</summary>
+    /// <summary>
+    /// Whether the request is a read, and so can be sent again after a lost connection. Such a request changes nothing
+    /// on the server except watches, and the client registers a watch only after it has received the answer.
+    /// </summary>
     internal bool IsRead => type is OpCode.Exists or OpCode.GetData or OpCode.GetAcl or OpCode.GetChildren or OpCode.GetChildren2 or OpCode.Sync or OpCode.MultiRead
         or OpCode.GetEphemerals or OpCode.GetAllChildrenNumber or OpCode.WhoAmI or OpCode.AddWatch or OpCode.CheckWatches
         or OpCode.ResumeWatches or OpCode.GetChildrenPage or OpCode.GetSubtreePage or OpCode.GetNode or OpCode.GetHistory or OpCode.FilteredListWithStatsAndData;
@@ -40,7 +43,10 @@ internal abstract class PendingRequest(OpCode type, ReadOnlyMemory<byte> body, s
     internal bool IsWrite => type is OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl or OpCode.Delete or OpCode.SetData or OpCode.SetAcl
         or OpCode.Multi or OpCode.Reconfig;
 
-    /// <summary>The maximum size of its answer in bytes: a path with a number and a stat; for a multi, operation by operation, less than four times the request.</summary>
+    /// <summary>
+    /// The maximum size of the answer in bytes. The answer to a write of one node contains at most a path with a sequence number and a stat.
+    /// In a multi, the result of each operation is less than four times the size of its request, plus one header for each removed node.
+    /// </summary>
     internal int MaxReplySize => type switch
     {
         OpCode.Multi => BytesBesidePath + (4 * body.Length) + (MultiHeader.Size * RemovedNodes),

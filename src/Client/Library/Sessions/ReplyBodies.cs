@@ -59,7 +59,10 @@ internal static class ReplyBodies
             : throw new JuteFormatException($"{names.Count} children have {stats.Length} stats and {data.Length} values");
     }
 
-    /// <summary>Decodes the answer to <see cref="RequestBodies.RemoveRecursive"/>: the results of the deletes depend on the server's version.</summary>
+    /// <summary>
+    /// Decodes the answer to <see cref="RequestBodies.RemoveRecursive"/>. Reads only the first header, because the
+    /// results of the individual deletes depend on the server's version.
+    /// </summary>
     internal static ErrorCode Removed(ref JuteReader reader) => MultiHeader.Read(ref reader) is { Type: OpCode.Error, Done: false, Error: var error } ? error : ErrorCode.Ok;
 
     internal static ChildrenPage ChildrenPage(ref JuteReader reader)
@@ -174,7 +177,7 @@ internal static class ReplyBodies
 
             results.Add(header.Type switch
             {
-                // ClickHouse's form, which a session gets once it has read /keeper/feature_flags.
+                // ClickHouse Keeper's encoding of a failed read. The server uses it for a session that has read /keeper/feature_flags.
                 not OpCode.Error when header.Error != ErrorCode.Ok => new TreeReadResult(header.Error),
                 OpCode.GetData => new TreeReadResult(ErrorCode.Ok, Data(ref reader)),
                 OpCode.GetChildren => new TreeReadResult(ErrorCode.Ok, Children: Strings(StringVector.Read(ref reader))),

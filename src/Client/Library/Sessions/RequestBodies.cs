@@ -56,7 +56,10 @@ internal static class RequestBodies
         return body.WrittenMemory;
     }
 
-    /// <summary>A multi, because servers of earlier versions would close the connection at a single operation that they do not know.</summary>
+    /// <summary>
+    /// Writes a recursive delete, wrapped in a multi. Servers of earlier versions would close the connection if they
+    /// received the unknown operation on its own.
+    /// </summary>
     internal static ReadOnlyMemory<byte> RemoveRecursive(byte[] path, int limit)
     {
         var body = new ArrayBufferWriter<byte>(32 + path.Length);

@@ -6,8 +6,9 @@ using GrainKeeper.Core.Replica.State;
 namespace GrainKeeper.Client.Sessions;
 
 /// <summary>
-/// The queue of waiting requests and of requests in flight, which the server answers in the order in which they were sent. If the servers store the session's answers, the client resends all requests
-/// in flight after a lost connection, in the same order, writes under the same numbers. Safe for any thread.
+/// Holds a session's requests: those that wait to be sent, and those in flight, which the server answers in the order
+/// in which they were sent. If the servers store the session's answers, the client resends all requests in flight after
+/// a lost connection. They keep their order, and writes keep their numbers (xids). Thread-safe.
 /// </summary>
 internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider time)
 {
@@ -227,7 +228,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
         var lost = new List<PendingRequest>();
         lock (_lock)
         {
-            // A connection that has answered nothing does not end an outage, or requests could wait forever for servers that break each connection.
+            // Restart the outage timer only if this connection has answered a request. Otherwise requests would never
+            // time out while servers accept and then break every connection.
             if (_servedSince is not null && _answers != _answersBeforeOutage)
             {
                 _outageSince = time.GetTimestamp();
@@ -337,7 +339,11 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
         }
     }
 
-    /// <summary>Rejects a request before it enters the queue. Accepted requests are carried out however long this takes, so a single burst never loses a part of itself. A load that exceeds the servers' capacity for longer receives an error.</summary>
+    /// <summary>
+    /// Rejects a request before it enters the queue, if the queue is full or its oldest request has waited too long to
+    /// be sent. Requests that were accepted are carried out however long this takes, so no part of an accepted burst is
+    /// dropped. Only new requests fail when the load exceeds the servers' capacity for a longer time.
+    /// </summary>
     private void ThrowIfFull(PendingRequest request)
     {
         if (_waiting.Count + _sent.Count >= capacity)
@@ -374,8 +380,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 }
 
 /// <summary>
-/// Limits the writes in flight, in number and in size of their answers, to the answers that the servers store for the session. The first answer to every write that must be
-/// resent is therefore still available. Not thread-safe.
+/// Limits the number of writes in flight, and the total size of their answers, to what the servers store for the
+/// session. When the client resends a write, the servers therefore still have its original answer. Not thread-safe.
 /// </summary>
 internal sealed class WriteWindow
 {

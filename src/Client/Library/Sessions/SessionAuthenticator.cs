@@ -103,7 +103,7 @@ internal sealed class SessionAuthenticator
             {
                 if (authData.Accepted.TrySetException(reason))
                 {
-                    // Possibly no caller waits for it any longer.
+                    // Mark the exception as observed, because there may be no caller that awaits the task.
                     _ = authData.Accepted.Task.Exception;
                 }
             }

@@ -11,7 +11,7 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
 
-    /// <summary>The time within which a refused connection fails. An overloaded server lets its clients wait longer.</summary>
+    /// <summary>A connection attempt that fails within this time counts as refused. An attempt to reach an overloaded server takes longer to fail.</summary>
     private static readonly TimeSpan RefusalThreshold = TimeSpan.FromMilliseconds(500);
 
     private readonly EndpointRotation _rotation = new(options.Servers.Servers, random);

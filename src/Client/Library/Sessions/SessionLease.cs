@@ -5,8 +5,9 @@ using GrainKeeper.Contracts.Network;
 namespace GrainKeeper.Client.Sessions;
 
 /// <summary>
-/// Tracks whether the session was valid without interruption, which lock holders must know. A lease ends when the session ends, or when no server is attached and no data has arrived
-/// for two thirds of the session timeout: the servers may expire the session after another third. The next attachment starts a new lease. Safe for any thread.
+/// Tracks whether the session has been valid without interruption, so that lock holders learn when they may have lost their
+/// lock. A lease ends when the session ends, or when no data has arrived from a server for two thirds of the session timeout,
+/// because the servers may expire the session after another third. The next attachment starts a new lease. Thread-safe.
 /// </summary>
 internal sealed class SessionLease(TimeProvider time) : IDisposable
 {
@@ -104,7 +105,7 @@ internal sealed class SessionLease(TimeProvider time) : IDisposable
     {
         lock (_lock)
         {
-            // A server was attached at the same moment.
+            // The timer was stopped while it fired, for example because a server has accepted the session.
             if (_timer is null)
             {
                 return;
@@ -130,11 +131,15 @@ internal sealed class SessionLease(TimeProvider time) : IDisposable
     }
 }
 
-/// <summary>Decides when a connection needs a ping, and when it is considered dead, by ZooKeeper's thirds of the session timeout.</summary>
+/// <summary>
+/// Decides when a connection needs a ping, and when it is considered dead. As in ZooKeeper, it is dead after two thirds of the session timeout without data.
+/// </summary>
 /// <remarks>
-/// A large answer may take longer than this over a slow network. If that counted as silence, the client would reconnect and request it again without end. Its parts therefore count as data from the server, provided that
-/// the session timeout leaves time to detect by other means that the server no longer receives this client's data; otherwise a client could rely on a session that has expired. A large request in flight delays pings and does
-/// not end the connection either, but the client then does not know whether the session is still valid.
+/// Over a slow network, a large answer may take longer than <see cref="SilenceLimit"/> to arrive. If that counted as silence, the client
+/// would reconnect and request the answer again, without end. The bytes of an incomplete answer therefore count as data from the server.
+/// This applies only if the session timeout is long enough for <see cref="TcpLiveness"/> to detect in time that the server no longer
+/// receives this client's data. Otherwise the client could rely on a session that has expired. Similarly, a large request that is still
+/// being sent delays pings but does not end the connection. During that time the client does not know whether the session is still valid.
 /// </remarks>
 internal sealed class ConnectionHeartbeat(TimeProvider time, TimeSpan sessionTimeout, IServerConnection connection)
 {
@@ -212,7 +217,10 @@ internal sealed partial class BootTimeProvider : TimeProvider
     /// <inheritdoc/>
     public override long TimestampFrequency => NanosecondsOfSecond;
 
-    /// <summary>Returns the program's own time provider, or this one instead of the system's where the two differ.</summary>
+    /// <summary>
+    /// Replaces the system's time provider by a <see cref="BootTimeProvider"/> on 64-bit Linux, if that clock is
+    /// available. Returns any other provider unchanged.
+    /// </summary>
     internal static TimeProvider For(TimeProvider time) => time == System && OperatingSystem.IsLinux() && IntPtr.Size == sizeof(long) && IsThere() ? new BootTimeProvider() : time;
 
     /// <inheritdoc/>

@@ -401,8 +401,8 @@ internal sealed class WatchStream : IDisposable
     }
 
     /// <summary>
-    /// Waits until <see cref="MaxPastEvents"/> more events fill at most half of the buffer. Any page may be the last one, and new events
-    /// then arrive without a request.
+    /// Waits until the buffer would be at most half full after <see cref="MaxPastEvents"/> more events. The other half is reserved for
+    /// live events: any page of past events may be the last one, and the server then sends new events without waiting for a request.
     /// </summary>
     internal async Task WaitForCapacityAsync()
     {

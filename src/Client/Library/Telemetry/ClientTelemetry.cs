@@ -27,7 +27,7 @@ public static class ClientTelemetry
     private static readonly Counter<long> Expirations = Meter.CreateCounter<long>("grainkeeper.client.expirations", "{session}", "Sessions that the servers have ended");
     private static readonly Counter<long> Events = Meter.CreateCounter<long>("grainkeeper.client.events", "{event}", "Watch events received; tag type");
 
-    // What each worker has read last, by worker.
+    // For each recovery worker, the unfinished transactions that it reported last.
     private static readonly ConcurrentDictionary<object, IReadOnlyCollection<UnfinishedTransactions>> Unfinished = new();
 
     static ClientTelemetry()

@@ -7,7 +7,9 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="LogTree">The tree that keeps its records.</param>
 /// <param name="Server">The server that manages it, because it leads that tree; null if no such server answers.</param>
 /// <param name="Problem">Why it cannot take part at present, for example because it cannot be reached, or because its <c>max_prepared_transactions</c> is 0; null if it can.</param>
-/// <param name="MaxPrepared">Its <c>max_prepared_transactions</c>, a limit that all clients of the database share; null until it has been reached.</param>
+/// <param name="MaxPrepared">
+/// The database's <c>max_prepared_transactions</c>, a limit that all its clients share; null until the server has connected to the database.
+/// </param>
 /// <param name="LookedAt">When the server last queried it successfully; null before that. The prepared transactions are as of this time.</param>
 /// <param name="Prepared">This ensemble's transactions that are prepared in it and hold locks, oldest first.</param>
 public sealed record DatabaseInfo(
@@ -16,7 +18,10 @@ public sealed record DatabaseInfo(
     /// <summary>How long the oldest transaction had been prepared when the database was last queried; null if none was.</summary>
     public TimeSpan? OldestAge => Prepared.Count > 0 ? TimeSpan.FromMilliseconds(Prepared.Max(p => p.Age)) : null;
 
-    /// <summary>Merges the servers' reports into one for each database, from the server that manages it. While the leadership of its tree moves, two servers may claim that.</summary>
+    /// <summary>
+    /// Merges the servers' reports into one per database, preferring the report of the server that manages the
+    /// database. While the leadership of the database's log tree moves, two servers may both claim to manage it.
+    /// </summary>
     internal static IReadOnlyList<DatabaseInfo> Of(IEnumerable<DatabaseSummary> summaries) =>
     [
         .. summaries.GroupBy(s => s.Participant, StringComparer.Ordinal).OrderBy(g => g.Key, StringComparer.Ordinal).Select(g => g.OrderByDescending(s => s.IsDriven).ThenBy(s => s.Problem is not null).ThenByDescending(s => s.LookedAt).First())

@@ -4,9 +4,9 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Retries failed changes of transaction records until they succeed or the program's session ends. While the session exists, workers do not finish a
-/// transaction that has an <c>owner</c> node, so the transaction can hold locks. Retries use another session, because a server-coordinated
-/// transaction can lock the nodes, and a request for a locked node blocks all later requests of its session. Thread-safe.
+/// Retries failed changes of transaction records until they succeed or the program's session ends. The retries are needed because recovery workers do not
+/// finish a transaction while its <c>owner</c> node exists, so it could hold database locks for as long as the session lasts. Retries use a separate session,
+/// because a server-coordinated transaction can lock the nodes, and a request for a locked node blocks all later requests of its session. Thread-safe.
 /// </summary>
 /// <param name="client">The program's session.</param>
 internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAsyncDisposable
@@ -52,7 +52,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
         }
     }
 
-    /// <summary>Changes a record in another session.</summary>
+    /// <summary>Queues a change of a record. It is applied in the background, in a separate session, and retried until it succeeds.</summary>
     public void Add(string id, RecordChange change)
     {
         lock (_lock)

@@ -107,7 +107,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         await _disposing.CancelAsync().ConfigureAwait(false);
         if (_committing is null)
         {
-            // Some connections of a scope may be prepared when another one fails.
+            // In a TransactionScope, Npgsql prepares the connections itself, so some may already be prepared when another connection fails.
             await AbortAsync([], isPrepared: transaction is null).ConfigureAwait(false);
             return;
         }
@@ -236,7 +236,8 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     {
         var (isKnown, state) = await EndAsync(id, mayBeLocked).ConfigureAwait(false);
 
-        // A worker deletes the record of a committed transaction some time after all databases have finished.
+        // A missing record proves an abort only if the decision was sent recently, because a worker deletes the record
+        // of a committed transaction some time after all databases have finished.
         var isAborted = state is EnlistedTransactionState.Aborted || (state is null && _time.GetElapsedTime(_decidedAt) < EnlistedTransactionRecovery.OutcomeLifetime / 2);
         IsForgotten = isKnown && state is null && !isAborted;
         return state is EnlistedTransactionState.Committed ? await FinishAsync(id).ConfigureAwait(false)
@@ -321,7 +322,11 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
     private static Task DeleteAsync(EnlistedTransactionStore store, string id, CancellationToken cancellationToken) => store.DeleteAsync(id, -1, cancellationToken);
 
-    /// <summary>Deletes the record of a committed scope after a delay. While the record exists, workers can also commit connections that the scope did not name, in case their commit fails or the program dies.</summary>
+    /// <summary>
+    /// Deletes the record of a committed <c>TransactionScope</c> after a delay. The scope may have used connections
+    /// that were not passed to <c>EnlistScopeAsync</c>. While the record exists, workers can commit these connections'
+    /// transactions too, in case their own commit fails or the program dies.
+    /// </summary>
     private async Task DeleteLaterAsync(string id)
     {
         var finished = _record with { Decision = EnlistedTransactionRecord.Commit, Databases = [.. _record.Databases.Select(d => d with { IsFinished = true })] };

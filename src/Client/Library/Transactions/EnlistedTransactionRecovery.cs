@@ -23,7 +23,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     /// </summary>
     public static readonly TimeSpan OutcomeLifetime = TimeSpan.FromMinutes(10);
 
-    // A program that ends soon after a scope does not delete the scope's record, and its worker ends before OutcomeLifetime has passed. Any worker deletes such a record after this time.
+    // Any worker deletes the record of a finished transaction after this time. This covers a program that exits soon after a
+    // TransactionScope: the program does not delete the scope's record, and its own worker stops before OutcomeLifetime has passed.
     private static readonly TimeSpan RecordLifetime = TimeSpan.FromHours(1);
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1.5);
@@ -51,7 +52,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     // For each database, the prepared transactions of other trees that have already been logged.
     private readonly ConcurrentDictionary<IRecoverableDatabase, HashSet<string>> _forgotten = new();
 
-    /// <summary>Finishes transactions in a database until the token is cancelled, and disposes of it.</summary>
+    /// <summary>Finishes transactions in a database until the token is cancelled, and then disposes of the database.</summary>
     public async Task RunAsync(IRecoverableDatabase database, CancellationToken cancellationToken)
     {
         await using var end = database.ConfigureAwait(false);
@@ -99,8 +100,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     /// <param name="cancellationToken">Cancels the attempt.</param>
     public async Task RecoverAsync(IRecoverableDatabase database, HashSet<string> known, CancellationToken cancellationToken)
     {
-        // A stale read is safe, because these states are final. Read them before querying the database: a transaction is prepared
-        // before it is committed, so the database then lists every committed transaction that it has not finished.
+        // A stale read is safe, because the states Committed and Aborted are final. Read the records before querying the database. A transaction
+        // is prepared before it is committed, so the database's list then includes every committed transaction that the database has not finished.
         var all = await _store.ListAsync(ReadConsistency.Sequential, id => _finished.GetValueOrDefault(id).Transaction, cancellationToken).ToListAsync(cancellationToken).ConfigureAwait(false);
         var ended = all.Where(t => t.State is EnlistedTransactionState.Committed or EnlistedTransactionState.Aborted).ToDictionary(t => t.Id, StringComparer.Ordinal);
         ClientTelemetry.RecordUnfinished(this, all);
@@ -257,7 +258,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             {
                 if (found is null && (await database.ListAsync(branch, cancellationToken).ConfigureAwait(false)).Branches.All(b => b.Name != branch))
                 {
-                    // Its program has finished it, and deleted the record, since the database was queried.
+                    // Since the database was first queried, the program has finished the transaction and deleted its record.
                     continue;
                 }
 
@@ -345,7 +346,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         }
         catch (Exception e) when (e is NoNodeException or BadVersionException)
         {
-            // Another worker has changed it for another database, or its program has deleted it.
+            // Another worker has updated the record for another database, or the program has deleted the record.
             return;
         }
     }

@@ -164,7 +164,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
     /// <summary>Reads the states of transactions. The result omits transactions without a record. If this session may not read a record, its state is <see cref="EnlistedTransactionState.Unknown"/>.</summary>
     /// <param name="ids">Their ids.</param>
-    /// <param name="consistency">Linearizable to decide something; otherwise the state may be out of date.</param>
+    /// <param name="consistency">Linearizable if the caller bases a decision on the result. With a weaker consistency the states may be out of date.</param>
     /// <param name="cancellationToken">Cancels the read.</param>
     public async Task<Dictionary<string, EnlistedTransaction>> ReadAsync(IEnumerable<string> ids, ReadConsistency consistency, CancellationToken cancellationToken)
     {
@@ -182,7 +182,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
                 if (errors.Contains(ErrorCode.NoAuth))
                 {
-                    // It must not look like a missing record, which means aborted.
+                    // Report an unreadable record as Unknown. It must not look like a missing record, because that means that the transaction was aborted.
                     var stat = await client.ExistsAsync(PathOf(some[i]), null, consistency, cancellationToken).ConfigureAwait(false);
                     found[some[i]] = new EnlistedTransaction(
                         some[i], EnlistedTransactionState.Unknown, new EnlistedTransactionRecord(), stat is { } known ? DateTimeOffset.FromUnixTimeMilliseconds(known.Ctime) : DateTimeOffset.UtcNow, stat?.Version ?? 0);
@@ -285,7 +285,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
                     return new RecordRoot(RecordRoot.PrefixOf(node.Data.Span), WholeOf(node.Acl, Root), node.Stat);
                 }
 
-                // An administrator has created the node, to choose its ACL.
+                // The node exists without data: an administrator has created it in advance to choose its ACL. Assign the prefix of the ids now.
                 await client.SetDataAsync(Root, RecordRoot.NewData(), node.Stat.Version).ConfigureAwait(false);
             }
             catch (NoNodeException)
@@ -301,7 +301,10 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         throw new GrainKeeperException(ErrorCode.NoNode, $"{Root} could not be created in {MaxAttempts} attempts: another program deletes it or its parent repeatedly", Root);
     }
 
-    /// <summary>Creates a node with the ACL of its nearest existing ancestor: all identities that may write there may write the transactions.</summary>
+    /// <summary>
+    /// Creates a node with the ACL of its nearest existing ancestor, so that every identity that may write to the
+    /// ancestor may also write transaction records.
+    /// </summary>
     private async Task CreateRootAsync(string path, ReadOnlyMemory<byte> data)
     {
         var parent = path.LastIndexOf('/') is > 0 and var slash ? path[..slash] : "/";

@@ -3,7 +3,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>A database in which a worker finishes the prepared transactions of programs that have died (<c>AddGrainKeeperTransactions</c>). Its methods are called one after the other. The worker disposes of it.</summary>
 public interface IRecoverableDatabase : IAsyncDisposable
 {
-    /// <summary>The database for users: host, port and database, without secrets.</summary>
+    /// <summary>The database's name in messages to users: host, port and database, without secrets.</summary>
     string Name { get; }
 
     /// <summary>Lists the prepared transactions in the primary.</summary>
@@ -23,10 +23,10 @@ public interface IRecoverableDatabase : IAsyncDisposable
     Task RollbackAsync(string branch, CancellationToken cancellationToken);
 
     /// <summary>Checks that committed transactions that are no longer prepared were committed durably.</summary>
-    /// <param name="xids">The numbers that <see cref="ITransactionResource.PrepareAsync"/> returned.</param>
+    /// <param name="xids">The database's transaction ids, as returned by <see cref="ITransactionResource.PrepareAsync"/>.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
-    /// <returns>How one of them ended otherwise; null if all are committed.</returns>
-    /// <exception cref="Exception">It is uncertain, or a failover could undo it.</exception>
+    /// <returns>A description of what happened to a transaction that was not committed; null if all are committed.</returns>
+    /// <exception cref="Exception">The outcome of a transaction is uncertain, or a failover could undo its commit.</exception>
     Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken);
 }
 

@@ -6,7 +6,9 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 public interface ITransactionResource
 {
-    /// <summary>Where the program has reached the database: host, port and database, without secrets. At most 255 characters; for users.</summary>
+    /// <summary>
+    /// The database's name in messages to users: the host, port and database to which the program has connected, without secrets. At most 255 characters.
+    /// </summary>
     string Name { get; }
 
     /// <summary>Identifies the database, independently of the names of its hosts; at most 255 characters. <see cref="IRecoverableDatabase.ListAsync"/> returns the same text.</summary>
@@ -18,8 +20,10 @@ public interface ITransactionResource
     /// <summary>Prepares the connection's transaction: afterwards it survives all failures, and another connection can commit it or roll it back.</summary>
     /// <param name="branch">The name under which it is prepared, of up to 40 letters, digits, hyphens and slashes.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
-    /// <returns>The number that the database gave to the transaction; null if it has none.</returns>
-    /// <exception cref="Exception">It is not prepared, or this is uncertain. The message becomes the reason of the abort.</exception>
+    /// <returns>The id that the database has assigned to the transaction; null if it has none.</returns>
+    /// <exception cref="Exception">
+    /// The transaction was not prepared, or the result is uncertain. The exception's message becomes the reason of the abort.
+    /// </exception>
     Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken);
 
     /// <summary>Commits the prepared transaction. Succeeds also if it was committed before.</summary>

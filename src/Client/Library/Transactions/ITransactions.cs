@@ -17,11 +17,11 @@ namespace GrainKeeper.Client.Transactions;
 /// </example>
 public interface ITransactions
 {
-    /// <summary>Begins a transaction: allocates an id, under which it runs once however often it is submitted.</summary>
+    /// <summary>Begins a transaction by allocating its id. The transaction runs at most once under this id, however often it is submitted.</summary>
     /// <param name="settings">The settings; null for the defaults.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     /// <exception cref="ArgumentException">A setting is out of range.</exception>
-    /// <exception cref="ConnectionLossException">The leader of the home tree could not be reached in time.</exception>
+    /// <exception cref="ConnectionLossException">The leader of the coordinator tree could not be reached in time.</exception>
     Task<TransactionBuilder> BeginAsync(TransactionSettings? settings = null, CancellationToken cancellationToken = default);
 
     /// <summary>Continues a transaction that was begun earlier, possibly by another process. Add the same participants and commit it again: it runs at most once in all, and the caller learns its outcome.</summary>
@@ -30,12 +30,16 @@ public interface ITransactions
     /// <exception cref="ArgumentException">A setting is out of range.</exception>
     TransactionBuilder Continue(TransactionTicket ticket, TransactionSettings? settings = null);
 
-    /// <summary>Returns the outcome of a transaction. Null if the leader of its home tree does not know it: it was never submitted, or it has finished and was removed, or only another submission can find its outcome.</summary>
+    /// <summary>
+    /// Returns the outcome of a transaction. Returns null if the leader of its coordinator tree
+    /// (<see cref="TransactionSettings.Home"/>) does not know the transaction. In that case the transaction was never
+    /// submitted, or it has finished and was removed, or its outcome can be found only by submitting it again.
+    /// </summary>
     /// <param name="id">Its id or its ticket. A caller that has only the id and is not the administrator does not learn why participants voted No.</param>
     /// <param name="timeout">How long to wait for an outcome; after that the outcome is in doubt. Null for 10 s.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="FormatException">The text is not an id.</exception>
-    /// <exception cref="ConnectionLossException">The leader of its home tree could not be reached in time.</exception>
+    /// <exception cref="ConnectionLossException">The leader of the transaction's coordinator tree could not be reached in time.</exception>
     Task<TransactionOutcome?> GetAsync(string id, TimeSpan? timeout = null, CancellationToken cancellationToken = default);
 
     /// <summary>Lists the transactions that the servers know: those in progress and those that they remember.</summary>

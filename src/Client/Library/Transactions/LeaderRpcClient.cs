@@ -5,9 +5,10 @@ using GrainKeeper.Contracts.Transactions;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Calls the leader of a tree, whichever server that is: follows <see cref="TransactionStatus.NotLeader"/>, skips failed servers, and repeats calls that are safe to repeat, until an answer arrives or the time is up.
-/// A client that is connected through one server does not notice when the called server behind it fails. So while a call takes long, the client asks the connected server for the current leader, and abandons the call when that
-/// is another server. For one operation; not thread-safe.
+/// Calls the leader of a tree, whichever server that is. It follows <see cref="TransactionStatus.NotLeader"/> redirects, skips failed servers,
+/// and repeats calls that are safe to repeat, until an answer arrives or the time is up. The client is connected to one server, which forwards
+/// the calls, so it does not notice when the called server fails. While a call takes long, the client therefore asks the connected server for
+/// the current leader, and abandons the call if the leader has changed. Each instance serves one operation; not thread-safe.
 /// </summary>
 /// <param name="servers">The servers.</param>
 /// <param name="leaders">The last known leader of each tree.</param>
@@ -21,7 +22,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     /// <summary>The timeout for asking the connected server for the leader. The server answers without waiting, so one that exceeds this hangs or is disconnected.</summary>
     private static readonly TimeSpan LeaderQueryTimeout = TimeSpan.FromSeconds(2);
 
-    /// <summary>After how many milliseconds without an answer to the call, and how often after that, the client asks for the leader.</summary>
+    /// <summary>The minimum interval, in milliseconds, at which the client asks for the current leader while a call is unanswered.</summary>
     private const int MinLeaderPollInterval = 250;
 
     private const int MaxLeaderPollInterval = 1_000;
@@ -48,7 +49,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     /// <summary>The remaining time.</summary>
     public TimeSpan TimeRemaining => TimeSpan.FromMilliseconds(Math.Max(0, until - Environment.TickCount64));
 
-    /// <summary>Repeats a call until a leader gives another answer than that it does not lead, or that it is overloaded.</summary>
+    /// <summary>Repeats a call until the answer is neither <see cref="TransactionStatus.NotLeader"/> nor <see cref="TransactionStatus.Overloaded"/>.</summary>
     /// <param name="call">The call; its second argument is how long it may wait on the server.</param>
     /// <param name="wait">The maximum wait on the server.</param>
     /// <param name="cancellationToken">Cancels the call.</param>
@@ -111,7 +112,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
             }
             else
             {
-                // The connected server may be healthy and know the current leader; otherwise the next call shows that it is not.
+                // Keep the connection: the connected server may be healthy and know the current leader. If it has failed too, the next call detects this.
                 ForgetLeader();
             }
         }
@@ -120,7 +121,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         return null;
     }
 
-    /// <returns>Whether the caller receives the answer.</returns>
+    /// <returns>True if the answer is to be returned to the caller; false if the call must be repeated.</returns>
     private async ValueTask<bool> AcceptAnswerAsync(TransactionAnswer answer, int server)
     {
         if (answer.Status is not (TransactionStatus.NotLeader or TransactionStatus.Overloaded))
@@ -201,7 +202,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         ForgetLeader();
         _leaderlessSince = null;
 
-        // A server that has just failed may cost up to this time.
+        // Use a short timeout for the next connection, because it may go to a server that has just failed.
         _connectTimeout = MinConnectTimeout;
         if (_access is { } access)
         {
@@ -211,7 +212,8 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         }
     }
 
-    // The pauses grow with the total wait: a caller learns of the end of an outage at most a tenth later, and many clients do not overload servers that are recovering.
+    // Each pause is a tenth of the time since the first failure, within limits. A caller thus notices the end of an
+    // outage at most 10% late, and many waiting clients do not overload servers that are recovering.
     private async Task PauseAsync(CancellationToken cancellationToken)
     {
         if (_retriesImmediately)

@@ -4,7 +4,10 @@ using GrainKeeper.Contracts.Servers;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>The servers in a random order. All operations share the connection to one of them for as long as it works. Safe for any thread.</summary>
+/// <summary>
+/// Provides one RPC connection that all operations share for as long as it works. After a failure it connects to the
+/// next server, in a random order. Thread-safe.
+/// </summary>
 internal sealed class RpcClientPool(ConnectString servers, IServerDialer dialer) : IRpcClientPool
 {
     private readonly EndpointRotation _rotation = new(servers.Servers, Random.Shared);
@@ -150,7 +153,7 @@ internal interface IRpcClientPool
     /// <exception cref="TimeoutException">The server does not answer in time.</exception>
     Task<IRpcClientLease> ConnectAsync(TimeSpan timeout, CancellationToken cancellationToken);
 
-    /// <summary>Closes the connections; those in use after their calls have ended.</summary>
+    /// <summary>Closes the connections. A connection that is in use is closed when its last lease is returned.</summary>
     ValueTask CloseAsync();
 
     /// <summary>The number of servers.</summary>

@@ -90,8 +90,9 @@ public sealed class TransactionBuilder : IAsyncDisposable
     }
 
     /// <summary>
-    /// Adds one of the program's own database connections, whose transaction commits together with the other participants. For PostgreSQL use <c>EnlistAsync</c> of the package <c>GrainKeeper.Client.Npgsql</c>.
-    /// The program's session decides: if it ends before the commit, the transaction is aborted. Workers finish it in the databases if the program dies (<c>AddGrainKeeperTransactions</c>).
+    /// Adds one of the program's own database connections, whose transaction commits together with the other participants. For PostgreSQL use
+    /// <c>EnlistAsync</c> of the package <c>GrainKeeper.Client.Npgsql</c>. The transaction is tied to the program's session: if the session ends before the
+    /// commit, the transaction is aborted. If the program dies, recovery workers finish the transaction in the databases (<c>AddGrainKeeperTransactions</c>).
     /// </summary>
     /// <param name="resource">The connection, with a transaction that has begun.</param>
     /// <exception cref="ArgumentException">The transaction has too many connections.</exception>
@@ -128,7 +129,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
             return CommitOnServersAsync(cancellationToken);
         }
 
-        // The session's tree alone needs no transaction of the servers: one multi is faster.
+        // If the session's tree is the only other participant, no server-coordinated transaction is needed: a single multi is faster.
         var own = "tree." + _client.Tree;
         return _enlisted.CommitAsync(_ownOperations, _participants.Keys.All(p => p == own) ? null : SubmitAsync, cancellationToken);
 
@@ -144,7 +145,8 @@ public sealed class TransactionBuilder : IAsyncDisposable
 
     private async Task<TransactionOutcome> CommitOnServersAsync(CancellationToken cancellationToken)
     {
-        // The servers reject an expired ticket because they may have forgotten its outcome, and the process that began the transaction may have committed it.
+        // The servers reject an expired ticket, because they may have forgotten its outcome. That rejection does not
+        // prove that the transaction never ran: the process that began it may have committed it.
         var mayRun = _mayRun || (_isContinued && Ticket.Until <= DateTimeOffset.UtcNow);
         _mayRun = true;
         try

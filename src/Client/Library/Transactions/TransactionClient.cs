@@ -139,7 +139,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
                     return OutcomeOf(party.Transaction, answer) ?? throw new TransactionRefusedException(answer.Reason);
                 }
 
-                // The records have moved with the leadership since the list was created.
+                // The participant's tree has changed its leader since the list was read, so ask the new leader.
                 server = answer.KnownLeader ?? server;
                 await Task.Delay(50, cancellationToken).ConfigureAwait(false);
             }
@@ -280,7 +280,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
                 answers.Add(await asked.ConfigureAwait(false));
                 if (access.IsLost)
                 {
-                    // A call may consist of several queries, and treat a failed one as unknown to an earlier version.
+                    // A call may consist of several queries. LoggedAsync treats a failed query as one that an earlier
+                    // server version does not support, so a lost connection would otherwise go unnoticed.
                     problems[server] = "the connection was lost, so the answer may be incomplete";
                 }
             }

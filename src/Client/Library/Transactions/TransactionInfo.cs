@@ -14,7 +14,8 @@ public sealed record TransactionInfo(
     string Id, CommitProtocol? Protocol, Decision? Decision, DateTimeOffset Since, IReadOnlyList<string> Participants, IReadOnlyList<TransactionSummary> Parties)
 {
     /// <summary>
-    /// Whether a participant has voted Yes and knows no decision. Also true if only acceptors know the transaction, and no decision: they hold the votes of participants that cannot be reached.
+    /// Whether a participant has voted Yes and does not know the decision. Also true if only acceptors report the
+    /// transaction and they know no decision: the acceptors then hold the votes of participants that cannot be reached.
     /// </summary>
     public bool IsInDoubt => TransactionState.IsInDoubt(Parties);
 

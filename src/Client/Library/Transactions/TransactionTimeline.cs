@@ -8,6 +8,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="Problems">Why servers did not answer, by server id. Events that only those servers have recorded are missing.</param>
 public sealed record TransactionTimeline(string Id, IReadOnlyList<TransactionLine> Lines, IReadOnlyDictionary<int, string> Problems)
 {
-    /// <summary>Parties with incomplete events: servers keep events in memory, and one has restarted since, or had no space for more.</summary>
+    /// <summary>
+    /// The parties whose events are incomplete. Servers keep events only in memory, so events are missing if a server has restarted or had no space for more.
+    /// </summary>
     public IReadOnlyList<string> Incomplete { get; } = TimelineMerger.IncompleteOf(Lines);
 }

@@ -4,11 +4,13 @@ using Npgsql;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// A PostgreSQL database in which a worker finishes transactions. It keeps a connection of its own, because all those of the program's pool may be waiting for locks of the transactions that have to be finished.
+/// A PostgreSQL database in which a worker finishes transactions. It keeps a connection of its own, because all
+/// connections of the program's pool may be waiting for locks that the unfinished transactions hold.
 /// </summary>
 internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
 {
-    // How long to wait for one of several hosts, which may be without power. Every second attempt uses the program's Timeout instead, because the primary may need longer.
+    // The connect timeout per host, in seconds, if the connection string names several hosts. It is short because a host without
+    // power never answers. Every second attempt uses the program's Timeout instead, because the primary may need longer.
     private const int HostSeconds = 3;
 
     // The timeout of a statement. The program may allow its own statements more time, but the worker must not hang that long.
@@ -30,7 +32,8 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
     {
         ArgumentNullException.ThrowIfNull(source);
 
-        // After a failover Npgsql would remember for some time that the new primary was a standby. It would also read all types of the database, which can take long.
+        // Disable Npgsql's cache of host states: after a failover it would treat the new primary as a standby for some
+        // time. Also disable the loading of the database's types, which can take long.
         var settings = new NpgsqlConnectionStringBuilder(source.ConnectionString)
         {
             Pooling = false, Multiplexing = false, Enlist = false, HostRecheckSeconds = 0, ["Server Compatibility Mode"] = nameof(ServerCompatibilityMode.NoTypeLoading),
@@ -55,7 +58,7 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
     public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) => UseAsync(
         async (connection, token) =>
         {
-            // The prefix is empty, or consists of hexadecimal digits, hyphens and a slash.
+            // The prefix needs no escaping: it is empty, or consists of hexadecimal digits, hyphens and a slash.
             var results = await PreparedTransactionCommands.QueryAsync(
                 connection,
                 [
@@ -74,7 +77,8 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
         {
             try
             {
-                // If a failover undoes it, the record still says that it is committed: VerifyAsync precedes every change of the record.
+                // Do not wait for the standby. If a failover undoes this commit, the record still holds the commit
+                // decision, because the worker calls VerifyAsync before every change of the record.
                 await PreparedTransactionCommands.QueryAsync(connection, PreparedTransactionCommands.WithoutStandby($"COMMIT PREPARED '{branch}'"), token).ConfigureAwait(false);
             }
             catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
@@ -99,7 +103,10 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
 
     public ValueTask DisposeAsync() => new(CloseAsync());
 
-    /// <summary>Finishes a prepared transaction. Only the role that has prepared it may do so, or a superuser, and a data source can set another role when it connects.</summary>
+    /// <summary>
+    /// Finishes a prepared transaction. PostgreSQL permits this only to a superuser and to the role that has prepared the transaction. The program's data
+    /// source can switch to another role when it connects, so after a permission error this method tries again with a connection from that data source.
+    /// </summary>
     private async Task FinishAsync(Func<NpgsqlConnection, CancellationToken, Task> finish, CancellationToken cancellationToken)
     {
         try

@@ -29,7 +29,7 @@ internal sealed class NpgsqlResource : ITransactionResource
     /// <summary>The connection still has its session with the server. Otherwise the pool has replaced it, and the transaction was rolled back.</summary>
     private bool IsSameSession => _connection.State == ConnectionState.Open && _connection.ProcessID == _session;
 
-    /// <summary>Reads from the database what identifies it and the connection's transaction.</summary>
+    /// <summary>Creates the resource. Queries the values that identify the database, its server and the connection's current transaction.</summary>
     public static async Task<NpgsqlResource> BeginAsync(NpgsqlConnection connection, NpgsqlTransaction transaction, CancellationToken cancellationToken)
     {
         var row = (await PreparedTransactionCommands.QueryAsync(connection, [$"SELECT {PreparedTransactionCommands.DatabaseId}, {PreparedTransactionCommands.Server}, {PreparedTransactionCommands.TransactionStart}"], cancellationToken).ConfigureAwait(false))[0][0];
@@ -43,7 +43,8 @@ internal sealed class NpgsqlResource : ITransactionResource
             throw new InvalidOperationException("the connection was closed before the commit, which rolled back its changes: keep it open until the outcome is known");
         }
 
-        // PREPARE TRANSACTION reports success if the transaction has failed or ended, and then prepares nothing. The query before it fails after an error, and shows whether this is still the transaction that was enlisted.
+        // PREPARE TRANSACTION reports success even if the transaction has failed or ended, and then prepares nothing. The preceding SELECT
+        // detects both cases: it fails in a failed transaction, and its start time shows whether this is still the transaction that was enlisted.
         string begun;
         using var standby = new StandbyWaitObserver(_connection);
         _mayBePrepared = true;
@@ -78,7 +79,7 @@ internal sealed class NpgsqlResource : ITransactionResource
         }
         catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
         {
-            // A worker was faster, or the transaction was ended manually. The worker may not have waited for the standby.
+            // A worker has committed the transaction first, or it was ended manually. The worker may not have waited for the standby, so wait for it here.
             await PreparedTransactionCommands.ConfirmAsync(_connection, cancellationToken).ConfigureAwait(false);
             if (_xid is null || await PreparedTransactionCommands.FindUncommittedAsync(_connection, [_xid], cancellationToken).ConfigureAwait(false) is not null)
             {
@@ -91,7 +92,7 @@ internal sealed class NpgsqlResource : ITransactionResource
     {
         if (!IsSameSession)
         {
-            // Without its session a transaction that was not prepared is rolled back.
+            // When its session ends, PostgreSQL rolls back a transaction that was not prepared.
             if (_mayBePrepared)
             {
                 throw new InvalidOperationException("the connection was lost while the transaction was being prepared");
@@ -106,7 +107,7 @@ internal sealed class NpgsqlResource : ITransactionResource
             return;
         }
 
-        // Ends the transaction if it could not be prepared. Otherwise PostgreSQL only sends a warning.
+        // ROLLBACK ends the transaction if it could not be prepared. If it was prepared, ROLLBACK only causes a warning.
         await PreparedTransactionCommands.RunAsync(_connection, "ROLLBACK", cancellationToken).ConfigureAwait(false);
         await PreparedTransactionCommands.RollbackAsync(_connection, branch, cancellationToken).ConfigureAwait(false);
     }

@@ -20,7 +20,10 @@ public static class NpgsqlScopeExtensions
     /// </code>
     /// </example>
     /// <param name="transactions">The session's transactions.</param>
-    /// <param name="connections">The connections, closed or opened in the scope. A database that was not named aborts the scope if it is on the same server as a named one; otherwise its changes can be lost alone.</param>
+    /// <param name="connections">
+    /// The connections, either closed or opened in the scope. If the scope uses a database that is not listed here, and that database is on the
+    /// same server as a listed one, the scope aborts. If it is on another server, its changes can be lost although the other databases commit.
+    /// </param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     /// <exception cref="InvalidOperationException">No scope is active, another resource already controls its commit, or the client has no session.</exception>
     /// <exception cref="NpgsqlException">A database is not available.</exception>
@@ -54,8 +57,9 @@ public static class NpgsqlScopeExtensions
 }
 
 /// <summary>
-/// Decides at the end of a scope. .NET supports distributed transactions only with Microsoft's coordinator, but accepts another one that promotes the transaction itself. Then Npgsql prepares each connection as <c>ID/PROCESS</c>
-/// before this is called, and commits or rolls back afterwards.
+/// Makes the commit decision at the end of a <see cref="TransactionScope"/>. .NET supports distributed transactions only with Microsoft's
+/// coordinator (MSDTC), but accepts another coordinator that promotes the transaction itself, as this class does. Npgsql then prepares each
+/// connection under the name <c>ID/PROCESS</c> before <see cref="SinglePhaseCommit"/> is called, and commits or rolls back afterwards.
 /// </summary>
 internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 {
@@ -79,12 +83,12 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 
     public void Initialize()
     {
-        // The id exists already.
+        // Nothing to do: the transaction's record and id were created before the enlistment.
     }
 
     public byte[] Promote()
     {
-        // Permitted only in this method.
+        // .NET permits setting the distributed identifier only during Promote.
         _transaction.SetDistributedTransactionIdentifier(this, _id);
         return _id.ToByteArray();
     }
@@ -96,13 +100,14 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         _transaction.Dispose();
     }
 
-    // An exception here would end the process. An outcome in doubt would make Npgsql roll back, so this waits until the outcome is known, or nothing is prepared any longer.
+    // This method must not throw, because an exception would end the process. Reporting an outcome in doubt would make
+    // Npgsql roll back, so the method waits until the outcome is known, or until no database has the transaction prepared.
     public void SinglePhaseCommit(SinglePhaseEnlistment singlePhaseEnlistment)
     {
         var outcome = Task.Run(CommitAsync).GetAwaiter().GetResult();
         while (outcome is TransactionOutcome.InDoubt && !_coordinator.IsForgotten)
         {
-            // Some reasons last, such as a record that this version does not know.
+            // Pause between attempts, because some causes persist, such as a record in a format that this version does not know.
             Thread.Sleep(Pause);
             outcome = Task.Run(CommitAsync).GetAwaiter().GetResult();
         }
@@ -131,13 +136,16 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            // Nothing was sent.
+            // The commit decision was not sent, so the transaction is aborted.
             return new TransactionOutcome.Aborted(_id.ToString(), [], e.Message);
         }
     }
 }
 
-/// <summary>A connection in a scope. Npgsql prepares and finishes its transaction itself, and this observes it through another connection.</summary>
+/// <summary>
+/// A connection in a <see cref="TransactionScope"/>. Npgsql prepares and finishes the connection's transaction itself.
+/// This class only observes the transaction, through a separate connection.
+/// </summary>
 internal sealed class NpgsqlScopeResource : ITransactionResource
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
@@ -166,7 +174,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     /// <param name="cancellationToken">Cancels the attempt.</param>
     public static async Task<NpgsqlScopeResource> CreateAsync(NpgsqlConnection connection, HashSet<(string Server, string Database)> named, CancellationToken cancellationToken)
     {
-        // The program may dispose of its connection before the end of the scope.
+        // Clone the connection, because the program may dispose of it before the end of the scope.
         var original = (NpgsqlConnection)((ICloneable)connection).Clone();
         var observers = new SeparateConnections(original, new NpgsqlConnectionStringBuilder(connection.ConnectionString) { Enlist = false });
         return await observers.UseAsync(
@@ -185,7 +193,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         return await _observers.UseAsync(
             async observer =>
             {
-                // Npgsql has prepared with the settings of the role, perhaps without waiting for the standby.
+                // Npgsql has prepared the transaction with the role's settings, perhaps without waiting for the standby. ConfirmAsync below waits for it.
                 var (prepared, others) = await ListAsync(observer, branch, cancellationToken).ConfigureAwait(false);
                 if (others.Find(d => !_named.Contains((Server!, d))) is { } other)
                 {
@@ -233,7 +241,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         }
     }
 
-    /// <summary>Waits until Npgsql has finished.</summary>
+    /// <summary>Waits until Npgsql has committed or rolled back all transactions that the scope has prepared in this database.</summary>
     private async Task WaitAsync(string branch, CancellationToken cancellationToken)
     {
         while ((await _observers.UseAsync(observer => ListAsync(observer, branch, cancellationToken), cancellationToken).ConfigureAwait(false)).Own.Count > 0)
@@ -242,7 +250,11 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         }
     }
 
-    /// <summary>Returns the numbers of the prepared transactions by the server's process of their connection, and the other databases of the server in which the scope is prepared. Those of other servers are not visible here.</summary>
+    /// <summary>
+    /// Lists the scope's prepared transactions on this server. <c>Own</c> has the transaction ids in this database,
+    /// keyed by the backend process id of the connection. <c>Others</c> has the names of the server's other databases
+    /// in which the scope is prepared. Databases on other servers are not visible here.
+    /// </summary>
     private static async Task<(Dictionary<int, string> Own, List<string> Others)> ListAsync(NpgsqlConnection observer, string branch, CancellationToken cancellationToken)
     {
         var id = branch[..(branch.IndexOf('/', StringComparison.Ordinal) + 1)];
@@ -251,7 +263,8 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
             [
                 "SELECT pg_is_in_recovery()",
 
-                // The list has the lower 32 bits of the numbers. None differs by 2^31 or more from the latest one.
+                // pg_prepared_xacts has only the lower 32 bits of each transaction id. The query restores the full id,
+                // which is possible because every id differs from the latest one by less than 2^31.
                 $"SELECT split_part(gid, '/', 2)::int, (highest - ((highest - transaction::text::bigint) & 4294967295))::text, database::text, database = current_database() "
                     + "FROM pg_prepared_xacts, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 2147483648) AS snapshot(highest) "
                     + $"WHERE starts_with(gid, '{id}')",

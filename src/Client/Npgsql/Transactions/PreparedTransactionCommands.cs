@@ -6,7 +6,10 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>The commands for prepared transactions.</summary>
 internal static class PreparedTransactionCommands
 {
-    /// <summary>Identifies the database: equal on all servers that replicate it, and different in every other one. Physical copies that became databases of their own differ only by the setting.</summary>
+    /// <summary>
+    /// An SQL expression that identifies the database. Its value is the same on all servers that replicate the database, and differs between
+    /// databases. A physical copy that has become an independent database can be distinguished only by the setting <c>grainkeeper.database</c>.
+    /// </summary>
     public const string DatabaseId =
         "(SELECT system_identifier FROM pg_control_system())::text || '/' || (SELECT oid FROM pg_database WHERE datname = current_database())::text || coalesce('/' || nullif(left(current_setting('grainkeeper.database', true), 100), ''), '')";
 
@@ -21,7 +24,7 @@ internal static class PreparedTransactionCommands
         CultureInfo.InvariantCulture,
         $"set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, {isLocal}), set_config('client_min_messages', 'warning', {isLocal})");
 
-    /// <summary>Returns where a connection has reached its database, without secrets.</summary>
+    /// <summary>Returns <c>host:port/database</c> of a connection, cut to 255 characters. It contains no secrets.</summary>
     public static string NameOf(NpgsqlConnection connection)
     {
         var name = string.Create(CultureInfo.InvariantCulture, $"{connection.Host}:{connection.Port}/{connection.Database}");
@@ -66,10 +69,10 @@ internal static class PreparedTransactionCommands
     ];
 
     /// <summary>Checks that the synchronous standby, if there is one, has received all that was prepared and committed before. It receives the log in order, so one later commit with an uninterrupted wait confirms all earlier ones.</summary>
-    /// <exception cref="InvalidOperationException">It has not confirmed it.</exception>
+    /// <exception cref="InvalidOperationException">The standby has not confirmed the commit.</exception>
     public static async Task ConfirmAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
     {
-        // A transaction that writes nothing would not wait.
+        // Emit a logical message, because the commit of a transaction that writes nothing does not wait for the standby.
         using var standby = new StandbyWaitObserver(connection);
         await RunAsync(
             connection,
@@ -167,6 +170,7 @@ internal sealed class StandbyWaitObserver : IDisposable
 
     public void Dispose() => _connection.Notice -= Observe;
 
-    // The function in PostgreSQL's source identifies the warning, because its text is translated and its code is that of all warnings.
+    // Identify the warning by the name of the PostgreSQL function that raises it, because its text is localized and its
+    // SQLSTATE is the generic code for warnings.
     private void Observe(object sender, NpgsqlNoticeEventArgs e) => WasInterrupted |= e.Notice.Routine == "SyncRepWaitForLSN";
 }

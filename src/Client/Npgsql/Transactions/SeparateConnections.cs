@@ -7,8 +7,9 @@ using Npgsql;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Opens connections to the database of a program's connection, with its identity but other settings, so that they do not come from the program's pool. Npgsql keeps a pool for each connection string with its password for ever,
-/// but a password provider may return another one at each call. So this uses a password until the server refuses it, and asks for another one at most once a minute.
+/// Opens connections to the same database as a program's connection, with the same credentials but other settings, so that they do not come from the
+/// program's pool. Npgsql keeps a pool forever for each connection string, including its password, and a password provider may return a different password
+/// at each call. To limit the number of pools, this class reuses a password until the server refuses it, and requests a new one at most once a minute.
 /// </summary>
 /// <param name="original">A closed connection, which no other object uses.</param>
 /// <param name="settings">The settings.</param>
@@ -19,7 +20,10 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
     private static readonly ConcurrentDictionary<string, Template> _templates = new(StringComparer.Ordinal);
     private readonly string _text = settings.ConnectionString;
 
-    /// <summary>Runs queries on a pooled connection. Repeats them once if the connection was broken, because after a restart or failover of the server all those in the pool are.</summary>
+    /// <summary>
+    /// Runs queries on a pooled connection. If the connection was broken, clears the pool and repeats the queries once,
+    /// because all pooled connections are broken after a restart or failover of the server.
+    /// </summary>
     public async Task<T> UseAsync<T>(Func<NpgsqlConnection, Task<T>> use, CancellationToken cancellationToken)
     {
         for (var isRepeated = false; ; isRepeated = true)
@@ -55,7 +59,7 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
 
             try
             {
-                // The template's text has the password, because it is never opened.
+                // The template's connection string still contains the password, because the template is never opened.
                 return await OpenAsync(template.Connection.CloneWith(template.Connection.ConnectionString), cancellationToken).ConfigureAwait(false);
             }
             catch (Exception e) when (IsRefused(e))
@@ -65,7 +69,10 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
         }
     }
 
-    /// <summary>Opens a connection of the program's data source. Only these have all that was passed to its builder, such as root certificates or an initializer.</summary>
+    /// <summary>
+    /// Opens a connection from the program's data source. Only such connections have everything that was configured on
+    /// the data source's builder, such as root certificates or an initializer.
+    /// </summary>
     public async Task<NpgsqlConnection> OpenOriginalAsync(CancellationToken cancellationToken)
     {
         using var outside = new TransactionScope(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
@@ -96,7 +103,7 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
         _ => IsRefused(error.InnerException),
     };
 
-    /// <summary>A connection whose text has a password.</summary>
+    /// <summary>A connection that is never opened and is only cloned. Its connection string contains the password.</summary>
     private sealed class Template(NpgsqlConnection connection)
     {
         private readonly long _since = Environment.TickCount64;
