@@ -5,7 +5,8 @@ using System.Text;
 namespace GrainKeeper.Contracts.Calls;
 
 /// <summary>
-/// Writes the records of calls in jute's primitive types: integers are big-endian, strings and byte arrays follow their length. Each record follows its length, too, so that a reader can skip fields of a later version.
+/// Serializes the arguments and results of calls with jute's primitive types: integers are big-endian, and strings and byte arrays are prefixed with
+/// their length. Each record is prefixed with its length too, so that a reader can skip fields that a later version has added.
 /// </summary>
 public sealed class CallWriter
 {

@@ -170,12 +170,18 @@ public sealed record CertificateWithChain(X509Certificate2 Certificate, X509Cert
     public SslStreamCertificateContext Chain { get; } = SslStreamCertificateContext.Create(Certificate, Intermediates, offline: true);
 }
 
-/// <summary>Ensures that a home folder is defined. .NET looks for certificates there whenever it validates one, and fails without it. In containers, users often have neither a name nor HOME.</summary>
+/// <summary>
+/// Ensures that a home folder is defined. .NET looks for certificates in that folder whenever it validates a certificate, and fails if the folder is
+/// undefined. In containers, the process's user often has neither a name nor a HOME variable.
+/// </summary>
 public static class HomeDirectory
 {
     private const string Variable = "HOME";
 
-    /// <summary>Sets HOME to the user's home folder, or to the root folder if it is unknown, where other users normally store no certificates. Programs call this at startup.</summary>
+    /// <summary>
+    /// If HOME is not set, sets it to the user's home folder. If that folder is unknown, uses <c>/</c>, because other users normally store no
+    /// certificates there. Programs call this at startup.
+    /// </summary>
     public static void Ensure()
     {
         if (string.IsNullOrEmpty(Environment.GetEnvironmentVariable(Variable)))

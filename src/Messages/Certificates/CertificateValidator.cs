@@ -44,7 +44,8 @@ public static class CertificateValidator
     }
 
     /// <summary>
-    /// Creates the policy for the chain that TLS builds before it calls <see cref="Validate"/>. By default TLS downloads missing issuers from the address in the certificate, which the peer chooses, and waits for that.
+    /// Creates the policy for the chain that TLS builds before it calls <see cref="Validate"/>. The policy disables downloads. By default, TLS
+    /// downloads missing issuers from an address in the certificate, which the peer chooses, and the handshake waits for the download.
     /// </summary>
     internal static X509ChainPolicy CreateHandshakePolicy() => new() { DisableCertificateDownloads = true, RevocationMode = X509RevocationMode.NoCheck };
 
@@ -86,7 +87,7 @@ public static class CertificateValidator
             : $"{NameOf(certificate)}: {string.Join(", ", chain.ChainStatus.Select(s => s.StatusInformation.Trim()).Distinct())}";
     }
 
-    /// <summary>Describes since or until when a certificate is not valid; null when it is valid now.</summary>
+    /// <summary>Returns a message if a certificate has expired or is not valid yet, with the date; null when it is valid now.</summary>
     internal static string? DescribeExpiry(X509Certificate2 certificate) =>
         certificate.NotAfter < DateTime.Now ? $"expired on {Date(certificate.NotAfter)}"
         : certificate.NotBefore > DateTime.Now ? $"is not valid before {Date(certificate.NotBefore)}: compare the clocks of both machines"
@@ -122,7 +123,10 @@ public static class CertificateValidator
         return false;
     }
 
-    /// <summary>Finds certificates that were selected as issuers only because of their name: one that has not signed the certificate before it, or, if the chain ends at a trusted certificate, the other trusted ones with the same name.</summary>
+    /// <summary>
+    /// Finds certificates that may have been confused with the actual issuer because they have its name. If a signature in the chain is invalid,
+    /// returns the supposed issuer. Otherwise, if the chain ends at a trusted certificate, returns the other trusted certificates with the same name.
+    /// </summary>
     private static IEnumerable<X509Certificate2> FindNamesakes(X509Chain chain, X509Certificate2Collection authorities)
     {
         var elements = chain.ChainElements;

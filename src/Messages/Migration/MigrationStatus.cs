@@ -40,7 +40,10 @@ public sealed record MigrationStatus
     /// <summary>The number of sessions in the copy.</summary>
     public long Sessions { get; init; }
 
-    /// <summary>The last transaction after which the hash of this server's tree was equal to the one that ZooKeeper sent; 0 if there was none. ZooKeeper 3.5 sends no hashes.</summary>
+    /// <summary>
+    /// The last transaction after which the hash of this server's tree matched the hash that ZooKeeper sent; 0 if no hash has matched yet. ZooKeeper
+    /// 3.5 sends no hashes.
+    /// </summary>
     public long VerifiedZxid { get; init; }
 
     /// <summary>The hash of the tree after <see cref="VerifiedZxid"/>.</summary>
@@ -52,7 +55,7 @@ public sealed record MigrationStatus
     /// <summary>The last problem, such as a lost connection; empty if no problem exists at present.</summary>
     public string Problem { get; init; } = string.Empty;
 
-    /// <summary>Warnings about data that cannot be used in this ensemble as it is in ZooKeeper.</summary>
+    /// <summary>Warnings about data that does not work in this ensemble in the same way as in ZooKeeper.</summary>
     public string[] Warnings { get; init; } = [];
 
     /// <summary>

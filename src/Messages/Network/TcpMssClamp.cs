@@ -3,16 +3,17 @@ using System.Net.Sockets;
 namespace GrainKeeper.Contracts.Network;
 
 /// <summary>
-/// Limits the segment size (MSS) of this process's new connections to servers. If a path has a smaller MTU than its ends assume, and no ICMP message reports it, large packets never arrive and all others do: a leader
-/// is elected that cannot send its history to any server, and a client requests a large answer again and again. So once a server stops responding, new connections use a segment size that every path carries, in both
-/// directions. Existing connections do not change. Linux only.
+/// Limits the maximum segment size (MSS) of this process's new connections to servers, to work around path MTU black holes. If a network path has a
+/// smaller MTU than its endpoints assume, and no ICMP message reports this, large packets are lost while small ones arrive. The servers then elect a
+/// leader that cannot send its history to any follower, and a client requests a large response again and again. Therefore, once a server stops
+/// responding, new connections use a segment size that every path supports, in both directions. Existing connections do not change. Linux only.
 /// </summary>
 internal static class TcpMssClamp
 {
     // With headers this is the minimum MTU that IPv6 requires of every path.
     private const int MinSegmentSize = 1_220;
 
-    // Linux's numbers of these options.
+    // Linux's values of IPPROTO_TCP and TCP_MAXSEG.
     private const int Tcp = 6;
     private const int MaxSegment = 2;
     private static readonly Lock _lock = new();
@@ -71,7 +72,7 @@ internal static class TcpMssClamp
         }
         catch (SocketException)
         {
-            // Some sandboxes reject the option. Most paths carry larger segments, and connecting matters more.
+            // Some sandboxes reject the option. The socket is used without the limit, because most paths support larger segments.
             return;
         }
     }

@@ -12,7 +12,10 @@ public sealed record ServerInfo(
     string[] Trees,
     string Version);
 
-/// <summary>Registered as a service by hosts that also run a server. Clients in the same host without configured servers connect to these gateways, and wait until the host's own server accepts calls.</summary>
+/// <summary>
+/// Default connection settings that a host registers as a service when it also runs a server. A client in the same host that has no configured
+/// servers connects to these gateways, and waits until the host's own server accepts calls.
+/// </summary>
 /// <param name="ConnectString">The ensemble's gateways, the host's own first.</param>
 /// <param name="ClusterId">The ensemble's name.</param>
 public sealed record CohostedClientDefaults(string ConnectString, string ClusterId);

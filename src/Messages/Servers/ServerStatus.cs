@@ -67,7 +67,10 @@ public sealed record ServerStatus
     /// <summary>The number of times the replica was reloaded from disk because its log was truncated below the state in memory.</summary>
     public long Reloads { get; init; }
 
-    /// <summary>The damage to the data of this server's replica, which is excluded from the quorum until it has a complete history again; null if the replica is undamaged.</summary>
+    /// <summary>
+    /// A description of the damage to this server's replica; null if the replica is undamaged. A damaged replica is excluded from the quorum until it
+    /// has a complete history again.
+    /// </summary>
     public string? Damage { get; init; }
 
     /// <summary>The trees with a damaged replica on this server, sorted; the same in every tree's status.</summary>
@@ -79,9 +82,12 @@ public sealed record ServerStatus
     /// <summary>Whether the server is a witness: it votes, but has only the end of the log.</summary>
     public bool IsWitness { get; init; }
 
-    /// <summary>Whether the server leads, and its loss would stop the tree even if all others ran: they lack transactions that the witness no longer has.</summary>
+    /// <summary>
+    /// Whether the server is the leader, and losing it would stop the tree even if all other servers were running. This is the case when the other
+    /// servers lack transactions that the witness no longer has.
+    /// </summary>
     public bool IsIrreplaceable { get; init; }
 
-    /// <summary>Why the server cannot lead although a majority may run, with the remedy; null if nothing is known to prevent it.</summary>
+    /// <summary>Why the server cannot become the leader even if a majority is running, with the remedy; null if no such reason is known.</summary>
     public string? LeadershipObstacle { get; init; }
 }

@@ -3,22 +3,22 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Contracts.Standby;
 
-/// <summary>An operation on a pair of ensembles, sent to one server's replica of a tree.</summary>
+/// <summary>An operation on a pair of ensembles (an active one and its standby). It is sent to one server's replica of a tree.</summary>
 public enum StandbyAction
 {
     /// <summary>Only return the report. Needs no permission.</summary>
     None = 0,
 
-    /// <summary>Replace the record of the pair. On the leader of the root tree.</summary>
+    /// <summary>Replace the stored record that describes the pair. Sent to the leader of the root tree.</summary>
     SetRecord = 1,
 
-    /// <summary>Make the standby active without losing acknowledged writes. On the leader of the active ensemble's root tree.</summary>
+    /// <summary>Make the standby active without losing acknowledged writes. Sent to the leader of the active ensemble's root tree.</summary>
     Switch = 2,
 
-    /// <summary>Prepare a promotion. On the root tree's replica on each server of the standby.</summary>
+    /// <summary>Prepare a promotion by asking a server for its consent (a ticket). Sent to the root tree's replica on each server of the standby.</summary>
     GiveTicket = 3,
 
-    /// <summary>Promote the standby after the active ensemble was stopped. On the root tree's replica on each server that has issued a ticket.</summary>
+    /// <summary>Promote the standby after the active ensemble was stopped. Sent to the root tree's replica on each server that has issued a ticket.</summary>
     Promote = 4,
 
     /// <summary>Between servers: close a tree for a switch.</summary>
@@ -27,7 +27,7 @@ public enum StandbyAction
     /// <summary>Between servers: open a tree again after a failed switch.</summary>
     Reopen = 6,
 
-    /// <summary>Between servers: confirm that a switch has failed. On the leader of the root tree.</summary>
+    /// <summary>Between servers: confirm that a switch has failed. Sent to the leader of the root tree.</summary>
     ConfirmFailed = 7,
 
     /// <summary>Like <see cref="Promote"/>, but without the administrator's statement that the active ensemble is stopped. The leases of that ensemble must have expired.</summary>
@@ -154,7 +154,10 @@ public sealed record StandbyReport
     /// <summary>Milliseconds since <see cref="LastContact"/>; −1 if no contact is known.</summary>
     public long ContactAge { get; init; } = -1;
 
-    /// <summary>The last time, in ms since the Unix epoch, that the whole tree was copied, or that a transaction was copied although another tree lacked a record on which it depends; 0 if neither is known.</summary>
+    /// <summary>
+    /// The last time, in ms since the Unix epoch, of an event that can make the standby's trees inconsistent with each other; 0 if none is known.
+    /// Such an event is a full copy of the tree, or the copy of a transaction that depends on a record that another tree still lacked.
+    /// </summary>
     public long CopiedAt { get; init; }
 
     /// <summary>Why transactions that span several trees may be partially applied after a promotion; empty if that cannot happen.</summary>
@@ -193,7 +196,10 @@ public sealed record StandbyReport
     /// <summary>Whether all voting servers have equal votes, which a pair requires.</summary>
     public bool HasEqualVotes { get; init; }
 
-    /// <summary>The lease duration of the active ensemble's servers in ms, or the value of <c>standby.lease</c> without a pair; 0 if leases are disabled.</summary>
+    /// <summary>
+    /// The lease duration of the active ensemble's servers in ms; 0 if leases are disabled. If the ensemble belongs to no pair, this is the value of
+    /// <c>standby.lease</c>.
+    /// </summary>
     public int Lease { get; init; }
 
     /// <summary>A random number that identifies the server's process. Reports from two different ensembles have different values.</summary>

@@ -1,8 +1,10 @@
 namespace GrainKeeper.Contracts.Threads;
 
 /// <summary>
-/// Adds threads to the process's thread pool when the existing ones are blocked, for example by code in the same process that waits synchronously for tasks or for a slow database. The runtime adds only one or two a
-/// second. Until there are enough, a server does not respond, so that the others elect a new leader, and a client's session expires unnoticed. The caller needs a thread of its own. Thread-safe.
+/// Adds threads to the process's thread pool when the existing ones are blocked, for example by code in the same process that waits synchronously for
+/// tasks or for a slow database. The runtime itself adds only one or two threads a second. Until the pool has enough threads, a server does not
+/// respond, so the other servers elect a new leader, and a client does not notice that its session expires. The checks must run on a dedicated
+/// thread, outside the pool. Thread-safe.
 /// </summary>
 /// <param name="read">Reads the pool's statistics from the runtime.</param>
 /// <param name="areAsleep">Whether most of the pool's threads are sleeping.</param>
@@ -13,14 +15,16 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     /// <summary>The maximum number of threads: each takes memory, and the garbage collector has to stop all of them.</summary>
     public const int MaxThreads = 1_000;
 
-    /// <summary>Milliseconds between two checks while no work is queued, and while some is.</summary>
+    /// <summary>Milliseconds between two checks while no work is queued. <see cref="Quick"/> applies while work is queued.</summary>
     public const int Calm = 250;
     private const int Quick = 100;
 
     /// <summary>Work items that take more than this many milliseconds on average count as blocking.</summary>
     private const int Long = 10;
 
-    /// <summary>The pool grows by twice its size at a time, and by at least this number.</summary>
+    /// <summary>
+    /// In each step, the pool grows by twice its current size or by this number, whichever is larger, but by no more than the number of queued work items.
+    /// </summary>
     private const int MinGrowth = 16;
 
     /// <summary>Milliseconds without blocked threads after which the pool may shrink.</summary>
@@ -42,7 +46,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     /// <summary>The current size set by this class; 0 if the pool has its original size.</summary>
     private int ForcedSize => Volatile.Read(ref _forcedSize);
 
-    /// <summary>Whether a server in this process runs the checks on a thread that it has anyway.</summary>
+    /// <summary>Whether a server in this process runs the checks on one of its existing threads, so that clients need not run them.</summary>
     public static bool IsTakenOver => Volatile.Read(ref _isTakenOver) != 0;
 
     /// <summary>Called by a server to run the checks itself.</summary>
@@ -100,7 +104,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     {
         if (_forcedSize != 0 && now >= _unblockedSince)
         {
-            // The program may have set another size since.
+            // Restores the original size only if the program has not set another size since the pool was enlarged.
             if (current.MinThreads == _forcedSize)
             {
                 setSize(_usual);
@@ -125,7 +129,7 @@ internal readonly record struct ThreadPoolStatistics(int Threads, int MinThreads
     /// <summary>The number of threads to inspect: each takes some microseconds.</summary>
     private const int Sample = 64;
 
-    /// <summary>Reads the statistics, but only the necessary ones while no work item is queued.</summary>
+    /// <summary>Reads the statistics. While no work item is queued, only <see cref="MinThreads"/> is read, and the other values are 0.</summary>
     public static ThreadPoolStatistics Take()
     {
         ThreadPool.GetMinThreads(out var min, out _);
@@ -179,7 +183,7 @@ internal static class ThreadPoolSize
 {
     /// <summary>Grows or shrinks the pool immediately. While its threads are blocked it continues to grow slowly.</summary>
     /// <param name="threads">The number of threads.</param>
-    /// <returns>False if the runtime configuration fixes it.</returns>
+    /// <returns>False if the runtime configuration sets a fixed minimum size, which cannot be changed.</returns>
     public static bool Set(int threads)
     {
         ThreadPool.GetMinThreads(out _, out var minPorts);

@@ -2,12 +2,14 @@ namespace GrainKeeper.Contracts.Transactions;
 
 /// <summary>The state of a database that takes part in transactions, as reported by a server.</summary>
 /// <param name="Participant">Its name in transactions.</param>
-/// <param name="Problem">Why it cannot take part at present; null if it can, and if this server does not drive it.</param>
+/// <param name="Problem">Why it cannot take part at present; null if it can, or if this server does not drive it.</param>
 /// <param name="Prepared">This ensemble's transactions that were prepared in it at the last successful query, oldest first.</param>
 [Immutable, Alias("gk.DatabaseSummary")]
 public sealed record DatabaseSummary(string Participant, string? Problem, PreparedInDatabase[] Prepared)
 {
-    /// <summary>The tree that keeps its records; the tree's leader drives it.</summary>
+    /// <summary>
+    /// The tree whose log stores the database's transaction records. The leader of that tree drives the database: it prepares and finishes transactions in it.
+    /// </summary>
     public string LogTree { get; init; } = string.Empty;
 
     /// <summary>Whether the reporting server drives it.</summary>

@@ -6,7 +6,7 @@ namespace GrainKeeper.Contracts.Transactions;
 /// <summary>The record of a transaction over a program's own database connections: the data of its node, in JSON. Later versions may add members.</summary>
 internal sealed record EnlistedTransactionRecord
 {
-    /// <summary>The parent of all records, below the chroot of their programs.</summary>
+    /// <summary>The parent node of all records, relative to the chroot of the program that writes them.</summary>
     public const string Parent = "/grainkeeper/transactions";
 
     /// <summary>The value of <see cref="Decision"/> for a committed transaction.</summary>
@@ -21,7 +21,9 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>Its process id.</summary>
     public int Process { get; init; }
 
-    /// <summary>The id under which the servers know the transaction, and that the program receives with its outcome; null for one that began with a <c>TransactionScope</c>.</summary>
+    /// <summary>
+    /// The servers' id of the transaction, which the program receives with the outcome; null if the transaction began with a <c>TransactionScope</c>.
+    /// </summary>
     public string? Transaction { get; init; }
 
     /// <summary><see cref="Commit"/>, or null while nothing is decided.</summary>
@@ -30,15 +32,16 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>The databases that take part.</summary>
     public IReadOnlyList<EnlistedDatabase> Databases { get; init; } = [];
 
-    /// <summary>The databases in which it is or may be prepared, and hold locks.</summary>
+    /// <summary>The databases in which the transaction is or may be prepared, and may therefore hold locks.</summary>
     [JsonIgnore]
     public IEnumerable<EnlistedDatabase> Unfinished => Databases.Where(d => !d.IsFinished);
 
     /// <summary>
-    /// Returns whether a copy of a subtree omits a node because it belongs to the records, of whatever chroot. Ids begin with a number that the tree of the records has to itself: with the same number, workers of the original
-    /// and of the copy would each roll back what only the other one knows.
+    /// Returns whether a copy of a subtree must omit a node because the node belongs to the transaction records of any chroot. Transaction ids begin
+    /// with a prefix that must be unique to the tree that stores the records. If a copy had the same prefix, recovery for the original tree would
+    /// roll back transactions that only the copy knows, and vice versa.
     /// </summary>
-    /// <param name="root">The root of the subtree. Records are copied if it is one of them or their parent.</param>
+    /// <param name="root">The root of the subtree. If it is itself a record or the parent of the records, the records are copied.</param>
     /// <param name="path">The node.</param>
     public static bool IsOmitted(string root, string path) => IsPartOfRecords(path) && !IsPartOfRecords(root);
 
@@ -65,13 +68,13 @@ internal sealed record EnlistedTransactionRecord
 
 /// <summary>A database in the record of an enlisted transaction.</summary>
 /// <param name="Name">Where the program has reached it: host, port and database, without secrets.</param>
-/// <param name="Id">Identifies the database itself, whatever the names of its hosts are and whichever of them is the primary.</param>
+/// <param name="Id">Identifies the database itself, regardless of its host names and of which host is the primary.</param>
 internal sealed record EnlistedDatabase(string Name, string Id)
 {
-    /// <summary>The numbers that the database gave to its prepared transactions. They show later how these ended.</summary>
+    /// <summary>The ids that the database assigned to its prepared transactions. They are used later to query whether these committed or aborted.</summary>
     public IReadOnlyList<string> Xids { get; init; } = [];
 
-    /// <summary>Whether nothing of the transaction is prepared in it any longer.</summary>
+    /// <summary>Whether no part of the transaction remains prepared in this database.</summary>
     [JsonPropertyName("finished")]
     public bool IsFinished { get; init; }
 }

@@ -8,15 +8,15 @@ namespace GrainKeeper.Contracts.Transactions;
 public sealed record LoggedTransactions(TransactionSummary[] Parties, TreeStanding[] Trees, bool IsCut);
 
 /// <summary>
-/// Merges the parties that the servers host with those from their logs. A tree's leader has the most recent state; the logs add the locked data and the age. If a tree has no leader, the logs are
-/// the only source.
+/// Merges the transaction roles (parties) that the servers host with the roles that are found in their logs. A tree's leader has the most recent
+/// state of a role; the logs add its locks and its age. If a tree has no leader, the logs are the only source.
 /// </summary>
 /// <param name="Parties">The parties, once for each server that hosts them.</param>
 /// <param name="Leaderless">Trees for which no answering server knows a leader, each with the state of the server that has the longest log.</param>
 /// <param name="IsCut">Whether a server truncated its list at the limit.</param>
 internal sealed record MergedTransactionSummaries(IReadOnlyList<TransactionSummary> Parties, IReadOnlyList<TreeStanding> Leaderless, bool IsCut)
 {
-    /// <summary>The maximum number that a server lists.</summary>
+    /// <summary>The maximum number of parties that a server lists.</summary>
     private const int MaxListed = 10_000;
 
     internal static MergedTransactionSummaries Of(IEnumerable<(TransactionSummary[] Hosted, LoggedTransactions? Logged)> answers, int limit)

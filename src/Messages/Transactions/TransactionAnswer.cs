@@ -5,7 +5,8 @@ namespace GrainKeeper.Contracts.Transactions;
 /// <param name="Transaction">The id; null if the answer concerns no transaction.</param>
 /// <param name="Reason">An explanation for people; can be empty.</param>
 /// <param name="Votes">With <see cref="TransactionStatus.Aborted"/>: the participants that voted No.</param>
-/// <param name="Leader">With <see cref="TransactionStatus.NotLeader"/>: the leader of the coordinator tree; 0 if unknown, and for server 0. See <see cref="KnownLeader"/>.</param>
+/// <param name="Leader">With <see cref="TransactionStatus.NotLeader"/>: the leader of the coordinator tree. 0 means either an unknown leader or
+/// server 0; <see cref="KnownLeader"/> distinguishes the two.</param>
 /// <param name="AskWithin">With <see cref="TransactionStatus.Allotted"/>: the time in milliseconds from now during which a repeated submission returns the outcome; after that the servers may have forgotten it.</param>
 [Immutable, Alias("gk.TransactionAnswer")]
 public sealed record TransactionAnswer(

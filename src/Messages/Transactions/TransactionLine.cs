@@ -8,13 +8,17 @@ namespace GrainKeeper.Contracts.Transactions;
 [Immutable, Alias("gk.TransactionLine")]
 public sealed record TransactionLine(long At, int Server, string Party, string What)
 {
-    /// <summary>The host on the server: a tree, if the tree's leader hosts the parties, or empty for the server's acceptor. The events of one host are in order.</summary>
+    /// <summary>
+    /// The transaction host that recorded the event: the name of a tree whose leader hosts the party, or empty for the server's acceptor. The events
+    /// of one host are in order.
+    /// </summary>
     public string Host { get; init; } = string.Empty;
 }
 
 /// <summary>
-/// Merges the timelines of hosts on several servers. Events of one host keep their order. Events of different hosts are sorted by time, and because clocks differ by more than a message takes, no receipt is placed
-/// before its send.
+/// Merges the timelines of hosts on several servers. Events of one host keep their order. Events of different hosts are sorted by time, except that
+/// the receipt of a message is never placed before its sending. This exception is needed because clocks can differ by more than the latency of a
+/// message.
 /// </summary>
 internal static class TimelineMerger
 {
@@ -45,13 +49,16 @@ internal static class TimelineMerger
             }
             else if (ReceivedOf(line) is { } received && inTransit.GetValueOrDefault(received) > 0 && toCome.GetValueOrDefault(received) > 0)
             {
-                // Of several copies sent later another one may arrive; the last one may arrive twice.
+                // A receipt consumes a sent copy only if the message is sent again later. The last copy stays in transit, because it may arrive twice.
                 inTransit[received]--;
             }
         }
     }
 
-    /// <summary>Returns the senders of received messages that have no send event: their server keeps its timeline in memory, and has restarted since.</summary>
+    /// <summary>
+    /// Returns the senders of received messages that have no send event. A server keeps its timeline only in memory, so these events were lost when
+    /// the sender's server restarted.
+    /// </summary>
     internal static IReadOnlyList<string> IncompleteOf(IReadOnlyList<TransactionLine> lines)
     {
         var sent = lines.Select(SentOf).OfType<string>().ToHashSet(StringComparer.Ordinal);

@@ -1,6 +1,9 @@
 namespace GrainKeeper.Contracts.Transactions;
 
-/// <summary>A client's proof of identity, as with ZooKeeper's addauth. The server derives the identity from it under which the transaction's operations on trees run.</summary>
+/// <summary>
+/// A client's proof of identity, as with ZooKeeper's addauth. The server derives an identity from the proof, and runs the transaction's operations on
+/// trees under that identity.
+/// </summary>
 /// <param name="Scheme">The scheme: <c>digest</c>.</param>
 /// <param name="Proof">For digest: <c>user:password</c>. Secret. At most <see cref="MaxLength"/> bytes.</param>
 [Immutable, Alias("gk.TransactionProof")]

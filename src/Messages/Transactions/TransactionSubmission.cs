@@ -2,13 +2,14 @@ namespace GrainKeeper.Contracts.Transactions;
 
 /// <summary>A client's request to run a transaction.</summary>
 /// <param name="Transaction">The allocated id.</param>
-/// <param name="Protocol">1 2PC, 2 3PC, 3 Paxos Commit.</param>
+/// <param name="Protocol">The commit protocol: 1 for 2PC, 2 for 3PC, 3 for Paxos Commit.</param>
 /// <param name="Participants">The participants, without duplicates.</param>
 /// <param name="Operations">
 /// The operations of each participant, in the same order; the participant defines their format. For <c>tree.NAME</c> it is the body of a ZooKeeper multi request: each operation after its header, and the final
 /// header. The server adds the identities under which the operations run, from <see cref="Proofs"/>.
 /// </param>
-/// <param name="Sites">For Paxos Commit: the servers of the 2F+1 acceptors, an odd number of those issued with the id, the same in every submission of it; otherwise empty.</param>
+/// <param name="Sites">For Paxos Commit: the servers that host the 2F+1 acceptors. Choose an odd number of the servers that were returned with the
+/// id, and use the same servers in every submission of that id. Empty for other protocols.</param>
 [Immutable, Alias("gk.TransactionSubmission")]
 public sealed record TransactionSubmission(
     string Transaction,

@@ -4,7 +4,7 @@ namespace GrainKeeper.Contracts.Transactions;
 /// <param name="Transaction">The transaction.</param>
 /// <param name="Server">The server.</param>
 /// <param name="Party">The party: <c>coordinator</c>, a participant's name, <c>acceptor 1</c>, <c>leader 1</c>.</param>
-/// <param name="Protocol">1 2PC, 2 3PC, 3 Paxos Commit; 0 if unknown.</param>
+/// <param name="Protocol">The commit protocol: 1 for 2PC, 2 for 3PC, 3 for Paxos Commit; 0 if unknown.</param>
 /// <param name="State">Its protocol state.</param>
 /// <param name="InDoubt">Whether it is a participant that has voted Yes and does not know the decision.</param>
 /// <param name="Finished">Whether it has no pending work and is only remembered.</param>
@@ -31,7 +31,10 @@ public sealed record TransactionSummary(
     /// <summary>Whether an administrator made the decision.</summary>
     public bool ByHand { get; init; }
 
-    /// <summary>The data that it has locked: for a tree the first paths, which only the administrator receives; for other participants the participant itself. Empty if the log was not read.</summary>
+    /// <summary>
+    /// The data that the party has locked. For a tree, these are the first locked paths, and only the administrator receives them. For any other
+    /// participant, the entry is the participant itself. Empty if the log was not read.
+    /// </summary>
     public string[] Locks { get; init; } = [];
 
     /// <summary>The total number of locks.</summary>
@@ -44,7 +47,8 @@ public sealed record TransactionSummary(
     public bool IsOlder { get; init; }
 
     /// <summary>
-    /// Whether this comes only from the log of a server that knows no leader of the tree. No server is driving this party, others may have a later state, and the end of such a log may be uncommitted.
+    /// Whether this summary comes only from the log of a server that knows no leader of the tree. In that case no server is driving the party, other
+    /// servers may have a later state, and the end of the log may be uncommitted.
     /// </summary>
     public bool IsFromLog { get; init; }
 }

@@ -3,7 +3,8 @@ namespace GrainKeeper.Contracts.Transactions;
 /// <summary>The state of a server's copy of a tree.</summary>
 /// <param name="Tree">The tree.</param>
 /// <param name="Server">The server.</param>
-/// <param name="Leader">The leader that it follows, itself if it leads; 0 if it knows none, and for server 0 (see <see cref="KnownLeader"/>). Without a leader it has no quorum, and knows only its own log.</param>
+/// <param name="Leader">The leader that the server follows, or its own id if it leads. 0 means either no known leader or server 0;
+/// <see cref="KnownLeader"/> distinguishes the two. Without a leader the server has no quorum, and knows only its own log.</param>
 /// <param name="LeaderlessFor">The time in ms since it last knew a leader, or since it started; 0 while it knows one.</param>
 /// <param name="LastLogged">The last zxid in its log.</param>
 /// <param name="IsLoading">Whether it is still reading its log, so that the content is not known yet.</param>

@@ -14,9 +14,10 @@ using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 namespace GrainKeeper.Silo.Admin;
 
 /// <summary>
-/// Serves the administration port. Opens it in the first step of a start and closes it in the last step of a stop, so that it can report on
-/// both. It uses a separate Kestrel instance: the one for ZooKeeper clients has a transport and a poller that are optimized for their
-/// frames, and does not start without its ports. If this port fails, the server runs without it.
+/// Serves the administration port. The port opens in the first step of the server's start and closes in the last step of its stop, so that it can
+/// report on both. It has its own Kestrel instance, for two reasons: the instance for ZooKeeper clients has a transport and a poller that are
+/// optimized for their frames, and that instance fails to start if one of its ports cannot be opened. If the administration port fails, the server
+/// runs without it.
 /// </summary>
 internal sealed partial class AdminServer(ServerConfiguration configuration, AdminAuthorization gate, IServiceProvider services, ILoggerFactory loggers, ILogger<AdminServer> logger)
     : IHostedLifecycleService, IAsyncDisposable

@@ -137,10 +137,12 @@ internal sealed record HealthReport(ServerHealth Health, string Reason, ReplicaR
 /// <summary>Queries the status of a replica. Concurrent callers share one query. Thread-safe.</summary>
 internal sealed class ReplicaProbe(string tree, IReplicaConnections replicas)
 {
-    /// <summary>Must be less than the default timeout of a Kubernetes probe, which is one second.</summary>
+    /// <summary>The time in ms to wait for the replica. Must be less than the default timeout of a Kubernetes probe, which is one second.</summary>
     private const int Timeout = 700;
 
-    /// <summary>A busy server still serves, so an earlier status remains valid for this long.</summary>
+    /// <summary>
+    /// The time in ms for which the last status is still returned when a query times out. A busy server may respond late, but it still serves.
+    /// </summary>
     private const int MaxAge = 10_000;
 
     private readonly Lock _gate = new();

@@ -35,7 +35,7 @@ internal sealed class HealthRoutes(HealthProbe probe, IMachineMonitor machine) :
             return;
         }
 
-        // A standby works as it should. Otherwise its servers could not be restarted one after another.
+        // A standby server counts as ready although it serves no clients. Otherwise a rolling restart of the standby ensemble would be impossible.
         var good = (report.Health == ServerHealth.Ready && Has(report.Role, role)) || (report.Health == ServerHealth.Standby && role.Length == 0);
         var text = $"{report.Name}: {report.Reason}" + (report.Health == ServerHealth.Ready && !good ? $", and its role is not {role}" : string.Empty)
             + (machine.Problem is { } problems ? $"\nwarning: {problems.Replace("\n", "\nwarning: ", StringComparison.Ordinal)}" : string.Empty);

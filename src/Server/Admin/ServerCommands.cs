@@ -59,7 +59,7 @@ internal static class ServerCommands
 
     /// <summary>Returns the newest complete snapshot of the root tree on this server's disk.</summary>
     public static (long Zxid, FileInfo File)? NewestSnapshot(ServerConfiguration server) =>
-        // While the tree comes from ZooKeeper, its directory is a copy.
+        // During a migration from ZooKeeper, the root tree is in a directory with another name, so those directories are searched too.
         TreeDirectories.FindCopies(Path.Combine(server.LogDirectory, "trees")).Append(server.StorageOf(HealthProbe.Root).Directory)
             .SelectMany(d => new DirectoryInfo(d).EnumerateFiles("snapshot.*"))
             .Select(f => long.TryParse(f.Extension.AsSpan(1), NumberStyles.HexNumber, CultureInfo.InvariantCulture, out var zxid) ? (Zxid: zxid, File: f) : ((long Zxid, FileInfo File)?)null)

@@ -103,7 +103,7 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
         context.Response.ContentType = "application/octet-stream";
         context.Response.ContentLength = size;
 
-        // A slow client would keep a copy of the tree in memory.
+        // Requires a minimum download rate, because the server keeps a copy of the tree in memory until the download ends.
         context.Features.Get<IHttpMinResponseDataRateFeature>()?.MinDataRate = new MinDataRate(bytesPerSecond: 100_000, gracePeriod: TimeSpan.FromSeconds(30));
         foreach (var chunk in file.Chunks())
         {
@@ -129,7 +129,8 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
             {
                 if (zxid >= applied)
                 {
-                    // A second snapshot of the same zxid is discarded if a write arrives during it. A request during a snapshot has no effect.
+                    // The newest snapshot is up to date, but older than this request. A second snapshot of the same zxid is discarded if a write
+                    // arrives while it is taken, so the snapshot is requested again. This has no effect while a snapshot is in progress.
                     trees.BeginSnapshot(HealthProbe.Root);
                 }
 
@@ -142,7 +143,8 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
                 return new SnapshotCommandResult(StatusCodes.Status200OK, null);
             }
 
-            // That snapshot was already in progress, and may have begun minutes before the request. The next one gets the full time.
+            // The new file lacks transactions: its snapshot was already in progress, and may have begun minutes before this request. Another snapshot
+            // is requested, and the timeout is restarted once.
             end = isRepeated ? end : Environment.TickCount64 + DiskSnapshotTimeout;
             isRepeated = true;
             trees.BeginSnapshot(HealthProbe.Root);

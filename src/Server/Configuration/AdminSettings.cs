@@ -30,6 +30,6 @@ public sealed record AdminSettings
     /// <summary>The token that authorizes requests to make changes (<c>admin.tokenFile</c>), at least 16 bytes; empty if not configured. Never logged.</summary>
     public ReadOnlyMemory<byte> Token { get; init; }
 
-    /// <summary>Does not contain the token.</summary>
+    /// <summary>Returns a description that does not contain the token.</summary>
     public override string ToString() => Token.IsEmpty ? "administration without a token" : "administration with a token";
 }

@@ -5,6 +5,6 @@ namespace GrainKeeper.Silo.Configuration;
 /// <param name="ConnectionString">The connection string of the store; null for <see cref="ClusteringKind.Static"/>. A secret: it may contain a password.</param>
 public sealed record ClusteringOptions(ClusteringKind Kind, string? ConnectionString = null)
 {
-    /// <summary>Contains only the kind.</summary>
+    /// <summary>Returns only the kind, because the connection string is a secret.</summary>
     public override string ToString() => Kind.ToString();
 }

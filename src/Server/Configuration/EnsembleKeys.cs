@@ -11,7 +11,10 @@ internal static class EnsembleKeys
     private const int DefaultSiloPort = 2888;
     private const int DefaultGatewayPort = 3888;
 
-    /// <summary>Several questions must fit into it, over a line that loses some.</summary>
+    /// <summary>
+    /// The minimum of <c>standby.lease</c> in ms. A lease must be long enough for several renewal requests, because the network between the ensembles
+    /// may lose some of them.
+    /// </summary>
     private const int MinLease = 2_000;
 
     public static readonly TextKey Server = new("server.N", "as above", "one line per server. Ensemble-wide") { Default = "one local server" };
@@ -80,7 +83,7 @@ internal static class EnsembleKeys
 
         if (values.ErrorCount > errors)
         {
-            // A line with an invalid id could be the one of this server.
+            // Stops here to avoid follow-up errors: a server line with an invalid id could be this server's own line.
             return configuration;
         }
 

@@ -8,7 +8,10 @@ internal static class HostSettingsReader
     private const string File = "configFile";
     private const string OnFatalError = "onFatalError";
 
-    /// <summary>Reads all settings. <paramref name="configure"/> receives the section's values of those properties that are not configuration keys.</summary>
+    /// <summary>
+    /// Reads all settings. Before <paramref name="configure"/> is called, the properties that are not configuration keys (the configuration file and
+    /// the action on a fatal error) are initialized from the section.
+    /// </summary>
     /// <exception cref="ConfigurationException">The configuration has errors. The exception contains all of them.</exception>
     public static (ServerConfiguration Configuration, FatalErrorAction OnFatalError) Read(IHostApplicationBuilder host, string section, Action<GrainKeeperServerSettings>? configure)
     {
@@ -38,14 +41,15 @@ internal static class HostSettingsReader
     }
 
     /// <summary>
-    /// Without server lines, clients can connect only from this machine. The data directory has a default only in development. Otherwise it must be configured, because the data must be persistent.
+    /// Returns the defaults for a server in a custom host. Without server lines, clients can connect only from this machine. The data directory has a
+    /// default only in the Development environment. Elsewhere it must be configured, because the data must be persistent.
     /// </summary>
     private static IEnumerable<Setting> DefaultsOf(SettingSet set, IHostEnvironment environment)
     {
         const string Where = "default of a server in a custom host";
         if (set["admin.serverPort"] is null)
         {
-            // The host maps the pages into its own site instead, which often uses port 8080 itself.
+            // The admin port is off by default. The host maps the administration pages into its own site instead, and that site often uses port 8080.
             yield return new Setting("admin.enableServer", "false", Where);
         }
 
@@ -86,7 +90,8 @@ internal static class HostSettingsReader
         return action;
     }
 
-    // Used to expand ~ and ${NAME} in values. The server's own settings are part of the host's configuration.
+    // Returns the environment variables for expanding ~ and ${NAME} in values. Variables that are settings are left out, because this server takes
+    // its settings from the host's configuration.
     private static Dictionary<string, string> EnvironmentOf() => Environment.GetEnvironmentVariables().Cast<System.Collections.DictionaryEntry>()
         .Where(e => e is { Key: string name, Value: string } && !name.StartsWith("GRAINKEEPER_", StringComparison.OrdinalIgnoreCase) && !name.StartsWith(LoggingSettingsReader.Section, StringComparison.OrdinalIgnoreCase))
         .ToDictionary(e => (string)e.Key, e => (string)e.Value!, StringComparer.Ordinal);

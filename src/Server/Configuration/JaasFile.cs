@@ -79,7 +79,7 @@ internal sealed record JaasModule(string Name, int Line, IReadOnlyList<(string K
     /// <summary>Returns the last value of a key, or null.</summary>
     public string? this[string key] => Options.LastOrDefault(o => o.Key == key).Value;
 
-    /// <summary>Contains the class, but no options.</summary>
+    /// <summary>Returns the class name and the line, but no options, because they can contain passwords.</summary>
     public override string ToString() => $"{Name} in line {Line}";
 }
 

@@ -11,7 +11,9 @@ internal static class KeyCatalogue
         TransactionKeys.Table, DatabaseKeys.Table,
     ];
 
-    /// <summary>Endings of keys with secret values, to recognize misspelled ones.</summary>
+    /// <summary>
+    /// Suffixes of keys with secret values. An unknown key with such a suffix is treated as secret too, because it may be a misspelled secret key.
+    /// </summary>
     private static readonly string[] SecretEnds = ["password", "superdigest", "connectionstring"];
 
     private static readonly Dictionary<string, ConfigurationKey> ByName = Tables.SelectMany(t => t.Keys)

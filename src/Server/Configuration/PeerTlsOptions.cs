@@ -13,6 +13,6 @@ public sealed record PeerTlsOptions(
     string? TrustPassword,
     bool VerifyHostNames)
 {
-    /// <summary>Contains the file names, but no passwords.</summary>
+    /// <summary>Returns a description with the file names, but without passwords.</summary>
     public override string ToString() => $"TLS with {CertificateFile}, trusting {TrustFile}";
 }

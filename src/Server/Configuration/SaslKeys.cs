@@ -10,7 +10,7 @@ internal static class SaslKeys
     private const string UserPrefix = "user_";
     private const string ModuleOfJava = "Krb5LoginModule";
 
-    // Every forwarded request contains the name.
+    // The maximum length of a user name in bytes. It is limited because every request that is forwarded to the leader contains the name.
     private const int MaxNameLength = 1_024;
     private static readonly string[] KnownSchemes = ["sasl", "digest", "x509", "ip"];
 

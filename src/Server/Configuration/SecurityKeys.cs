@@ -42,7 +42,7 @@ internal static class SecurityKeys
         };
     }
 
-    // ZooKeeper accepts only this word. A file from ZooKeeper with another value must not disable ACLs here.
+    // ZooKeeper accepts only the value "yes". A file from ZooKeeper with another value, such as "true", must not disable ACLs here.
     private static bool SkipsAcls(ValueReader values)
     {
         var skips = values.Text(SkipAcl) == "yes";

@@ -45,7 +45,10 @@ public sealed record ServerConfiguration
     /// <summary>Whether this server transfers the leadership of trees to servers that lead fewer trees. Default true.</summary>
     public bool BalanceLeaders { get; init; } = true;
 
-    /// <summary>Milliseconds for which a server serves clients after a majority of the standby's servers has permitted it (<c>standby.lease</c>), in a pair that begins later; 0 for no limit.</summary>
+    /// <summary>
+    /// The lease duration in ms (<c>standby.lease</c>): how long a server may serve clients after a majority of the standby's servers has permitted
+    /// it; 0 for no limit. Applies only to pairs of ensembles that are created later.
+    /// </summary>
     public int StandbyLease { get; init; }
 
     /// <summary>Limits of atomic commit.</summary>
@@ -78,7 +81,7 @@ public sealed record ServerConfiguration
     /// </summary>
     public int? ListenSiloPort { get; init; }
 
-    /// <summary>The same for the gateway port (<c>listen.gatewayPort</c>).</summary>
+    /// <summary>Like <see cref="ListenSiloPort"/>, but for the gateway port (<c>listen.gatewayPort</c>).</summary>
     public int? ListenGatewayPort { get; init; }
 
     /// <summary>The maximum duration of a graceful stop in ms, after which the process ends. Default 10,000.</summary>
@@ -144,6 +147,6 @@ public sealed record ServerConfiguration
         RecentBytes = Replica.Zab.RecentBytes,
     };
 
-    /// <summary>Contains the server's id and its ensemble, but no secrets.</summary>
+    /// <summary>Returns a description with the server's id and its ensemble, but without secrets.</summary>
     public override string ToString() => $"server {Self} of {Servers.Count} in {ClusterId}";
 }

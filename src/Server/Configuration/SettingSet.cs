@@ -130,7 +130,7 @@ internal sealed class SettingSet : IEnumerable<Setting>
                 // Removes the position from the message, because the reader counts lines from 0.
                 var what = damaged.Message.Split(" LineNumber:", 2)[0].Split(" Path:", 2)[0];
 
-                // This message quotes the rest of the file, which may contain secrets.
+                // The reader's message about an invalid literal is replaced, because it quotes the rest of the file, which may contain secrets.
                 what = damaged.Message.Contains("is an invalid JSON literal", StringComparison.Ordinal) ? "a text value needs quotation marks." : what;
                 AddProblem(isError: true, string.Create(CultureInfo.InvariantCulture, $"{path}:{damaged.LineNumber + 1}"), $"it is not valid JSON: {what}", "correct the file at this line or before it");
                 break;

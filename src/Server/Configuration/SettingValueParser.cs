@@ -4,8 +4,9 @@ using System.Text.RegularExpressions;
 namespace GrainKeeper.Silo.Configuration;
 
 /// <summary>
-/// Removes trailing comments and enclosing quotes from values, and expands <c>~</c> and <c>${NAME}</c>. In Java properties files, such as a zoo.cfg, all of these are part of the value. Therefore
-/// secrets are not changed, and neither is a path that exists exactly as written.
+/// Removes trailing comments and enclosing quotes from values, and expands <c>~</c> and <c>${NAME}</c>. Java does none of this when it reads a
+/// properties file such as a zoo.cfg: it treats these characters as part of the value. For compatibility, secrets are therefore left unchanged, and
+/// so is a path that exists exactly as written.
 /// </summary>
 internal sealed partial class SettingValueParser(IReadOnlyDictionary<string, string> environment, List<ConfigurationProblem> problems)
 {

@@ -98,7 +98,7 @@ internal static class TimingKeys
         }
     }
 
-    // Either in milliseconds, or as ZooKeeper's number of ticks. The defaults are shorter than those of ZooKeeper.
+    // Reads a period that is configured either in milliseconds or, as in ZooKeeper, in ticks. The defaults are shorter than those of ZooKeeper.
     private static int Period(ValueReader values, NumberKey direct, NumberKey limit, int tick)
     {
         var ms = direct.Read(values);
@@ -111,7 +111,7 @@ internal static class TimingKeys
         var period = ms ?? ticks * tick ?? direct.DefaultValue!.Value;
         if (period > direct.Max && !values.Has(TickTime) && ticks * 2_000L <= direct.Max)
         {
-            // This value was valid with the default tick of earlier versions.
+            // This number of ticks was valid with the default tickTime of earlier versions (2,000 ms), so it is capped instead of rejected.
             return (int)direct.Max;
         }
 

@@ -178,7 +178,8 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
 
         if (password is not null)
         {
-            // If both keys are set, ZooKeeper uses the file. Earlier versions of GrainKeeper used the password.
+            // If both keys are set, ZooKeeper uses the password file, but earlier versions of GrainKeeper used the password key. So the password key
+            // is used if it opens the certificate file, and the password file otherwise.
             var isValid = file is null || FindLoadProblem(file, password) is null;
             values.Warn(isValid ? PasswordPath : Password, $"has no effect beside {(isValid ? Password : PasswordPath)}", "remove one of them");
             if (isValid)

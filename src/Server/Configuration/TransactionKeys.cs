@@ -120,7 +120,7 @@ internal static class TransactionKeys
 
         return configuration with { Transactions = limits with { Commit = commit } };
 
-        // A key that is not set adapts to the others, so only a configured value is an error.
+        // Reports a conflict only if the key is set explicitly. The default of a key that is not set is adjusted to fit the other keys.
         void Conflict(NumberKey key, long value, FormattableString what, string remedy)
         {
             if (key.IsSetTo(values, value))

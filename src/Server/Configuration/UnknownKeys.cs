@@ -37,7 +37,7 @@ internal static class UnknownKeys
         return Warning(setting, "unknown key, ignored", guess);
     }
 
-    /// <summary>Whether a ZooKeeper key requests the behaviour that always applies.</summary>
+    /// <summary>Whether a ZooKeeper setting only requests what this server always does.</summary>
     private static bool IsAsHere(Setting setting) =>
         (setting.NormalizedKey == "digestauthenticationprovider.digestalg" && setting.Value.Equals("SHA1", StringComparison.OrdinalIgnoreCase))
         || (IsProvider(setting.NormalizedKey) && ProvidersHere.Contains(setting.Value[(setting.Value.LastIndexOf('.') + 1)..]));

@@ -185,7 +185,8 @@ internal sealed class ClientConnection(
             return null;
         }
 
-        // The memory must suffice for the request while other clients use some of it. The first request is a ConnectRequest.
+        // A multiRead may use at most a quarter of the memory for clients, so that it fits while other clients use memory too. The higher limit does
+        // not apply to the first request, which is a ConnectRequest.
         var maxMultiRead = pendingHandshake.HasEnded ? (int)Math.Min(LocalRequestClassifier.MaxMultiRead, memory.Limit / 4) : 0;
         var fault = FrameSplitter.Split(ref buffer, options.MaxFrame, maxMultiRead, out frames);
         _posted -= buffer.Length;
@@ -235,7 +236,7 @@ internal sealed class ClientConnection(
             // Reserves the whole frame at once, so that every accepted request has enough memory to complete.
             while (size > _received && !use.TryReserve(size - _received, _known))
             {
-                // This is the reservation of the previous frame. If waiting clients kept theirs, they could wait for each other forever.
+                // Releases the reservation of the previous frame before waiting. If waiting clients kept their reservations, they could deadlock.
                 use.Change(-_received);
                 _received = 0;
                 await WaitAsync(memory.WaitForCapacityAsync(), connection, cancellationToken).ConfigureAwait(false);
@@ -276,7 +277,8 @@ internal sealed class ClientConnection(
                 }
                 catch (TimeoutException)
                 {
-                    // The client's pings are not read during this wait.
+                    // The server does not read the client's pings during this wait, so it keeps the session alive itself, unless the client has
+                    // stopped reading its responses.
                     if (!_output.IsWaitingForClient || Progress != taken)
                     {
                         connection.KeepAlive();
@@ -349,7 +351,7 @@ internal static class FrameSplitter
     /// </summary>
     /// <param name="buffer">The received data; on return, the remaining part.</param>
     /// <param name="maxFrame">The maximum length of a frame.</param>
-    /// <param name="maxMultiRead">That of a multiRead, if it is higher.</param>
+    /// <param name="maxMultiRead">The maximum length of a multiRead frame, if it is higher than <paramref name="maxFrame"/>.</param>
     /// <param name="frames">The frames; empty when none is complete.</param>
     /// <returns>Null, or the error in the next length. The check runs before any bytes of that frame are kept.</returns>
     public static string? Split(ref ReadOnlySequence<byte> buffer, int maxFrame, int maxMultiRead, out IReadOnlyList<ReadOnlyMemory<byte>> frames)
@@ -398,11 +400,11 @@ internal static class FrameSplitter
         return fault;
     }
 
-    /// <summary>Checks the length of a frame that is longer than usual ones may be.</summary>
+    /// <summary>Checks the length of a frame that exceeds the limit for ordinary frames.</summary>
     /// <param name="length">The length.</param>
     /// <param name="header">The request's header; empty while it is incomplete.</param>
-    /// <param name="maxFrame">The maximum length of usual frames.</param>
-    /// <param name="maxMultiRead">That of a multiRead, if it is higher.</param>
+    /// <param name="maxFrame">The maximum length of ordinary frames.</param>
+    /// <param name="maxMultiRead">The maximum length of a multiRead frame, if it is higher than <paramref name="maxFrame"/>.</param>
     private static string? FindFault(int length, ReadOnlySpan<byte> header, int maxFrame, int maxMultiRead)
     {
         var isMultiRead = length > 0 && LocalRequestClassifier.IsMultiRead(header);

@@ -169,8 +169,8 @@ public sealed record ClientEndpointOptions
 }
 
 /// <summary>
-/// Opens the ports for ZooKeeper clients in an application's own host, after its silo has started. They use a separate Kestrel instance:
-/// the host may have none, or one for web pages with configured addresses, which Kestrel ignores when a port is added in code.
+/// Opens the ports for ZooKeeper clients in an application's own host, after its silo has started. The ports use a separate Kestrel instance, because
+/// the host may have none. If the host has one for web pages, adding a port to it in code would make Kestrel ignore its configured addresses.
 /// </summary>
 internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooKeeperConnectionHandler handler, ILoggerFactory loggers, IServiceProvider host) : IHostedService, IAsyncDisposable
 {
@@ -235,7 +235,7 @@ internal sealed partial class ClientCertificates
         ClientCertificateRequired = rule != ClientCertificateRule.None,
         CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy(),
 
-        // A resumed session lacks the intermediate certificates that the client has sent.
+        // TLS session resumption is allowed only without client certificates: a resumed session lacks the intermediate certificates that the client has sent.
         AllowTlsResume = rule == ClientCertificateRule.None,
         RemoteCertificateValidationCallback = (_, shown, sent, _) =>
         {

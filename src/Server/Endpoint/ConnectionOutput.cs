@@ -168,8 +168,7 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
         }
         else
         {
-            // The client may still read the pending data, but the server reads nothing more from it, because the client may never read at
-            // all.
+            // The client may still read the pending data. The server stops reading requests now instead of waiting for that, because the client may never read.
             closed(reason);
         }
     }

@@ -42,7 +42,8 @@ internal sealed class ConnectionStatistics(EndPoint? remote, bool secure, Endpoi
     public EndPoint? Remote => remote;
 
     /// <summary>
-    /// Whether the connection is for calls. No latencies are measured for them, because they may take long and complete in any order.
+    /// Whether a native client uses the connection for calls, without a session. No latencies are measured for calls, because they may take long and
+    /// complete in any order.
     /// </summary>
     public bool IsForCalls { get; set; }
 

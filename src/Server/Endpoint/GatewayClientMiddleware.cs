@@ -60,7 +60,7 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
         {
             await clients.OnGatewayAsync(connection);
 
-            // The reason for the end is still in the output. Completing the output sends it before the socket is closed.
+            // The message with the reason for closing is still in the output. Completing the output sends it before the socket is closed.
             await connection.Transport.Output.CompleteAsync();
         }
         else if (first is not null)

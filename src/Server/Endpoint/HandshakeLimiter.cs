@@ -3,8 +3,8 @@ using System.IO.Pipelines;
 namespace GrainKeeper.Silo.Endpoint;
 
 /// <summary>
-/// Limits the number and duration of pending handshakes: connections that have not yet sent a ConnectRequest or a four-letter word. All
-/// have the same timeout, so a single timer for the oldest one is sufficient. One timer for each took a tenth of a connection's memory.
+/// Limits the number and duration of pending handshakes: connections that have not yet sent a ConnectRequest or a four-letter word. All have the same
+/// timeout, so a single timer for the oldest one is sufficient. A separate timer for each connection would take a tenth of the connection's memory.
 /// </summary>
 /// <param name="max">The maximum number of pending handshakes.</param>
 /// <param name="timeout">The timeout of each one in ms.</param>
@@ -132,7 +132,7 @@ internal sealed class PendingHandshake(HandshakeLimiter all, PipeReader input, l
     /// <returns>False if it had already ended.</returns>
     internal bool TryEnd() => Interlocked.Exchange(ref _input, null) is not null;
 
-    /// <returns>The input with the read to cancel.</returns>
+    /// <returns>The connection's input, whose pending read the caller must cancel.</returns>
     internal PipeReader Expire()
     {
         _expired = true;

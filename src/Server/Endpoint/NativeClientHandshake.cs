@@ -74,7 +74,9 @@ internal sealed class NativeClientHandshake
         return new NativeClientHandshake(opening, server);
     }
 
-    /// <summary>Returns the limits of the connection. Calls have a higher one, because a transaction may be larger than a node.</summary>
+    /// <summary>
+    /// Returns the limits of the connection. A connection for calls has a higher frame size limit, because a transaction may be larger than a node.
+    /// </summary>
     public ClientEndpointOptions LimitsOf(ClientEndpointOptions options, ClientMemoryLimiter memory) =>
         IsForCalls ? options with { MaxFrame = (int)Math.Max(options.MaxFrame, Math.Min(MaxCallSize, memory.Limit / 4)) } : options;
 
@@ -102,8 +104,8 @@ internal sealed class NativeClientHandshake
         writer.WriteBuffer(frame.WrittenSpan);
     }
 
-    // Whether the length allows a native handshake. Otherwise the caller need not wait for more data, and can refuse an impossible length
-    // at once.
+    // Whether the length prefix is in the range of a native handshake. If it is not, the caller need not wait for more data, and can refuse an
+    // invalid length at once.
     private static bool CanBeOpening(ReadOnlySequence<byte> buffer)
     {
         if (buffer.Length < sizeof(int))

@@ -34,7 +34,8 @@ public static class GrainKeeperServer
     public static ISiloBuilder AddGrainKeeperServer(this ISiloBuilder silo, ServerConfiguration configuration) => silo.AddGrainKeeperServer(configuration, loadsAtOnce: false);
 
     /// <summary>
-    /// Does the same. Also starts to load the root tree at once if this process already holds the lock of the data directory.
+    /// Like the public overload. With <paramref name="loadsAtOnce"/>, it also starts to load the root tree at once, which requires that this process
+    /// already holds the lock of the data directory.
     /// </summary>
     internal static ISiloBuilder AddGrainKeeperServer(this ISiloBuilder silo, ServerConfiguration configuration, bool loadsAtOnce)
     {
@@ -116,7 +117,7 @@ public static class GrainKeeperServer
         return ensemble;
     }
 
-    // Orleans adds this delay to the time of the last failure. The result is in the past on any clock.
+    // Orleans adds this delay to the time of the last failure. With minus 100 years, the retry time is in the past however the clock is changed.
     private static TimeSpan NoRetryDelay => TimeSpan.FromDays(-36_500);
 
     private static EnsembleDirectory OpenEnsemble(ServerConfiguration configuration)

@@ -19,8 +19,8 @@ internal sealed class MachineMonitor(DiskSpaceMonitor disk, CapacityMonitor capa
 internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<CapacityMonitor> logger) : IMachineMonitor, IHostedService, IDisposable
 {
     /// <summary>
-    /// The capacity is low when it is less than this fraction of the memory and also small compared to the trees. The second condition is
-    /// needed because a small disk never has more.
+    /// The capacity is low when it is less than the memory divided by this number, and also small compared to the data of the trees. Without the
+    /// second condition, a server with a small disk would always report low capacity.
     /// </summary>
     private const int Little = 32;
 

@@ -33,8 +33,8 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
     public static bool IsPushed => Environment.GetEnvironmentVariable("OTEL_EXPORTER_OTLP_ENDPOINT") is { Length: > 0 } || Environment.GetEnvironmentVariable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT") is { Length: > 0 };
 
     /// <summary>
-    /// The number of trees that a provider may see before it is replaced. A provider never releases the storage of a series, even after its
-    /// tree is deleted, and combines all series above its limit into one.
+    /// The number of distinct trees, including deleted ones, for which a provider may export metrics before it is replaced. A provider never releases
+    /// the storage of a time series, even after its tree is deleted, and it merges all series above its limit into one.
     /// </summary>
     private int MaxTreesSeen => _plannedTrees + (_plannedTrees / 4) + 16;
 

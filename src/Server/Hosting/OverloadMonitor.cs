@@ -6,18 +6,24 @@ using GrainKeeper.Silo.Endpoint;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>
-/// Reports that clients send more requests than the server can process and are throttled, since most clients cannot be notified: once in
-/// the log, and in the health report while it lasts.
+/// Reports when clients are throttled because they send more requests than the server can process. The overload is logged once, and shown in the
+/// health report while it lasts. The operator needs this report, because most clients cannot be notified that they are throttled.
 /// </summary>
 internal sealed partial class OverloadMonitor(ITreeStatusSource trees, EndpointStatistics statistics, ILogger<OverloadMonitor> logger) : IMachineMonitor, IHostedService, IDisposable
 {
     private const int Interval = 5_000;
     private const int LogInterval = 60_000;
 
-    /// <summary>A client that sends a large batch may fill a server for a moment. That is not an overload.</summary>
+    /// <summary>
+    /// The number of consecutive checks with throttled clients after which an overload is reported. A single one is not sufficient, because a client
+    /// that sends a large batch may saturate a server for a moment.
+    /// </summary>
     private const int ChecksUntilOverload = 2;
 
-    /// <summary>Throttled clients are briefly resumed now and then.</summary>
+    /// <summary>
+    /// The number of consecutive checks without throttled clients after which an overload has ended. A single one is not sufficient, because
+    /// throttled clients are briefly resumed from time to time.
+    /// </summary>
     private const int ChecksUntilEnd = 3;
 
     private ITimer? _timer;

@@ -4,8 +4,8 @@ using Orleans.Statistics;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>
-/// Reports this process's load and memory to Orleans, which uses them for placement and load shedding. They are measured only on request:
-/// Orleans' own provider makes the runtime publish all its counters once a second, which cost an idle server more than its ensemble.
+/// Reports this process's load and memory to Orleans, which uses them for placement and load shedding. They are measured only on request. Orleans'
+/// own provider makes the runtime publish all its counters once a second, which costs an idle server more than its work for the ensemble.
 /// </summary>
 /// <param name="time">Returns the processor time that the process has used, and the time of the measurement in monotonic ms.</param>
 /// <param name="processors">The number of processors.</param>
@@ -15,8 +15,8 @@ internal sealed class ProcessStatistics(Func<(TimeSpan Used, long Now)> time, in
     private const int Interval = 1_000;
 
     /// <summary>
-    /// After each interval, the reported value is at least this fraction of the previous one. A single quiet moment must not attract new
-    /// work.
+    /// After each interval, the reported value is at least this fraction of the previous one, so that a single quiet interval does not make Orleans
+    /// place new work on this silo.
     /// </summary>
     private const float Memory = 0.8f;
 

@@ -16,8 +16,8 @@ using GrainKeeper.Silo.Endpoint;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>
-/// The metrics of a server that are not counted by <see cref="GrainKeeperMetrics"/>. Their values exist anyway, and are read only on
-/// collection.
+/// The metrics of a server that are not counted by <see cref="GrainKeeperMetrics"/>. The server maintains their values for other purposes, and this
+/// class reads them only when metrics are collected.
 /// </summary>
 internal sealed class ServerMeter(
     EnsembleDirectory ensemble, EndpointStatistics statistics, ITreeStatusSource trees, ClientMemoryLimiter memory, IPeerLiveness peers, DiskSpaceMonitor disk)
@@ -41,8 +41,7 @@ internal sealed class ServerMeter(
     {
         meter.CreateObservableCounter("grainkeeper.requests", CountRequests, "{request}", "Answered client requests, by operation");
 
-        // A histogram over counts that are kept anyway. Recording each request in an instrument would make a read a twentieth more
-        // expensive.
+        // This histogram is built from counts that the server already keeps. Recording each request in an instrument would make a read 5% more expensive.
         const string Duration = "grainkeeper_request_duration_seconds";
         meter.CreateObservableGauge(Duration + "_bucket", () => RequestKinds.Names.SelectMany((kind, i) => Buckets(kind, statistics.Latencies[i])), description: "Client requests that took at most le seconds, from the receipt of the frame to the response");
         meter.CreateObservableGauge(Duration + "_count", () => RequestKinds.Names.Select((kind, i) => new Measurement<long>(statistics.Latencies[i].Counts.Sum(), Tag("kind", kind))));
@@ -99,7 +98,7 @@ internal sealed class ServerMeter(
     }
 
     /// <summary>
-    /// The names that Prometheus client libraries use in all languages, and two names of Java's that alerts for ZooKeeper use.
+    /// Adds process metrics under the names that Prometheus client libraries use in all languages, and two JVM metrics that existing alerts for ZooKeeper use.
     /// </summary>
     private static void AddProcess(Meter meter)
     {

@@ -55,8 +55,8 @@ internal static class StartupDiagnostics
         {
             if (!IsFree(ListenAddress.All, port))
             {
-                // The other process may use the port at a different address of this machine. Names are resolved only in this case, because
-                // it can take long.
+                // The other process may use the port at a different address of this machine, so the server's own address is tried. Its host name is
+                // resolved only in this case, because name resolution can be slow.
                 Open(listensAt() ?? ListenAddress.All, port);
             }
         }
@@ -95,8 +95,8 @@ internal static class StartupDiagnostics
             socket.DualMode = true;
         }
 
-        // ReuseAddress is not set: the port would be shared with a listener that also set it. Right after its last owner has terminated, a port
-        // counts as free anyway.
+        // ReuseAddress is not set, because the bind would then succeed next to a listener that also set it. Even without the option, a port is free
+        // as soon as its last owner has terminated.
         socket.Bind(new IPEndPoint(address, port));
     }
 
@@ -168,7 +168,9 @@ internal static class ServerLock
         }
     }
 
-    /// <summary>systemd does not start a unit if its ReadWritePaths= names a directory that does not exist.</summary>
+    /// <summary>
+    /// Returns the directory, or its nearest ancestor that exists. systemd does not start a unit if its ReadWritePaths= names a directory that does not exist.
+    /// </summary>
     private static string ExistingPart(string directory)
     {
         while (!Directory.Exists(directory) && Path.GetDirectoryName(directory) is { } parent)

@@ -32,7 +32,7 @@ internal sealed class ZooKeeperMeter(
 
     private const int Fresh = 200;
 
-    /// <summary>ZooKeeper has 0.9 or 0.95, depending on its version.</summary>
+    /// <summary>The reported quantiles. They include both 0.9 and 0.95, because ZooKeeper reports one or the other, depending on its version.</summary>
     private static readonly double[] Parts = [0.5, 0.9, 0.95, 0.99];
     private readonly Lock _gate = new();
     private IReadOnlyDictionary<string, double> _values = new Dictionary<string, double>();
@@ -80,7 +80,10 @@ internal sealed class ZooKeeperMeter(
     }
 }
 
-/// <summary>The latencies of the last one to two minutes, as in ZooKeeper's summaries. If they are read less often, those since the previous read. Thread-safe.</summary>
+/// <summary>
+/// Computes quantiles of the latencies of the last one to two minutes, like ZooKeeper's summaries. If the quantiles are read less often than that,
+/// they cover the time since the previous read. Thread-safe.
+/// </summary>
 internal sealed class RecentLatencies(LatencyHistogram all)
 {
     private const int Period = 60_000;

@@ -5,7 +5,10 @@ using GrainKeeper.Grains.Peers;
 
 namespace GrainKeeper.Silo.Membership;
 
-/// <summary>The frames of a handshake, in the format of a <see cref="PeerConnection"/>, which uses the same socket afterwards. One reader and one writer at a time.</summary>
+/// <summary>
+/// Reads and writes the frames of a handshake. They have the format of a <see cref="PeerConnection"/>, which uses the same socket afterwards.
+/// Supports one reader and one writer at a time.
+/// </summary>
 internal sealed class HelloPipe(IDuplexPipe transport)
 {
     public async Task WritePrefaceAsync(CancellationToken cancellationToken)
@@ -61,7 +64,7 @@ internal sealed class HelloPipe(IDuplexPipe transport)
 
     /// <summary>Reads one frame.</summary>
     /// <returns>The frame; null when the connection has ended.</returns>
-    /// <exception cref="HelloException">The bytes are no frame.</exception>
+    /// <exception cref="HelloException">The bytes are not a valid frame.</exception>
     public async Task<(HelloFrameType Type, byte[] Body)?> ReadAsync(CancellationToken cancellationToken)
     {
         while (true)

@@ -5,8 +5,9 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>
-/// The constants of the hello protocol. It shares the silo port with Orleans. An Orleans connection starts with a little-endian length of
-/// at most 1,024. A hello starts with <see cref="Magic"/>, which would be a far larger number as such a length.
+/// The constants of the hello protocol, by which servers authenticate each other and detect whether their peers are up. It shares the silo port with
+/// Orleans. An Orleans connection starts with a little-endian length of at most 1,024. A hello connection starts with <see cref="Magic"/>, which is
+/// far larger when it is read as such a length.
 /// </summary>
 internal static class HelloProtocol
 {
@@ -22,7 +23,7 @@ internal static class HelloProtocol
     /// </summary>
     public const byte Version = 2;
 
-    /// <summary>In <see cref="HelloFrameType.Active"/>: the server knows the operations of ClickHouse Keeper, and witnesses.</summary>
+    /// <summary>A flag in <see cref="HelloFrameType.Active"/>: the server supports witnesses and the operations of ClickHouse Keeper.</summary>
     public const byte KnowsKeeperOperations = 1;
 
     public const int NonceBytes = 32;
@@ -79,8 +80,9 @@ internal enum HelloFrameType : byte
     Proof = 3,
 
     /// <summary>
-    /// My silo is active: I may be called. Then one byte, the version of the streams between replicas. Servers of version 0.1.0 send none and are refused. Then one byte with flags such as
-    /// <see cref="HelloProtocol.KnowsKeeperOperations"/>, which servers of version 0.2.0 do not send.
+    /// The sender's silo is active and accepts calls. The first byte of the body is the version of the streams between replicas; servers of version
+    /// 0.1.0 omit it and are refused. The second byte contains flags such as <see cref="HelloProtocol.KnowsKeeperOperations"/>; servers of version
+    /// 0.2.0 omit it.
     /// </summary>
     Active = 4,
 

@@ -9,8 +9,8 @@ using Microsoft.AspNetCore.Connections;
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>
-/// The hello's part of a connection between servers after the handshake: each side announces that it is active, sends pings and its server list, and announces that it leaves. The replicas' messages use the same
-/// connection (<see cref="PeerConnection"/>).
+/// Runs the hello protocol on a connection between servers after the handshake. Each side announces that it is active, sends pings and its server
+/// list, and announces when it is about to stop. The replicas' messages use the same connection (<see cref="PeerConnection"/>).
 /// </summary>
 internal sealed class HelloSession
 {
@@ -88,7 +88,7 @@ internal sealed class HelloSession
         }
     }
 
-    /// <summary>Processes a frame that is not the replicas'.</summary>
+    /// <summary>Processes a frame of the hello protocol, as opposed to a message between replicas.</summary>
     /// <returns>The reason when the connection must end; otherwise null.</returns>
     private async ValueTask<string?> HandleAsync(byte type, ReadOnlyMemory<byte> body)
     {
@@ -109,7 +109,7 @@ internal sealed class HelloSession
             case HelloFrameType.Ping:
                 return null;
             case HelloFrameType.ServerList:
-                // On another thread, because it writes a file.
+                // Runs on another thread, because storing the server list writes a file, and the receiving thread must not block.
                 await Task.Run(() => Learn(_peers.Ensemble, body));
                 return null;
             case HelloFrameType.Leaving:
@@ -161,7 +161,7 @@ internal sealed class HelloSession
                     isActive = true;
                 }
 
-                // Before the list is read, so that no change is missed.
+                // The notification is obtained before the list is read, so that no change is missed.
                 var change = _peers.Ensemble.NextChange;
                 if (_peers.Ensemble.List.Version > sentList)
                 {

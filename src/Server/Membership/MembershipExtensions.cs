@@ -84,7 +84,7 @@ public static class MembershipExtensions
         });
         silo.Services.AddKeyedSingleton<TimeProvider>(TimeProviderNames.Membership, new CoarseTimeProvider());
 
-        // Used only for placement by load, which these grains do not use.
+        // The published load statistics are needed only for load-based placement, which the server's grains do not use.
         silo.Configure<DeploymentLoadPublisherOptions>(o => o.DeploymentLoadPublisherRefreshTime = TimeSpan.FromSeconds(30));
     }
 
@@ -105,7 +105,7 @@ public static class MembershipExtensions
         o.NumVotesForDeathDeclaration = 2;
         o.TableRefreshTimeout = TimeSpan.FromSeconds(5);
 
-        // This check compares the clocks of two servers. A silo that hangs while it joins is detected by probes instead.
+        // Disabled, because this check compares the clocks of two servers. A silo that hangs while it joins is detected by probes instead.
         o.EvictWhenMaxJoinAttemptTimeExceeded = false;
     });
 

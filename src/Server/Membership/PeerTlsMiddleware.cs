@@ -59,7 +59,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         }
         catch (Exception e) when (e is AuthenticationException or IOException or OperationCanceledException)
         {
-            // Logged here, because Orleans does not report the error. The ensemble would only seem to lack a server.
+            // Logged here, because Orleans does not report the error. Otherwise the operator would see only that a server is missing.
             var remote = (context.RemoteEndPoint as IPEndPoint)?.Address.ToString() ?? string.Empty;
             if (_warnings.ShouldWarn(remote))
             {
@@ -103,9 +103,9 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
 
     private static string Fingerprint(X509Certificate certificate) => certificate.GetCertHashString(HashAlgorithmName.SHA256);
 
-    // Returns the host names for which the certificate of the other side must be valid. Orleans connects to the address that a silo
-    // advertises, not to a host name. The name is determined by the hello connection from the silo with this address. A server that is
-    // about to be added is not in the list yet. It is identified by the certificate that it used for its own connection.
+    // Returns the host names for which the certificate of the other side must be valid. Orleans connects to the address that a silo advertises, not
+    // to a host name, so the name is found through the hello connection of the silo with this address. A server that is about to be added is not in
+    // the server list yet. Such a server is identified by the certificate that it presented when it dialed this server.
     private (string[] Hosts, string? Known) TargetOf(ConnectionContext context)
     {
         var remote = ListenAddress.MapToIPv4(context.RemoteEndPoint) as IPEndPoint;
@@ -118,7 +118,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
             : null;
         return host is null ? ([address], peer?.Certificate)
 
-            // If several servers have the same port, versions before 0.2.0 verify only the address.
+            // If several servers have the same port, versions before 0.2.0 verify only the address, so the address is accepted here too.
             : lines.Length > 1 ? ([host, address], null)
             : ([host], null);
     }

@@ -98,8 +98,9 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
     /// <inheritdoc/>
     /// <remarks>
-    /// Grain calls do not use the hello connections, and Orleans never closes a connection that has stalled. The kernel does not detect it
-    /// either if a proxy still acknowledges the data. Without this check, a server would then take no part in elections.
+    /// Closes Orleans' connections to a peer when grain calls to it have stalled. Grain calls do not use the hello connections, and Orleans never
+    /// closes a stalled connection itself. The kernel does not detect the stall either if a proxy still acknowledges the data. Without this check, a
+    /// server with a stalled connection could take no part in elections.
     /// </remarks>
     public void ReportCall(ServerId peer, Task grainCall)
     {
@@ -119,7 +120,8 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
             }
             catch (Exception e)
             {
-                // The silo is stopping, or another version of Orleans lacks the method. The caller's link must continue in any case.
+                // The silo is stopping, or this version of Orleans lacks the non-public method that closes connections. The exception must not end
+                // the caller's link to the peer.
                 LogNotClosed(peer, e.Message);
             }
         }
@@ -331,12 +333,15 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         });
     }
 
-    /// <summary>Runs outside the dispatcher, so that the events of other peers do not wait for the membership store.</summary>
+    /// <summary>
+    /// Announces a peer as up once Orleans routes calls to its silo. Runs outside the dispatcher, so that the events of other peers do not wait for
+    /// the membership store.
+    /// </summary>
     private async Task AnnounceWhenRoutedAsync(Peer peer, Period period, string reason)
     {
         while (!period.Down.IsCancellationRequested)
         {
-            // Orleans never routes to a silo that the store lists as dead, although that silo may still run and connect.
+            // The wait has a timeout, because Orleans never routes to a silo that the store lists as dead, although that silo may still run and connect.
             using var limit = CancellationTokenSource.CreateLinkedTokenSource(period.Down);
             limit.CancelAfter(RoutingTimeout);
             try
@@ -437,7 +442,8 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
     private sealed class Peer(ServerId id)
     {
-        // A limited number of silos is sufficient, because only the latest ones matter: Orleans never revives a dead silo.
+        // The number of a peer's former silos that are remembered, so that their connections are refused: Orleans never revives a dead silo. Only the
+        // latest ones matter.
         private const int MaxReplaced = 16;
         private SiloAddress? _last;
 

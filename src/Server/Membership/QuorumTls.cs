@@ -6,7 +6,9 @@ using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Membership;
 
-/// <summary>Encrypts connections to ZooKeeper's quorum ports with the certificate that this server shows to its own peers. The files are read for each connection.</summary>
+/// <summary>
+/// Encrypts connections to ZooKeeper's quorum ports with the certificate that this server presents to its own peers. The files are read for each connection.
+/// </summary>
 internal sealed class QuorumTls(PeerTlsOptions options) : IQuorumTls
 {
     /// <inheritdoc/>

@@ -3,18 +3,19 @@ using System.Collections.Immutable;
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>
-/// Orleans' membership in an external store that may lose its last writes, or all data: for example a Redis that restarts empty, or a
-/// PostgreSQL that fails over to a lagging standby. Orleans considers a silo dead that is missing in a newer table, so the first silos that
-/// restart after a loss would terminate all others. Each server remembers the newest table that it has seen, detects lost data, and writes
-/// it again before Orleans reads the table.
+/// Wraps Orleans' membership table in an external store that may lose its last writes, or all data: for example a Redis that restarts empty, or a
+/// PostgreSQL that fails over to a lagging standby. Orleans considers a silo dead if it is missing from a newer table, so the first silos that
+/// restart after a loss would terminate all others. To prevent this, each server remembers the newest table that it has seen, detects lost data, and
+/// writes that data again before Orleans reads the table.
 /// </summary>
 internal sealed class RepairingMembershipTable(IMembershipTable store, string name, ILogger<RepairingMembershipTable> logger) : IMembershipTable, IAsyncDisposable
 {
-    // The interval at which Orleans itself reads the table. Orleans pauses for up to a minute after the store was unavailable, and other
-    // silos may start during that time.
+    // The interval between two checks of the store. Orleans' own reads of the table are not sufficient: Orleans pauses for up to a minute after
+    // the store was unavailable, and other silos may start during that time.
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(2);
 
-    // Versions can only be increased one by one. If this limit is reached, the next check continues.
+    // The maximum number of writes in one repair. Each write increases the table's version by only one. If this limit is reached, the next check
+    // continues the repair.
     private const int MaxSteps = 10_000;
 
     private readonly CancellationTokenSource _stop = new();
@@ -32,7 +33,7 @@ internal sealed class RepairingMembershipTable(IMembershipTable store, string na
     /// <inheritdoc/>
     public async Task<MembershipTableData> ReadAll()
     {
-        // Everything that was seen before this read must be in the result.
+        // The known table is taken before the read: only writes that were seen before the read began must be in its result.
         var knownTable = Volatile.Read(ref _knownTable);
         var table = await ReadStoreAsync();
         if (knownTable.HasLostWrites(table))
@@ -153,7 +154,7 @@ internal sealed class RepairingMembershipTable(IMembershipTable store, string na
             }
             else
             {
-                // Silos accept a table only if it is newer than the last one.
+                // All rows are restored. This write only increases the version, because silos accept a table only if it is newer than their last one.
                 await store.UpdateRowAsync(table.Members[0].Item1, table.Members[0].Item2, next, CancellationToken.None);
             }
         }

@@ -15,8 +15,8 @@ internal static class PostgresCommands
     public const string Durability =
         "set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false), set_config('client_min_messages', 'warning', false)";
 
-    // PostgreSQL's function that waits for standbys. It identifies the warning, because the text is translated and the code is that of all
-    // warnings.
+    // The name of PostgreSQL's function that waits for standbys. The warning about an interrupted wait is recognized by this name, because its text
+    // is localized and its error code is the generic one for warnings.
     private const string StandbyWait = "SyncRepWaitForLSN";
 
     private static readonly TimeSpan CleanUp = TimeSpan.FromSeconds(2);
@@ -109,8 +109,8 @@ internal static class PostgresCommands
     }
 
     /// <summary>
-    /// Rolls back the open transaction of a connection and releases its locks, which the pool would do only when the connection is used
-    /// again. If the server does not respond, the connection is broken, or ends with its server.
+    /// Rolls back the open transaction of a connection and releases its locks. The pool would do this only when the connection is used again. If the
+    /// database does not respond, nothing more is done: the connection is broken, or its session ends with the database server.
     /// </summary>
     /// <param name="connection">The connection.</param>
     /// <param name="mayBeOpen">Whether a transaction may be open on it. PostgreSQL logs a warning for each rollback without a

@@ -42,9 +42,9 @@ internal static class PostgresDataSourceFactory
     }
 
     /// <summary>
-    /// Returns the connection string with adjusted defaults. With several hosts, it selects the primary: by default Npgsql uses any host,
-    /// including standbys, but it rejects this setting for a single host. By default Npgsql also asks whether the server supports
-    /// encryption with Kerberos, which needs a library that many machines do not have.
+    /// Returns the connection string with adjusted defaults. With several hosts, it selects the primary, because by default Npgsql uses any host,
+    /// including standbys. With a single host it removes this setting, which Npgsql would reject. It also disables Kerberos (GSS) encryption unless
+    /// that is configured: by default Npgsql tries it, which needs a library that many machines do not have.
     /// </summary>
     /// <exception cref="ArgumentException">The connection string cannot be parsed.</exception>
     public static string Normalize(string text)
@@ -77,8 +77,8 @@ internal static class PostgresDataSourceFactory
     {
         var text = new NpgsqlConnectionStringBuilder(Normalize(options.ConnectionString))
         {
-            // Commands are cancelled by tokens. Locks belong to sessions. Ambient transactions of Orleans or of a caller must not be
-            // joined.
+            // No command timeout, because commands are cancelled by tokens. No multiplexing, because locks belong to sessions. No enlisting, because
+            // ambient transactions of Orleans or of a caller must not be joined.
             CommandTimeout = 0,
             CancellationTimeout = 1_000,
             Multiplexing = false,

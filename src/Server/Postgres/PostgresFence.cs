@@ -60,7 +60,7 @@ internal sealed class PostgresFence(string participant)
         var (rows, kept) = await EpochAsync(connection, token) > epoch ? (0, true) : await WriteAsync(connection, epoch, token);
         if (!kept)
         {
-            // After a failover, the fence would be open again for a former leader.
+            // The standby has not confirmed the new epoch. A failover could lose it, and a former leader could then prepare transactions again.
             return PostgresErrors.NotReplicated;
         }
 

@@ -14,7 +14,7 @@ namespace GrainKeeper.Silo.Postgres;
 /// </summary>
 internal sealed class PostgresFinisher(PostgresOptions options, PrimaryConnectionPool connections, CommitOptions limits, Func<PostgresStep, TransactionId, Task> at, ILogger logger)
 {
-    // Attempted transactions with a result that a failover could undo.
+    // The global ids of transactions whose commit or rollback was attempted, but is not known to be durable: a failover could undo it.
     private readonly ConcurrentDictionary<string, bool> _uncertain = new(StringComparer.Ordinal);
     private int _waiting;
 
@@ -41,17 +41,18 @@ internal sealed class PostgresFinisher(PostgresOptions options, PrimaryConnectio
     {
         await at(commit ? PostgresStep.Commit : PostgresStep.Rollback, mark.Id);
 
-        // A commit takes as long as its standby, so it has no statement timeout.
+        // A commit has no statement timeout, because it must wait for the synchronous standby, however long that takes.
         await using var connection = await connections.OpenAsync(limits.LockWait, commit ? 0 : limits.LockWait + limits.ResourcePatience, token);
         if (commit && !_uncertain.IsEmpty)
         {
-            // While the standby is unavailable, each further attempt would leave another session waiting.
+            // Checks first that the standby responds. While it is unavailable, each further commit would leave another session waiting.
             await RequireDurableAsync(connection, token);
         }
 
         if (!commit)
         {
-            // The connection on which it was being prepared may be closed only on this side.
+            // The connection that was preparing the transaction may be closed here while its session still runs in the database. Taking the lock
+            // terminates that session.
             await PostgresCommands.LockExclusiveAsync(connection, PostgresCommands.KeyOf(mark.Gid), token);
         }
 
@@ -77,8 +78,8 @@ internal sealed class PostgresFinisher(PostgresOptions options, PrimaryConnectio
         var patient = Interlocked.Increment(ref _waiting) <= PostgresDataSourceFactory.Finishing + PostgresDataSourceFactory.Waiting && commit;
         try
         {
-            // Until its wait ends, the commit is invisible to readers. Otherwise they could see data that a failover undoes. So the wait is
-            // not interrupted. If too many sessions are waiting already, it is interrupted, and the commit is confirmed later.
+            // A commit is invisible to readers until its wait for the standby ends. The wait is not interrupted, because readers could then see data
+            // that a failover undoes. Only if too many sessions are waiting already may the wait be interrupted; the commit is then confirmed later.
             var (_, kept) = await PostgresCommands.CommitAsync(connection, $"{(commit ? "COMMIT" : "ROLLBACK")} PREPARED '{mark.Gid}'", Timeout.Infinite, patient ? CancellationToken.None : token);
             await at(commit ? PostgresStep.Committed : PostgresStep.RolledBack, mark.Id);
             return kept;
@@ -87,8 +88,8 @@ internal sealed class PostgresFinisher(PostgresOptions options, PrimaryConnectio
         {
             await CheckGoneAsync(connection, mark, commit, token);
 
-            // It is unknown which session has finished the transaction, and whether the result is durable. A transaction that never voted
-            // Yes and was never rolled back before has not existed.
+            // It is unknown which session has finished the transaction, and whether the result is durable. The exception is the rollback of a
+            // transaction that never voted Yes and had no earlier rollback attempt: it was never prepared, so there is nothing to make durable.
             return !commit && mark.Xid is null && !_uncertain.ContainsKey(mark.Gid);
         }
         catch (PostgresException e) when (PostgresErrors.IsBusy(e))

@@ -133,7 +133,8 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     {
         if (undo.IsEmpty)
         {
-            // Nothing was announced in the log, or the recreated state machine will undo it.
+            // Without undo data, either the transaction's id was never logged, or the state machine that is recreated from the log will roll it back.
+            // Only running attempts to prepare it must be cancelled.
             foreach (var (_, attempt) in _attempts.Where(a => a.Key.EndsWith($":{id}", StringComparison.Ordinal)))
             {
                 attempt.Cancel();

@@ -6,17 +6,17 @@ using Npgsql;
 namespace GrainKeeper.Silo.Postgres;
 
 /// <summary>
-/// Claims a database for a leadership, and then periodically compares its prepared transactions with the log. Decisions in the log are
-/// executed. Every transaction is announced in the log before it is prepared. So if the log lacks one of an earlier leadership, either the
-/// tree or the database has lost writes. The transaction may be committed elsewhere, and only an administrator can decide. All others are
-/// left unchanged, and reported when they become old.
+/// Claims a database for a leadership, and then periodically compares the database's prepared transactions with the log. If the log has a decision
+/// for a transaction, the resolver executes it. Every transaction is logged before it is prepared, so if the log lacks a transaction of an earlier
+/// leadership, either the tree or the database has lost writes. Other participants may have committed such a transaction, so only an administrator
+/// can decide it. All other transactions are left unchanged, and reported when they become old.
 /// </summary>
 internal sealed class PostgresResolver(PostgresParticipant database, PostgresFence fence, PostgresLeadership leadership, ILogger logger)
 {
     private const int MaxListed = 10_000;
 
-    // Shorter than the time for which a transaction waits for a lock: a transaction that starts when the database becomes available waits for the claim
-    // and is not refused.
+    // The maximum pause in ms between two attempts. It is shorter than the time for which a transaction waits for a lock, so a transaction that
+    // starts when the database becomes available waits for the claim and is not refused.
     private const int MaxPause = 1_000;
     private readonly HashSet<string> _returned = new(StringComparer.Ordinal);
     private long _nextWarning;
@@ -72,7 +72,8 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
         var left = new List<PostgresPreparedTransaction>();
         foreach (var (prepared, role) in found.Zip(parts))
         {
-            // A role that has aborted without preparing this transaction was created after the log had lost the earlier one, which may have committed.
+            // Ignores a role that has aborted without preparing this transaction. Such a role was created after the log had lost the original role,
+            // and the original role may have committed.
             var part = role is { Finished: true, Decision: Decision.Abort } && (role.Undo.IsEmpty || PreparedTransactionId.Decode(role.Undo).Gid != prepared.Mark.Gid) ? null : role;
             if (!await ResolveAsync(prepared, part))
             {
@@ -155,7 +156,7 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
 
                 return false;
             default:
-                // The participant's state machine continues with it.
+                // The participant's state machine is still responsible for this transaction.
                 return false;
         }
     }
@@ -179,7 +180,9 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
     }
 }
 
-/// <summary>A leadership of the tree that stores a database's records, as far as it concerns the database.</summary>
+/// <summary>
+/// One leadership of the tree that stores a database's records, with the state of its claim on the database and the results of its last check.
+/// </summary>
 internal sealed class PostgresLeadership : IDisposable
 {
     private readonly CancellationTokenSource _ended = new();

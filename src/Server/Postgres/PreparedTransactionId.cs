@@ -5,8 +5,8 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Silo.Postgres;
 
 /// <summary>
-/// Identifies a prepared transaction by its global id, <c>gk:ENSEMBLE:EPOCH:TRANSACTION</c>, and, after it has been prepared, by its number
-/// in the database. An epoch prepares a transaction at most once, so the id is determined by both, and no two attempts share an id.
+/// Identifies a prepared transaction by its global id, <c>gk:ENSEMBLE:EPOCH:TRANSACTION</c>, and, after it has been prepared, by its number in the
+/// database. A transaction is prepared at most once per epoch, so no two attempts share a global id.
 /// </summary>
 /// <param name="Gid">The global id. It has at most 148 characters; PostgreSQL allows 199.</param>
 /// <param name="Epoch">The epoch of the leadership that prepares it.</param>

@@ -4,13 +4,15 @@ using Npgsql;
 namespace GrainKeeper.Silo.Postgres;
 
 /// <summary>
-/// Opens connections to the host of a database that accepts writes. It uses one host until that fails, and then asks all hosts at the same time. Npgsql's own search is too slow after a fail-over: it remembers for
-/// ten seconds that a host was offline or a standby, and it connects to one host after another, so a machine without power delays every connection.
+/// Opens connections to the primary of a database: the host that accepts writes. It uses one host until that host fails, and then tries all hosts in
+/// parallel. Npgsql's own host selection is too slow after a failover. It remembers for ten seconds that a host was offline or a standby, and it
+/// tries one host after another, so a machine that has lost power delays every connection.
 /// </summary>
 /// <param name="hosts">A pool for each host.</param>
 internal sealed class PrimaryConnectionPool(IReadOnlyList<NpgsqlDataSource> hosts) : IAsyncDisposable
 {
-    // A pooled connection to a machine without power looks open until its server does not answer.
+    // The time limit for the last known primary to respond. A pooled connection to a machine that has lost power still looks open, and only a missing
+    // response reveals the failure.
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(3);
 
     private NpgsqlDataSource? _primary;
@@ -60,7 +62,8 @@ internal sealed class PrimaryConnectionPool(IReadOnlyList<NpgsqlDataSource> host
                 $"set_config('idle_in_transaction_session_timeout', '0', false), {PostgresCommands.Durability}",
                 timeouts);
 
-            // A token has no effect before the server has answered what Npgsql sends first on a pooled connection.
+            // A command timeout is needed too: on a pooled connection, the cancellation token has no effect until the server has responded to the
+            // commands that Npgsql itself sends first.
             command.CommandTimeout = 3 * (int)AnswerTimeout.TotalSeconds;
             if (await command.ExecuteScalarAsync(token) is false)
             {

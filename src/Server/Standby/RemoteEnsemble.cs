@@ -19,9 +19,10 @@ using GrainKeeper.Silo.Configuration;
 namespace GrainKeeper.Silo.Standby;
 
 /// <summary>
-/// Connects this server to the client ports of the other ensemble of a pair, for calls. Several connections to each server share the questions, because a single one is slow on a line that loses packets.
+/// Sends this server's requests to the client ports of the other ensemble of a pair. Requests are spread over several connections to each server,
+/// because a single connection is slow on a network that loses packets.
 /// </summary>
-/// <param name="tls">This server's certificates for clients with TLS, which it also shows to the other ensemble; null if it has none.</param>
+/// <param name="tls">This server's certificates for clients with TLS, which it also presents to the other ensemble; null if it has none.</param>
 internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, IAsyncDisposable
 {
     private const int ConnectionsPerServer = 8;
@@ -40,7 +41,7 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
         }
         catch (Exception e) when (e is (IOException and not RemoteRefusalException) or SocketException or TimeoutException or OperationCanceledException or AuthenticationException or CryptographicException or FormatException)
         {
-            // The next question opens another connection.
+            // Discards the failed connection. The next request opens a new one.
             _connections.TryRemove(new KeyValuePair<(string, int), RemoteConnection>(key, connection));
             await connection.DisposeAsync();
             throw e as IOException ?? new IOException(e.Message, e);
@@ -72,7 +73,7 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
     private Stream? _stream;
     private int _last;
 
-    /// <summary>Sends a question and waits for the answer.</summary>
+    /// <summary>Sends a request and waits for the response.</summary>
     public async Task<ReadOnlyMemory<byte>> AskAsync(int server, string tree, ReadOnlyMemory<byte> question)
     {
         var body = new CallWriter();
@@ -259,7 +260,7 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
                 answered.TrySetException(new IOException($"the connection to {address} is broken", e));
             }
 
-            // Further questions fail at once, and the next ones open another connection.
+            // Further requests on this connection fail at once, which makes the caller replace the connection.
             await _ending.CancelAsync();
         }
     }

@@ -5,9 +5,9 @@ using Microsoft.Win32.SafeHandles;
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// Switches a busy thread to batch scheduling: after it is woken, it waits until the waking thread has finished or sleeps. By
-/// default, the kernel immediately preempts the waking thread. A client on the same machine that is about to send more requests would then
-/// send them only after the first response, which costs a wake-up and two context switches per request.
+/// Switches a busy thread to Linux's batch scheduling (SCHED_BATCH). When such a thread is woken, it waits until the thread that woke it has finished
+/// or sleeps. With default scheduling, the kernel preempts the waking thread immediately. A client on the same machine that is about to send more
+/// requests would then send them only after the first response, which costs a wake-up and two context switches per request.
 /// </summary>
 /// <remarks>
 /// On a processor that it shares with a process that never sleeps, such a thread would wait for that process's whole time slice, which is milliseconds for each
@@ -29,7 +29,7 @@ internal sealed class BatchSchedulingPolicy(IThreadScheduling thread)
     /// <inheritdoc cref="ShortestBreak"/>
     public const int LongestBreak = 5000;
 
-    /// <summary>The time in ms after which batch scheduling counts as successful.</summary>
+    /// <summary>If batch scheduling has run for this many ms without long waits, the next suspension starts again at <see cref="ShortestBreak"/>.</summary>
     private const int SuccessTime = 4 * Interval;
 
     /// <summary>A thread is busy if it runs for more than 1/<see cref="BusyPart"/> of the time. With less load it should respond immediately.</summary>

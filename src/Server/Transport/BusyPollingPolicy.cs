@@ -3,8 +3,9 @@ using System.Diagnostics;
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// Decides when a thread polls for the next request instead of sleeping. A client on the same machine that reads in a loop sends its next request some microseconds after each reply. To wake a sleeping
-/// processor takes half as long as such a request. The thread polls only after several short waits in a row, each of which has ended with data of the same socket and no other.
+/// Decides when a thread polls for the next request instead of sleeping. A client on the same machine that reads in a loop sends its next request a
+/// few microseconds after each reply, and waking a sleeping processor takes half as long as such a request. The thread polls only after several
+/// consecutive short waits that all ended with data on one and the same socket.
 /// </summary>
 /// <remarks>Times are those of <see cref="Stopwatch.GetTimestamp"/>.</remarks>
 internal sealed class BusyPollingPolicy
@@ -13,8 +14,8 @@ internal sealed class BusyPollingPolicy
     public const int MinShortWaits = 8;
 
     /// <summary>
-    /// After a long wait, the number of short waits in a row that are needed before polling begins again. A polling thread yields its processor, and a busy process may then keep it for milliseconds.
-    /// This must remain rare.
+    /// After a long wait, the number of consecutive short waits that are needed before polling begins again. A polling thread yields its processor,
+    /// and a busy process may then keep the processor for milliseconds. The high number keeps such delays rare.
     /// </summary>
     public const int ShortWaitsAfterLongWait = 1_000;
 

@@ -8,14 +8,14 @@ using Microsoft.AspNetCore.Http.Features;
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// A connection without separate loops between the socket and its user: a read continues on the thread that received the data, and a flush
-/// sends on the calling thread. The connections of Kestrel and Orleans have a loop and a pipe for each direction. Each of them transfers
-/// the data between threads, which for small messages costs more than everything else.
+/// A connection without separate loops between the socket and its user: a read continues on the thread that received the data, and a flush sends on
+/// the calling thread. In contrast, the connections of Kestrel and Orleans have a loop and a pipe for each direction. Each pipe hands the data to
+/// another thread, which is the largest cost of a small message.
 /// </summary>
 /// <remarks>
-/// A disconnected peer is detected only by reading or writing. The connection can be aborted at any time and repeatedly, even after it has
-/// been disposed. In that case the framework's own connection context would cancel a disposed token source on the thread pool, and the exception would terminate the
-/// process.
+/// A disconnected peer is detected only by reading or writing. The connection can be aborted at any time and repeatedly, even after it has been
+/// disposed. The framework's own connection context does not allow this: it would cancel a disposed token source on the thread pool, and the
+/// exception would terminate the process.
 /// </remarks>
 internal sealed class DirectConnection : ConnectionContext
 {

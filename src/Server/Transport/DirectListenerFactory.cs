@@ -48,7 +48,7 @@ internal sealed class DirectListenerFactory(
     {
         if (polled)
         {
-            // Starts the thread now. When the first socket is full, the process may have no descriptor or thread left.
+            // Starts the thread that waits for full sockets now. By the time a socket first becomes full, the process may have no descriptor or thread left.
             _ = SocketPoller.Senders;
         }
 

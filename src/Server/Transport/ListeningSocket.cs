@@ -15,7 +15,10 @@ internal sealed partial class ListeningSocket : IDisposable
     /// <summary>The time for which no connections are accepted after the limit was reached.</summary>
     public static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>In a longer queue, many reconnecting clients would time out before they are accepted, and the server would process closed connections.</summary>
+    /// <summary>
+    /// The length of the accept queue. In a longer queue, many reconnecting clients would time out before they are accepted, and the server would
+    /// process closed connections.
+    /// </summary>
     private const int Backlog = 512;
 
     private const long WarningInterval = 60_000;

@@ -90,8 +90,9 @@ internal sealed partial class PolledListener : IConnectionListener, IPollHandler
                 }
             }
 
-            // When all clients reconnect after an election, they wait in the kernel at no cost. To accept them faster than they are served
-            // would delay the election, and exceed the limit of handshakes, so that refusals and retries would take all processor time.
+            // When all clients reconnect after an election, they can wait in the kernel's accept queue at no cost. Accepting them faster than they
+            // are served would delay the election and exceed the limit of pending handshakes. Refusals and retries would then take all processor
+            // time.
             if (accepted == AcceptBatchSize && ThreadPool.PendingWorkItemCount > MaxPendingWork)
             {
                 PauseAccepting(BusyPause);

@@ -5,9 +5,9 @@ using GrainKeeper.Core;
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// Sends on many sockets with a single call, Linux' io_submit. Between separate calls, the thread would lose its processor to the threads
-/// that the first call wakes. The calls and these switches together would take half of the processor time. In a batch, the last recipient
-/// is also served earlier.
+/// Sends on many sockets with a single system call, Linux' io_submit. With a separate call for each socket, the threads that the first call wakes
+/// would preempt the sending thread. The calls and these context switches together would take half of the processor time. With a batch, the last
+/// recipient also gets its data earlier.
 /// </summary>
 /// <remarks>Belongs to one thread. Added data is copied to the batch's own pinned memory, so the source need not be pinned.</remarks>
 internal sealed class SendBatch

@@ -245,7 +245,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         _returned = default;
         if (_start == _end)
         {
-            // The total size of the last data, regardless of the number of reads in which it was received.
+            // Records how much data the buffer held, even if it arrived in several reads. The size of the next buffer depends on it.
             _last = _end;
             _start = _end = _examined = 0;
         }
@@ -535,7 +535,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
             _isWatched = false;
             if (arrival.SocketError != SocketError.Success)
             {
-                // The kernel reports an error only once.
+                // Stores the error for the reader, because the kernel reports it only once.
                 _received = (0, arrival.SocketError);
             }
         }
@@ -561,7 +561,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         var length = _buffer.Length;
         if (_end == 0)
         {
-            // If the last read filled the buffer, more data was available.
+            // The buffer is empty, so its size is adapted to the traffic. If the last read filled it, more data was available, and it grows.
             _expected = 0;
             var wanted = length < _minBufferSize ? _minBufferSize
                 : length > MaxReadSize && _poller is not null ? MaxReadSize

@@ -6,9 +6,11 @@ using GrainKeeper.Grains.EventLoops;
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// A thread that waits for many sockets and receives from them. The framework's own socket thread passes all received data to the thread pool. For a small request this costs more than the response, and it hides
-/// which data arrived together. Here the reader can continue on this thread (<see cref="SocketInput.RunContinuationsInline"/>), and event loops are woken only after they have received everything that arrived
-/// together. This thread then also writes the resulting log records to disk. When such a write takes long, another thread takes over receiving.
+/// A thread that waits for many sockets and receives from them. It replaces the framework's socket thread, which passes all received data to the
+/// thread pool. For a small request, that handoff costs more than computing the response, and it hides which data arrived together. Here the reader
+/// can continue on this thread (<see cref="SocketInput.RunContinuationsInline"/>), and event loops are woken only after they have received everything
+/// that arrived together. This thread then also writes the resulting log records to disk. When such a write takes long, another thread takes over
+/// receiving.
 /// </summary>
 internal sealed class SocketPoller
 {

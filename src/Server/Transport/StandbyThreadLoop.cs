@@ -80,7 +80,7 @@ internal sealed class StandbyThreadLoop(string name, Action job)
             Thread.Sleep(CheckInterval);
             if (seen != 0 && Interlocked.Read(ref _present) == seen)
             {
-                // This is reset first, because the other thread becomes the standby as soon as it detects the change.
+                // The flag is cleared before the takeover, because the other thread sets it again as soon as it detects the takeover and becomes the standby.
                 _hasStandby = false;
                 if (Interlocked.CompareExchange(ref _present, 0, seen) == seen)
                 {

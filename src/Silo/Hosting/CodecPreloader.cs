@@ -13,8 +13,9 @@ using Orleans.Serialization.Serializers;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>
-/// Creates the codecs of all messages between silos, and of the declared types of their fields, in advance. Orleans creates generic codecs by reflection when a message
-/// first needs them, but a native program has only those that were compiled into it (Native/rd.xml). So the release test detects a missing codec before a server needs it.
+/// Creates the codecs of all messages between silos, and of the declared types of their fields, in advance. Orleans creates generic codecs by
+/// reflection when a message first needs them, but a native program has only the codecs that were compiled into it (Native/rd.xml). Creating them all
+/// at startup lets the release test detect a missing codec before a running server needs it.
 /// </summary>
 internal static class CodecPreloader
 {
@@ -31,7 +32,7 @@ internal static class CodecPreloader
         services.Replace(ServiceDescriptor.Singleton(s => new CodecProvider(s.GetRequiredService<CodecServices>(), s.GetRequiredService<IOptions<TypeManifestOptions>>())));
         for (var i = 0; i < services.Count; i++)
         {
-            // These create codecs too, such as those of grain references.
+            // These factories create codecs too, such as the codecs of grain references.
             if (services[i] is { IsKeyedService: false, ImplementationType: { } factory } && services[i].ServiceType == typeof(ISpecializableCodec))
             {
                 services[i] = ServiceDescriptor.Singleton(s => (ISpecializableCodec)ActivatorUtilities.CreateInstance(s.GetRequiredService<CodecServices>(), factory));
@@ -73,8 +74,8 @@ internal static class CodecPreloader
 }
 
 /// <summary>
-/// The services of Orleans' codecs. A codec gets the codecs of its fields from generic holders, which the container of a native program refuses to create for
-/// value types, even if they are compiled into it. This class creates them instead.
+/// The service provider from which Orleans creates its codecs. A codec gets the codecs of its fields from generic holders. In a native program, the
+/// host's container refuses to create these holders for value types, even if they are compiled into the program. This class creates them instead.
 /// </summary>
 /// <param name="container">The host's services.</param>
 /// <param name="holders">The generic class that implements each of <see cref="HolderInterfaces"/>.</param>

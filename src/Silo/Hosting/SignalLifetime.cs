@@ -7,8 +7,8 @@ namespace GrainKeeper.Silo.Hosting;
 /// the shutdown has a time limit anyway.
 /// </summary>
 /// <param name="lifetime">The lifetime of the host.</param>
-/// <param name="isSupervised">Whether a parent process controls the stop. Signals of a terminal are sent to all processes of its group, so
-/// the server ignores them.</param>
+/// <param name="isSupervised">Whether a parent process controls the stop. The server then ignores the terminal's signals, because the terminal sends
+/// them to all processes of the group, including the parent.</param>
 internal sealed class SignalLifetime(IHostApplicationLifetime lifetime, bool isSupervised) : IHostLifetime, IDisposable
 {
     /// <summary>

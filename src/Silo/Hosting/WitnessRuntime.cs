@@ -6,7 +6,7 @@ using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Hosting;
 
-/// <summary>Selects the program and the settings of .NET and the C library for a witness, which has little work and must run with little memory. Linux only.</summary>
+/// <summary>Minimizes the memory of a witness, which has little work: selects its executable, and settings of .NET and of the C library. Linux only.</summary>
 internal static partial class WitnessRuntime
 {
     private const string Arguments = "/proc/self/cmdline";
@@ -23,8 +23,8 @@ internal static partial class WitnessRuntime
         ("DOTNET_GCgen0size", "100000"),
         ("DOTNET_GCConserveMemory", "7"),
 
-        // 16 GiB of addresses, in regions of 1 MiB. The default in a container is a few times its memory, and the collector crashes when large objects reach
-        // the end of that range (dotnet/runtime#129681).
+        // Reserves 16 GiB of address space, in regions of 1 MiB. In a container, the default range is only a few times the container's memory, and
+        // the collector crashes when large objects reach the end of the range (dotnet/runtime#129681).
         ("DOTNET_GCRegionRange", "400000000"),
         ("DOTNET_GCRegionSize", "100000"),
 
@@ -32,7 +32,7 @@ internal static partial class WitnessRuntime
         ("DOTNET_TC_CallCounting", "0"),
         ("DOTNET_TieredPGO", "0"),
 
-        // One native heap for all threads, which returns the compiler's blocks to the system.
+        // One native heap for all threads. It returns the memory blocks that the JIT compiler frees to the operating system.
         ("MALLOC_ARENA_MAX", "1"),
         ("MALLOC_MMAP_THRESHOLD_", "32768"),
     ];
@@ -73,7 +73,10 @@ internal static partial class WitnessRuntime
         }
     }
 
-    /// <summary>The native program ignores values with the prefix <c>0x</c>, such as an operator's limit of the heap.</summary>
+    /// <summary>
+    /// Removes the prefix <c>0x</c> from the garbage collector's environment variables, such as an operator's heap limit. The native program ignores
+    /// values with this prefix.
+    /// </summary>
     private static void RemoveHexadecimalPrefixes()
     {
         foreach (DictionaryEntry variable in Environment.GetEnvironmentVariables())

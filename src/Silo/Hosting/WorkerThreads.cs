@@ -6,9 +6,9 @@ namespace GrainKeeper.Silo.Hosting;
 internal static class WorkerThreads
 {
     /// <summary>
-    /// Starts the pool with one thread for every two processors instead of one for each. It grows only when threads are blocked (see the
-    /// project file). Every write consists of many short work items, and a pool with an idle thread wakes it for each of them: with three
-    /// servers on two processors, a write cost a third more. Must be called before anything uses the pool.
+    /// Starts the pool with one thread for every two processors instead of one for each. The pool grows only when threads are blocked (see the
+    /// project file). Every write consists of many short work items, and a pool with an idle thread wakes that thread for each work item. With three
+    /// servers on two processors, this made a write a third more expensive. Must be called before anything uses the pool.
     /// </summary>
     /// <remarks>
     /// The runtime's own setting would have the same effect, but then <see cref="ThreadPoolStarvationGuard"/> could not enlarge the pool

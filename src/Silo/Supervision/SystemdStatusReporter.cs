@@ -79,8 +79,8 @@ internal sealed class SystemdNotifySocket(string address) : IDisposable
     private readonly Socket _socket = new(AddressFamily.Unix, SocketType.Dgram, ProtocolType.Unspecified) { Blocking = false };
 
     /// <summary>
-    /// Sends assignments, one per line. They are dropped if systemd cannot accept them now: the next ones follow soon, and the server never
-    /// waits for systemd.
+    /// Sends <c>NAME=VALUE</c> assignments, one per line. They are dropped if systemd cannot accept them now: the next notification follows soon, and
+    /// the server never waits for systemd.
     /// </summary>
     public void Send(string assignments)
     {
@@ -127,7 +127,8 @@ internal sealed class SystemdNotification
 
         if (hang is null)
         {
-            // A server may wait for a majority for hours, and load a large tree for minutes.
+            // Until the server is ready, each notification extends systemd's start timeout: a server may wait for a majority for hours, and load a
+            // large tree for minutes.
             text.Append(WasReady ? "WATCHDOG=1\n" : Extension(StartExtension));
         }
 

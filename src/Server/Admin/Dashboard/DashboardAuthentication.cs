@@ -23,7 +23,8 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
 
     /// <summary>Wraps a handler, which receives the caller's identities.</summary>
     /// <param name="handler">The handler.</param>
-    /// <param name="isSignIn">Whether the request tests credentials. Otherwise a site that has authorized the request may use the header for its own credentials.</param>
+    /// <param name="isSignIn">Whether the purpose of the request is to test credentials, so that an unknown Authorization header is always refused.
+    /// Otherwise such a header is ignored if the host's site has authorized the request, because it may contain the site's own credentials.</param>
     public RequestDelegate Authenticate(Func<HttpContext, Credentials, Task> handler, bool isSignIn = false) => context =>
     {
         if (context.Request.Headers["Sec-Fetch-Site"].ToString() is not ("" or "same-origin" or "none"))

@@ -10,15 +10,15 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 internal static class EnsembleDiagnostics
 {
     /// <summary>
-    /// The number of committed transactions that a server may be behind. The servers are not queried at the same moment, and the others
-    /// commit transactions in between.
+    /// The number of committed transactions that a server may be behind before this is reported. Some lag is normal, because the servers are not
+    /// queried at the same moment, and transactions are committed between the queries.
     /// </summary>
     private const long UsualLag = 10_000;
 
-    /// <summary>An election usually takes about a second.</summary>
+    /// <summary>The time in ms without a leader after which an election counts as too long. An election usually takes about a second.</summary>
     private const long LongElection = 15_000;
 
-    /// <summary>Milliseconds without an answer of the other ensemble of a pair.</summary>
+    /// <summary>The time in ms without a response from the active ensemble after which a standby reports a problem.</summary>
     private const long LongSilence = 5_000;
 
     private const int MaxNamed = 5;
@@ -198,7 +198,7 @@ internal sealed record Finding(HealthLevel Condition, string What, string Remedy
 /// <param name="DisconnectedFor">The time in ms for which it has been disconnected; null while it is connected.</param>
 internal sealed record ObservedServer(ServerId Id, ServerStatus? Status, long Age, long? DisconnectedFor)
 {
-    /// <summary>A response usually takes milliseconds.</summary>
+    /// <summary>The age in ms of the last status above which a server counts as not responding. A response usually takes milliseconds.</summary>
     private const long Silent = 3_000;
 
     /// <summary>Whether the server does not respond. Its process may still run.</summary>

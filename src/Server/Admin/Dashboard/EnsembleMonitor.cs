@@ -14,7 +14,7 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 /// <summary>Queries the state of all servers when a page requests it. Concurrent requests share one query. Thread-safe.</summary>
 internal sealed class EnsembleMonitor(ServerConfiguration configuration, EnsembleDirectory ensemble, PeerDowntime downtime, TreeMonitor trees, IServerQueries questions, IServiceProvider services)
 {
-    /// <summary>Pages refresh every second.</summary>
+    /// <summary>The time in ms for which the result of a query is reused. Pages refresh every second.</summary>
     private const long MaxAge = 500;
 
     /// <summary>
@@ -85,7 +85,10 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
             [.. servers.Zip(entries, (s, e) => ServerView.Of(s, e, e.Id == configuration.Self ? configuration.Clients.ClientPort : null, leader?.Current))]);
     }
 
-    /// <summary>The time in ms for which this server has had no leader. The last query that found a leader may be days old.</summary>
+    /// <summary>
+    /// The time in ms for which this server's replica has had no leader. <see cref="LedAt"/> alone is not sufficient, because queries run only when a
+    /// page requests them, so the last one that found a leader may be days old.
+    /// </summary>
     private long LeaderlessHereFor() => services.GetRequiredService<ITreeStatusSource>().GetLatestSample(HealthProbe.Root)?.Status switch
     {
         { Serving: true } => 0,

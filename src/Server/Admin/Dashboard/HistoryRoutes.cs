@@ -19,7 +19,7 @@ internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthenticat
     /// <summary>The maximum number of sessions for which the clients' addresses are looked up.</summary>
     private const int MaxSessions = 100;
 
-    /// <summary>A request reads a part of the log from disk.</summary>
+    /// <summary>The time limit of a request. It allows for reading a part of the log from disk.</summary>
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(10);
 
     public void Map(IEndpointRouteBuilder routes) => routes.MapMethods("/api/node/history", [HttpMethods.Get], dashboardAuthentication.AuthenticateAsClient(ShowAsync));

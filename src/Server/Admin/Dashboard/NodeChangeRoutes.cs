@@ -65,7 +65,8 @@ internal sealed class NodeChangeRoutes(DashboardAuthentication dashboardAuthenti
     {
         if (context.Features.Get<IHttpMaxRequestBodySizeFeature>() is { IsReadOnly: false } limit)
         {
-            // The servers' own limit applies instead. Data beyond it is read and discarded, so that the client receives the error.
+            // Disables Kestrel's size limit; the servers' own limit applies instead. A body that exceeds it is read and discarded, so that the client
+            // receives the error response.
             limit.MaxRequestBodySize = null;
         }
 

@@ -110,7 +110,7 @@ internal static class TreeStatusAggregator
 
     private static TreeView Of(string name, ServerStatus[] servers)
     {
-        // A follower also reports the leader, which may run a version that does not support the query.
+        // The leader is taken from any serving replica, including followers, because the leader itself may run a version that does not support this query.
         var serving = servers.Where(s => s is { Phase: ServerPhase.Broadcast, Leader: not null }).ToArray();
         var newest = serving.MaxBy(s => s.CurrentEpoch);
         var damaged = servers.Where(s => s.Damage is not null).Select(s => s.Server).Order().ToArray();
@@ -151,7 +151,9 @@ internal sealed record TreesView(IReadOnlyList<TreeView> Trees, IReadOnlyDiction
 /// <summary>Queries the trees of all servers when a page requests them. Concurrent requests share one query. Thread-safe.</summary>
 internal sealed class TreeMonitor(ServerFanOut round, IServerQueries queries)
 {
-    /// <summary>The result is kept for longer than that of the first page, because there may be hundreds of trees.</summary>
+    /// <summary>
+    /// The time in ms for which a result is reused. It is longer than in <see cref="EnsembleMonitor"/>, because there may be hundreds of trees.
+    /// </summary>
     private const long MaxAge = 2_000;
 
     private readonly Lock _gate = new();
