@@ -57,14 +57,14 @@ public readonly ref struct ConnectRequest(
 }
 
 /// <summary>The answer to a <see cref="ConnectRequest"/>. It omits the last byte if the request did.</summary>
-/// <param name="protocolVersion">0; for GrainKeeper clients, the number of replies that the session caches for resent requests.</param>
+/// <param name="protocolVersion">0 for ZooKeeper clients. For GrainKeeper clients, the number of replies that the session caches for resent requests.</param>
 /// <param name="timeout">The granted session timeout in milliseconds; 0 if the session is invalid.</param>
 /// <param name="sessionId">The session; 0 if it is invalid.</param>
 /// <param name="password">The password of the session, 16 bytes. It must never be logged.</param>
 /// <param name="readOnly">Whether the server is read-only; null to omit it.</param>
 public readonly ref struct ConnectResponse(int protocolVersion, int timeout, long sessionId, ReadOnlySpan<byte> password, bool? readOnly)
 {
-    /// <summary>0; for GrainKeeper clients, the number of replies that the session caches for resent requests.</summary>
+    /// <summary>0 for ZooKeeper clients. For GrainKeeper clients, the number of replies that the session caches for resent requests.</summary>
     public int ProtocolVersion { get; } = protocolVersion;
 
     /// <summary>The granted session timeout in milliseconds; 0 if the session is invalid.</summary>
@@ -122,7 +122,7 @@ public sealed record HandshakeRequest(string Ensemble, string Tree, string Descr
     /// <summary>The first field of the frame. A ConnectRequest begins with 0.</summary>
     public const int Magic = 0x47724B70;
 
-    // At the position of the password length in a ConnectRequest.
+    // An invalid length. It is written where a ConnectRequest has the length of its password, so that a server without handshakes rejects the frame.
     private const int NoLength = -2;
 
     /// <summary>

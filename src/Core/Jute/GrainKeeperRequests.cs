@@ -1,14 +1,14 @@
 namespace GrainKeeper.Core.Jute;
 
 /// <summary>
-/// Request <see cref="OpCode.GetHistory"/>, a GrainKeeper extension. Response: the zxid after which all changes are known (long), the zxid up to
-/// which the log was searched (long), the last applied zxid (long), and a vector of changes: zxid long, time long, session long, operation int, path,
-/// data, version int, ACL vector, kind int, time to live long.
+/// The request <see cref="OpCode.GetHistory"/>, a GrainKeeper extension. The response contains the zxid after which all changes are known (long), the
+/// zxid up to which the log was searched (long), the last applied zxid (long), and a vector of changes. Each change consists of zxid (long), time
+/// (long), session (long), operation (int), path, data, version (int), ACL (vector), kind (int) and time to live (long).
 /// </summary>
 /// <param name="path">The node.</param>
 /// <param name="isRecursive">Whether to include all descendants.</param>
-/// <param name="after">Return only changes after this zxid …</param>
-/// <param name="upTo">… up to this one; 0 for the last.</param>
+/// <param name="after">Return only changes after this zxid.</param>
+/// <param name="upTo">Return only changes up to this zxid; 0 for the last.</param>
 /// <param name="most">The maximum number of changes to return.</param>
 public readonly ref struct HistoryRequest(ReadOnlySpan<byte> path, bool isRecursive, long after, long upTo, int most)
 {
@@ -49,8 +49,9 @@ public readonly ref struct HistoryRequest(ReadOnlySpan<byte> path, bool isRecurs
 }
 
 /// <summary>
-/// GrainKeeper extensions: request <see cref="OpCode.GetChildrenPage"/> (response: zxid long, whether there are more bool, names vector, stat) and
-/// <see cref="OpCode.GetSubtreePage"/> (response: zxid long, whether there are more bool, paths vector).
+/// The requests <see cref="OpCode.GetChildrenPage"/> and <see cref="OpCode.GetSubtreePage"/>, which are GrainKeeper extensions. Both responses begin
+/// with a zxid (long) and whether more results exist (bool). A page of children continues with the names (vector) and the stat. A page of a subtree
+/// continues with the paths (vector).
 /// </summary>
 /// <param name="path">The top node: its children or its descendants are listed.</param>
 /// <param name="prefix">Return only names with this prefix. For descendants: only paths that begin with the path of the node, a slash and this prefix.</param>
@@ -92,12 +93,13 @@ public readonly ref struct PageRequest(ReadOnlySpan<byte> path, ReadOnlySpan<byt
 }
 
 /// <summary>
-/// A GrainKeeper extension: sets persistent watches, and requests the events that they would have received since a position. Response: status (<see
-/// cref="ResumeWatchesStatus"/>) int, position (zxid long, ordinal int), vector of events (zxid long, ordinal int, type int, path). From then on the
-/// connection's notifications contain the transaction in their header, and the ordinal after the path.
+/// A GrainKeeper extension: sets persistent watches, and requests the events that they would have received since a position. A position is a zxid
+/// (long) and the ordinal (int) of an event within that transaction. The response contains a <see cref="ResumeWatchesStatus"/> (int), a position, and
+/// a vector of events, each with its position, type (int) and path. From then on each notification on this connection contains the zxid in its
+/// header, and the ordinal after the path.
 /// </summary>
 /// <param name="zxid">The last transaction seen; −1 to receive only new events.</param>
-/// <param name="ordinal">The last event seen of that transaction; the maximum int for all.</param>
+/// <param name="ordinal">The ordinal of the last event seen of that transaction; <see cref="int.MaxValue"/> if the client has seen all its events.</param>
 /// <param name="mostEvents">The maximum number of events in the response; at least 1.</param>
 /// <param name="persistent">The nodes with a persistent watch.</param>
 /// <param name="persistentRecursive">The nodes with a persistent recursive watch.</param>
@@ -106,7 +108,7 @@ public readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int most
     /// <summary>The last transaction seen; −1 to receive only new events.</summary>
     public long Zxid { get; } = zxid;
 
-    /// <summary>The last event seen of that transaction; the maximum int for all.</summary>
+    /// <summary>The ordinal of the last event seen of that transaction; <see cref="int.MaxValue"/> if the client has seen all its events.</summary>
     public int Ordinal { get; } = ordinal;
 
     /// <summary>The maximum number of events in the response.</summary>
@@ -118,7 +120,10 @@ public readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int most
     /// <summary>The nodes with a persistent recursive watch.</summary>
     public StringVector PersistentRecursive { get; } = persistentRecursive;
 
-    /// <summary>An optional last field: the latest transaction that any of the watches has seen. If a promotion has lost it, the watches must learn that.</summary>
+    /// <summary>
+    /// An optional last field: the latest transaction that any of the watches has seen. If that transaction was lost when a standby ensemble was
+    /// promoted, the server must report the loss to the watches.
+    /// </summary>
     public long? LatestZxid { get; init; }
 
     /// <summary>Writes the record.</summary>

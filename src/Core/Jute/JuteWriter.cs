@@ -60,7 +60,7 @@ public readonly struct JuteWriter(IBufferWriter<byte> output)
     public void WriteNull() => WriteInt(-1);
 
     /// <summary>Returns memory for a record of fixed size. Call <see cref="Advance"/> when it is filled.</summary>
-    /// <remarks>To fill a buffer on the stack and copy it is slower: the processor cannot read several recent writes at once.</remarks>
+    /// <remarks>It is slower to fill a buffer on the stack and then copy it: the processor stalls when one read spans several recent writes.</remarks>
     internal Span<byte> GetSpan(int size) => _output.GetSpan(size)[..size];
 
     /// <summary>Appends the bytes that were written to the memory from <see cref="GetSpan"/>.</summary>

@@ -24,13 +24,13 @@ public enum OpCode
     /// <summary>GrainKeeper extension, only in transactions: adds a record of one role in an atomic commit.</summary>
     CommitRecord = -21,
 
-    /// <summary>Internal: a session is closed.</summary>
+    /// <summary>Close the session. The leader also creates this request itself when a session expires.</summary>
     CloseSession = -11,
 
     /// <summary>Internal: a session is created.</summary>
     CreateSession = -10,
 
-    /// <summary>ConnectRequest after a session exists; never sent by clients.</summary>
+    /// <summary>ZooKeeper's code for a watch notification; never sent by clients. The server also uses it as a placeholder for "no request".</summary>
     Notification = 0,
 
     /// <summary>Create a node and return its path.</summary>
@@ -159,7 +159,10 @@ public enum OpCode
     /// <summary>GrainKeeper extension: get a limited number of changes of a node from the server's log.</summary>
     GetHistory = 10_005,
 
-    /// <summary>GrainKeeper extension, like all later codes on connections without a session: get the id of the server and its view of the ensemble.</summary>
+    /// <summary>
+    /// GrainKeeper extension: get the id of the server and its view of the ensemble. This code and all later ones are used on connections without a
+    /// session.
+    /// </summary>
     GetServerInfo = 10_101,
 
     /// <summary>Get the status of a server in a tree.</summary>
@@ -174,10 +177,10 @@ public enum OpCode
     /// <summary>Get the outcome of a transaction.</summary>
     AskTransaction = 10_113,
 
-    /// <summary>Decide manually for a participant in doubt.</summary>
+    /// <summary>Commit or abort manually for a participant that is in doubt about the outcome of a transaction.</summary>
     ResolveTransaction = 10_114,
 
-    /// <summary>Get the transactions in which a server hosts a role.</summary>
+    /// <summary>Get the transactions in which a server hosts a role: coordinator, participant, acceptor or leader.</summary>
     ListTransactions = 10_121,
 
     /// <summary>Get the unfinished transactions in a server's logs.</summary>
@@ -198,10 +201,10 @@ public enum OpCode
     /// <summary>Begin, continue or end a migration from ZooKeeper, or get its status.</summary>
     Migrate = 10_133,
 
-    /// <summary>Change a pair of ensembles, or get its state.</summary>
+    /// <summary>Change a pair of an active and a standby ensemble, or get its state.</summary>
     ManageStandby = 10_134,
 
-    /// <summary>Between the ensembles of a pair: ask a server's replica of a tree.</summary>
+    /// <summary>Send a request from one ensemble of an active/standby pair to a replica of a tree in the other ensemble.</summary>
     AskStandby = 10_135,
 }
 

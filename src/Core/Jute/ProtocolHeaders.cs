@@ -6,9 +6,9 @@ namespace GrainKeeper.Core.Jute;
 /// <param name="Xid">The client's number for the request. Negative numbers are reserved (<see cref="ReservedXid"/>).</param>
 /// <param name="Type">The requested operation.</param>
 /// <param name="IsLinearizable">
-/// GrainKeeper extension: whether a read is linearizable. The server answers it only after a quorum has confirmed, since the request arrived, that
-/// the leader still leads, and after it has applied everything committed until then. On the wire this is a bit of the type that no ZooKeeper
-/// operation uses.
+/// GrainKeeper extension: whether a read is linearizable. After such a request has arrived, a quorum must confirm that the leader still leads. The
+/// server answers only when it has also applied everything that was committed until then. On the wire this flag is a bit of the type that no
+/// ZooKeeper operation uses.
 /// </param>
 public readonly record struct RequestHeader(int Xid, OpCode Type, bool IsLinearizable = false)
 {
@@ -59,7 +59,7 @@ public readonly record struct ReplyHeader(int Xid, long Zxid, ErrorCode Error)
 }
 
 /// <summary>Precedes each operation and each result of a multi, and ends the list.</summary>
-/// <param name="Type">The operation; −1 for an error result, which is followed by an int error, and at the end.</param>
+/// <param name="Type">The operation. It is −1 at the end of the list, and for an error result, which is followed by the error code (int).</param>
 /// <param name="Done">Whether this is the end.</param>
 /// <param name="Error">The result of the operation; −1 in requests and at the end.</param>
 public readonly record struct MultiHeader(OpCode Type, bool Done, ErrorCode Error)

@@ -119,7 +119,10 @@ public readonly ref struct PathModeRequest(ReadOnlySpan<byte> path, int mode)
     }
 }
 
-/// <summary>A single path: requests sync, getACL, getAllChildrenNumber, getEphemerals (a prefix); responses create, sync.</summary>
+/// <summary>
+/// A record that contains only a path. It is the request of sync, getACL, getAllChildrenNumber and getEphemerals (where the path is a prefix), and
+/// the response to create and sync.
+/// </summary>
 /// <param name="path">The path in UTF-8.</param>
 public readonly ref struct PathRecord(ReadOnlySpan<byte> path)
 {

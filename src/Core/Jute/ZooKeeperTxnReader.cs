@@ -123,7 +123,7 @@ public ref struct ZooKeeperTxnReader
                 operation.Timeout = reader.ReadInt();
                 break;
             case OpCode.CloseSession:
-                // Logs contain the session's nodes since 3.6. Without them nothing or only a hash follows.
+                // Since ZooKeeper 3.6 the record lists the session's ephemeral nodes. If it has no such list, either nothing or only the tree's hash follows.
                 operation.Paths = reader.Remaining is 0 or HashLength ? default : StringVector.Read(ref reader);
                 break;
             case OpCode.Error:
@@ -151,7 +151,7 @@ public ref struct ZooKeeperTxnReader
 
         operation.IsEphemeral = reader.ReadBool();
 
-        // ZooKeeper before 3.4 and the first versions of 3.4 do not write it.
+        // ZooKeeper before 3.4 and the first versions of 3.4 do not write the parent's cversion.
         operation.ParentCVersion = reader.Remaining >= sizeof(int) ? reader.ReadInt() : -1;
     }
 
@@ -190,7 +190,7 @@ public ref struct ZooKeeperTxnOperation
     /// <summary>The time to live in milliseconds: createTTL.</summary>
     public long TimeToLive { get; internal set; }
 
-    /// <summary>The parent's number of created children, including this one; −1 if the log does not contain it: create.</summary>
+    /// <summary>For a create: the number of children ever created under the parent, including this node; −1 if the log does not contain it.</summary>
     public int ParentCVersion { get; internal set; }
 
     /// <summary>The resulting version, or for a check the expected one.</summary>

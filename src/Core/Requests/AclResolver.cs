@@ -32,7 +32,7 @@ internal sealed class AclResolver(ulong seed)
             return null;
         }
 
-        // Clearing the set would take time in proportion to the largest ACL so far.
+        // The entries are removed one by one, because clearing the set would take time in proportion to the largest ACL so far.
         foreach (var entry in _entries)
         {
             _distinct.Remove(entry);

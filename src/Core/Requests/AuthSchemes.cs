@@ -88,7 +88,9 @@ internal static class AuthSchemes
         }
     }
 
-    /// <summary>Whether <c>auth</c> in an ACL is replaced by identities of this scheme.</summary>
+    /// <summary>
+    /// Whether identities of this scheme count as authenticated. An <c>auth</c> entry in an ACL is replaced by all such identities of the client.
+    /// </summary>
     public static bool IsAuthenticated(string scheme) => scheme is Digest or X509 or Sasl;
 
     /// <summary>Whether an id is a plain name or a Kerberos principal: <c>name@REALM</c> or <c>name/host@REALM</c>.</summary>

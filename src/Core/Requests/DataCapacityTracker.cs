@@ -1,9 +1,10 @@
 namespace GrainKeeper.Core.Requests;
 
 /// <summary>
-/// How much more data the servers can store, according to the host's last report and the creations and deletions since. A tree that grows until its servers have no memory or disk space left stops
-/// all of them. So requests that would make it grow are refused before that. Ephemeral and container nodes, which are deleted automatically, and small values may use more capacity than other data,
-/// so that locks and elections continue to work.
+/// Tracks how much more data the servers can store, based on the host's last report and on the creations and deletions since then. A tree that grows
+/// until its servers run out of memory or disk space stops all of them, so requests that would make it grow are refused before that happens. Small
+/// values, and the automatically deleted ephemeral and container nodes, have a higher limit than other data, so that locks and elections continue to
+/// work.
 /// </summary>
 internal sealed class DataCapacityTracker
 {
@@ -17,8 +18,8 @@ internal sealed class DataCapacityTracker
     public void Set(AvailableCapacity left) => Available = AvailableCapacity.Min(left, AvailableCapacity.Unlimited);
 
     /// <summary>Reserves capacity for data. A change without growth is accepted as long as there is capacity for the log.</summary>
-    /// <param name="growth">Bytes.</param>
-    /// <param name="passes">Whether the data is a small value, or belongs to a node that is deleted automatically.</param>
+    /// <param name="growth">The growth of the tree in bytes.</param>
+    /// <param name="passes">Whether the higher limit applies: the data is a small value, or belongs to a node that is deleted automatically.</param>
     /// <param name="written">The bytes that the change needs in the log.</param>
     /// <returns>False when there is not enough capacity.</returns>
     public bool TryReserve(long growth, bool passes, long written)
@@ -44,7 +45,7 @@ internal sealed class DataCapacityTracker
 /// <param name="Log">For the log, whether or not a tree grows. When nothing is left, only deletes are accepted.</param>
 public readonly record struct AvailableCapacity(long PersistentData, long EphemeralData, long Log)
 {
-    /// <summary>Effectively no limit. Sums of it do not overflow.</summary>
+    /// <summary>A capacity that is effectively unlimited, but small enough that sums do not overflow.</summary>
     private const long MaxCapacity = long.MaxValue / 4;
 
     /// <summary>No limit.</summary>
@@ -55,6 +56,6 @@ public readonly record struct AvailableCapacity(long PersistentData, long Epheme
 
     /// <summary>The capacity that remains after a change.</summary>
     /// <param name="growth">The growth of the trees in bytes; negative when they have shrunk.</param>
-    /// <param name="written">The bytes that were written for it.</param>
+    /// <param name="written">The bytes that the change has written to the log.</param>
     public AvailableCapacity After(long growth, long written) => new(PersistentData - growth, EphemeralData - growth, Log - written);
 }

@@ -14,7 +14,10 @@ namespace GrainKeeper.Core.Requests;
 /// <param name="seed">Seeds the hash function.</param>
 internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
 {
-    /// <summary>An enumeration of <see cref="_views"/> also visits free entries. So its memory is reduced if it has had more entries than this.</summary>
+    /// <summary>
+    /// An enumeration of <see cref="_views"/> also visits its free entries. So a dictionary that has held more entries than this is trimmed when most
+    /// of them are removed.
+    /// </summary>
     private const int MaxUntrimmedViews = 1_000;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, OutstandingNode> _views = new(new ByteKeyComparer(seed));
@@ -81,8 +84,8 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
     }
 
     /// <summary>
-    /// Records that a proposal deletes all descendants of a node. The caller records the deletion of the node itself by <see cref="Put"/>. This takes the same time for any number of descendants:
-    /// otherwise the removal of 100,000 nodes would delay other requests.
+    /// Records that a proposal deletes all descendants of a node. The caller records the deletion of the node itself by <see cref="Put"/>. The method
+    /// takes constant time, because recording each of 100,000 deleted nodes would delay other requests.
     /// </summary>
     /// <param name="top">The node's path. The memory must not change afterwards.</param>
     /// <param name="zxid">The proposal.</param>
@@ -98,15 +101,17 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
     }
 
     /// <summary>
-    /// Visits the descendants of a node as they will be after all outstanding proposals, children before their parents. It skips subtrees that an outstanding proposal removes: otherwise a request
-    /// that removes a large one, and then creates and removes its top many times, would take minutes.
+    /// Visits the descendants of a node as they will be after all outstanding proposals, children before their parents. The walk skips subtrees that
+    /// an outstanding proposal removes. Otherwise a request that removes a large subtree, and then creates and removes its top node many times, would
+    /// walk the old subtree each time and take minutes.
     /// </summary>
     /// <param name="top">The node's path.</param>
     /// <param name="visit">Called for each descendant; false ends the enumeration.</param>
-    /// <returns>False if it was ended.</returns>
+    /// <returns>False if <paramref name="visit"/> has ended the enumeration.</returns>
     public bool VisitDescendants(ReadOnlySpan<byte> top, DescendantVisitor visit)
     {
-        // No remaining node of the applied tree is below a new one. So the new ones come first, the deepest before those above.
+        // Nodes that outstanding proposals create are visited first, children before their parents. They can come first, because no surviving node of
+        // the applied tree is below such a node.
         var created = FindNewDescendants(top, out var isChanged);
         foreach (var path in created)
         {
@@ -235,7 +240,7 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
         }
     }
 
-    /// <summary>Collects the paths that a session will own, in order.</summary>
+    /// <summary>Collects the paths of the ephemeral nodes that a session will own after all outstanding proposals, sorted by their bytes.</summary>
     public void CollectEphemerals(long sessionId, List<ReadOnlyMemory<byte>> paths)
     {
         paths.Clear();
@@ -260,7 +265,7 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
 
         paths.Sort(static (a, b) => a.Span.SequenceCompareTo(b.Span));
 
-        // A node deleted and created again is in both sources.
+        // Removes duplicates: a node that was deleted and created again is found both in the applied tree and among the outstanding creates.
         var kept = 0;
         for (var i = 0; i < paths.Count; i++)
         {
@@ -305,7 +310,10 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
         Usage.EndMulti(rollBack);
     }
 
-    /// <summary>Whether a proposal deletes the descendants of a node above the path, after the change of the path that has this number.</summary>
+    /// <summary>
+    /// Whether an outstanding proposal removes a subtree that contains the path, later than the change with the given
+    /// <see cref="OutstandingNode.Number"/>. The number 0 stands for the node in the applied tree.
+    /// </summary>
     private bool IsRemovedAfter(long number, ReadOnlySpan<byte> path)
     {
         if (_removals.Count == 0)
@@ -331,7 +339,7 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
     /// <param name="isChanged">Whether a proposal changes any descendant.</param>
     private List<ReadOnlyMemory<byte>> FindNewDescendants(ReadOnlySpan<byte> top, out bool isChanged)
     {
-        // To compare a path takes a tenth of the time of a visit.
+        // The loops below compare paths. Ten comparisons count as one visit, because they take about as long.
         Visited += (_views.EnsureCapacity(0) + _removals.Count) / 10;
         isChanged = false;
         foreach (var removed in _removals.Keys)
@@ -389,7 +397,7 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
     private readonly record struct Undo(ReadOnlyMemory<byte> Path, OutstandingNode Before, bool Known);
 
     /// <param name="Zxid">The proposal.</param>
-    /// <param name="Number">Its place among all changes. Later changes may create nodes of the subtree again.</param>
+    /// <param name="Number">The sequence number of the removal among all changes. Later changes may create nodes of the subtree again.</param>
     private readonly record struct SubtreeRemoval(Zxid Zxid, long Number);
 }
 
@@ -406,7 +414,7 @@ internal struct OutstandingNode
     /// <summary>The last proposal that changes the node; <see cref="Zxid.Zero"/> when the applied tree already has it in this form.</summary>
     public Zxid Zxid;
 
-    /// <summary>The place of the change among all outstanding ones; 0 when the applied tree has the node in this form.</summary>
+    /// <summary>The sequence number of the node's last outstanding change; 0 when the applied tree already has the node in this form.</summary>
     public long Number;
 
     public bool Exists;

@@ -4,8 +4,8 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Requests;
 
 /// <summary>
-/// Enforces quotas (<c>enforceQuota</c>) by the usage of subtrees after all outstanding proposals. So concurrent requests cannot exceed a
-/// limit together, as they can in ZooKeeper.
+/// Tracks the usage that subtrees with a quota will have after all outstanding proposals, and checks requests against it (<c>enforceQuota</c>). So
+/// concurrent requests cannot exceed a limit together, which is possible in ZooKeeper.
 /// </summary>
 /// <param name="tree">Returns the applied tree, which may be replaced when a state is restored.</param>
 /// <param name="seed">Seeds the hash function.</param>
@@ -55,7 +55,10 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
         }
     }
 
-    /// <summary>Adds the deletion of a subtree to its own quota, if it has one. Those above it are not changed.</summary>
+    /// <summary>
+    /// Records that a proposal deletes a subtree. If the subtree has its own quota, its usage becomes 0. The usage of enclosing subtrees is not
+    /// changed.
+    /// </summary>
     public void Clear(Zxid zxid, ReadOnlySpan<byte> top)
     {
         if (tree().Quotas.TryGet(top, out var usage))
@@ -98,7 +101,7 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
 
     private void Undo(in Change change)
     {
-        // Changes that cancel each other out leave no entry, although they wait for their commit.
+        // The entry may be missing: if outstanding changes add up to zero, their entry is removed although they still wait for their commit.
         var left = _ahead.GetValueOrDefault(change.Top).Plus(-change.Count, -change.Bytes);
         if (left == default)
         {

@@ -64,8 +64,9 @@ internal static class ReconfigurationPlan
     }
 
     /// <summary>
-    /// Replaces the wildcard address, which ZooKeeper allows, by the address in the present list, or else by the one at which the server is connected. The other servers, and their clients, must
-    /// find it by the list even when it is offline.
+    /// Replaces a server's wildcard address, which ZooKeeper allows, by a real one: the address in the present list, or else the address at which the
+    /// server is connected. The list needs a real address, because other servers and clients must find the server in it even when that server is
+    /// offline.
     /// </summary>
     private static ServerEntry Find(ServerEntry server, MembershipList current, IReconfigurationContext ensemble) => !server.HasWildcardHost
         ? server
@@ -78,11 +79,18 @@ internal static class ReconfigurationPlan
 
     private static string[] Parts(string text) => text.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
 
-    /// <summary>A witness has no tree, and the other servers have no witness's files, so no server changes from one to the other. It must be removed, and added with an empty directory.</summary>
+    /// <summary>
+    /// Whether a server may have its requested role. A witness cannot become a regular server, or the reverse, because they store different files: a
+    /// witness has no tree. Such a server must be removed, and added again with an empty directory.
+    /// </summary>
     private static bool IsRoleAllowed(ServerEntry server, MembershipList current, IReconfigurationContext ensemble) =>
         (current.Find(server.Id) is not { } known || (known.Role == MemberRole.Witness) == (server.Role == MemberRole.Witness)) && ensemble.CanTake(server.Id, server.Role);
 
-    /// <summary>A silo cannot change its address while it runs, so a server that stays keeps its address. All servers must find each other at the addresses in the list.</summary>
+    /// <summary>
+    /// Whether the new list is acceptable. A server that stays must keep its address, because a silo cannot change its address while it runs. No two
+    /// servers may share an address and port, because all servers must find each other at the addresses in the list. The list must also have enough
+    /// participants, and must not be too long.
+    /// </summary>
     private static bool IsAllowed(MembershipList next, MembershipList current)
     {
         var moved = next.Servers.Any(s => current.Find(s.Id) is { } known
@@ -109,7 +117,10 @@ internal interface IReconfigurationContext
     /// <summary>Whether the synchronized servers, including this one, form a quorum of a configuration.</summary>
     bool IsQuorumSynced(QuorumConfiguration next);
 
-    /// <summary>Whether a server can have a role: only one that was started as a witness can be the witness, and only if all connected servers know this role.</summary>
+    /// <summary>
+    /// Whether a server can have a role. Only a server that was started as a witness can be the witness, and only if all connected servers run a
+    /// version that supports witnesses.
+    /// </summary>
     bool CanTake(ServerId server, MemberRole role);
 
     /// <summary>The address of a server; null when this server is not connected to it.</summary>

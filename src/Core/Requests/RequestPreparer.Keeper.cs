@@ -5,21 +5,24 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Requests;
 
 /// <content>
-/// The operations that ClickHouse Keeper has added, always within a multi. The transaction contains the creates and deletes that an operation causes, perhaps none, and then a check of the root,
-/// which marks the end of the operation's results. The client's server derives the reply from these results, also when it repeats a cached reply.
+/// The operations that ClickHouse Keeper has added to ZooKeeper's protocol. They always reach the leader within a multi. For each operation, the
+/// transaction contains the creates and deletes that it causes, possibly none. A check of the root node follows as an end marker. The client's server
+/// derives the reply from these entries, also when it repeats a cached reply.
 /// </content>
 internal sealed partial class RequestPreparer
 {
     /// <summary>The maximum number of nodes that one request removes with their subtrees. All servers apply them at once, and other requests wait for that.</summary>
     public const int MaxRemovedNodes = 100_000;
 
-    /// <summary>The assumed length of a name, with the bytes around its path in a transaction.</summary>
+    /// <summary>
+    /// The assumed size in bytes of a child's name and of the encoding overhead of its delete. It is used to estimate the size of a transaction.
+    /// </summary>
     private const int BytesOfName = 32;
 
     /// <summary>The maximum number of nodes and outstanding changes that the removals of one request examine.</summary>
     private const int MaxVisitedNodes = 1_000_000;
 
-    /// <summary>The size in bytes up to which a transaction removes subtrees although the disks are full.</summary>
+    /// <summary>A transaction that removes subtrees may always have this size in bytes, even if the disks are full.</summary>
     private const int MinRemovalBytes = 1 << 20;
 
     private int _removed;
@@ -140,10 +143,11 @@ internal sealed partial class RequestPreparer
         AclList? allowed = null;
         var start = _scratch.Length;
 
-        // Deletes are accepted even if the disks are full. A large removal would then stop all servers, but parts of it can still free space.
+        // Deletes are accepted even if the disks are full, so a very large removal could overflow the logs and stop all servers. Its size is
+        // therefore limited by the remaining log capacity. Clients can still free space by removing the subtree in smaller parts.
         var maxLength = Math.Min(rules.MaxTxnBytes, Math.Max(start + dataCapacityTracker.Available.Log, MinRemovalBytes));
 
-        // A buffer that grows step by step would be copied several times while other requests wait.
+        // Reserves the estimated size at once. A buffer that grows step by step would be copied several times while other requests wait.
         _scratch.GetSpan((int)Math.Min(children * (long)(top.Length + BytesOfName), rules.MaxTxnBytes));
         var hasQuotas = rules.EnforceQuota && changes.Usage.IsNeeded;
         var (count, size, data) = (0, 0L, 0L);

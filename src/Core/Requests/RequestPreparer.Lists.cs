@@ -61,7 +61,8 @@ internal sealed partial class RequestPreparer
     /// <returns>Its error; <see cref="ErrorCode.Ok"/> when all succeed.</returns>
     public ErrorCode DryRun(in WriteRequest request, Zxid zxid, long wall, out int part)
     {
-        // FinishPrepared writes a header and a key before the operations. It must not fail, so they count towards the limit here.
+        // FinishPrepared will write a header and a key before the operations, and it must not fail. So the dry run counts their maximum size towards
+        // the size limit of the transaction.
         const int MaxFinishPrefix = 512;
         _scratch.Clear();
         _scratch.GetSpan(MaxFinishPrefix);
@@ -124,7 +125,9 @@ internal sealed partial class RequestPreparer
     }
 
     /// <summary>Prepares operations in order, each on top of the changes of the earlier ones.</summary>
-    /// <returns>The first error. In that case the outstanding changes are undone, and also when <paramref name="keep"/> is false.</returns>
+    /// <returns>
+    /// The first error, or <see cref="ErrorCode.Ok"/>. The changes are undone after an error, and also when <paramref name="keep"/> is false.
+    /// </returns>
     private ErrorCode RunList(
         in WriteRequest request, ref JuteReader reader, TxnWriter writer, Zxid zxid, long wall, bool keep, out int failed, out int total)
     {
@@ -149,7 +152,8 @@ internal sealed partial class RequestPreparer
                     code = Operation(type, request, ref reader, writer, zxid, wall);
                     if (code == ErrorCode.Ok && _scratch.Length >= rules.MaxTxnBytes)
                     {
-                        // The end of the transaction needs a byte. ACLs can grow, because "auth" is replaced by all identities of the client.
+                        // The transaction is too large: it still needs one byte for its end marker. It can be larger than its request, for example
+                        // because "auth" in an ACL is replaced by all identities of the client.
                         code = type == OpCode.RemoveRecursive ? ErrorCode.NotEmpty : ErrorCode.BadArguments;
                     }
 

@@ -50,7 +50,7 @@ internal sealed partial class RequestPreparer
 
         if (kind == NodeKind.Ephemeral && request.SessionId == 0)
         {
-            // A transaction with several participants has no session.
+            // Operations of an atomic commit have no session that could own an ephemeral node.
             return ErrorCode.EphemeralOnLocalSession;
         }
 
@@ -314,8 +314,8 @@ internal sealed partial class RequestPreparer
         && (kind != NodeKind.Persistent || !SystemPaths.IsTreeName(path[(SystemPaths.Trees.Length + 1)..]));
 
     /// <summary>
-    /// Whether a tree's node may not be deleted because the tree is in use. Normally the node is empty. A client that writes data to it, perhaps in the multi
-    /// that deletes it, wants to delete the tree in any case.
+    /// Whether the node lists a tree (below <c>/zookeeper/trees</c>) that is in use, so that the node must not be deleted. Such a node normally has
+    /// no data. A client forces the deletion by writing data to the node first, for example in the multi that deletes it.
     /// </summary>
     private bool IsTreeInUse(ReadOnlySpan<byte> path, in OutstandingNode node) => rules.ListsTrees && node.DataLength == 0 && SystemPaths.IsTree(path)
         && ensemble.IsInUse(path[(SystemPaths.Trees.Length + 1)..]);

@@ -10,7 +10,8 @@ namespace GrainKeeper.Core.Requests;
 /// <summary>
 /// Converts requests to transactions, on the leader only (ZooKeeper's PrepRequestProcessor). It checks each request against the tree as it will be
 /// after all earlier proposals, and writes the resulting values to the transaction. A request that fails becomes an error transaction, which uses up
-/// a zxid. So its reply keeps the order of the session, and is sent only when everything that the check relied on is committed.
+/// a zxid. This keeps the error reply in order with the session's other replies, and delays it until everything that the check relied on is
+/// committed.
 /// </summary>
 /// <param name="changes">The tree with all outstanding proposals.</param>
 /// <param name="rules">The options.</param>
@@ -26,7 +27,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
     private readonly SlabAllocator _slabAllocator = new();
     private readonly List<ReadOnlyMemory<byte>> _paths = [];
 
-    /// <summary>The configuration that the last prepared transaction puts in force; null when that is not a reconfiguration.</summary>
+    /// <summary>The new configuration if the last prepared transaction is a reconfiguration; otherwise null.</summary>
     public QuorumConfiguration? Reconfigured { get; private set; }
 
     /// <summary>Prepares a request.</summary>
@@ -34,7 +35,9 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
     /// <param name="zxid">The zxid that its transaction will have.</param>
     /// <param name="wall">Milliseconds since the Unix epoch.</param>
     /// <param name="payload">The transaction.</param>
-    /// <returns>False when nothing must be proposed: the request deletes an expired node, and that is no longer due.</returns>
+    /// <returns>
+    /// False when there is nothing to propose: the request deletes an empty container or an expired TTL node, but that node no longer qualifies.
+    /// </returns>
     public bool TryPrepare(in WriteRequest request, Zxid zxid, long wall, out ReadOnlyMemory<byte> payload)
     {
         _scratch.Clear();
@@ -62,8 +65,11 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         return true;
     }
 
-    /// <summary>Deletes some nodes of a session before its end, if all of them would not fit into one transaction of a reasonable size.</summary>
-    /// <returns>False when the remaining nodes fit.</returns>
+    /// <summary>
+    /// Creates a transaction that deletes some ephemeral nodes of a closing session, if the session has too many for one closeSession transaction of
+    /// a reasonable size.
+    /// </summary>
+    /// <returns>False when the remaining nodes fit into the closeSession transaction. No transaction is created then.</returns>
     public bool TryTrimSession(long sessionId, Zxid zxid, long wall, out ReadOnlyMemory<byte> payload)
     {
         var limit = rules.MaxTxnBytes / 4;
@@ -81,7 +87,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
             var writer = new TxnWriter(_scratch);
             writer.Begin(new TxnHeader(sessionId, 0, wall, OpCode.Multi));
 
-            // The estimate is an upper bound, so all paths may fit.
+            // The size computed above is an upper bound, so the loop may reach the last path before it reaches the limit.
             for (var i = 0; i < _paths.Count && _scratch.Length < limit; i++)
             {
                 writer.Delete(OpCode.Delete, _paths[i].Span);
@@ -277,7 +283,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
 /// <summary>The options of <see cref="RequestPreparer"/>.</summary>
 /// <param name="TtlNodes">Whether TTL nodes may be created.</param>
 /// <param name="SkipAcl">Whether ACLs are ignored.</param>
-/// <param name="ListsTrees">Whether children of <c>/zookeeper/trees</c> name trees: in the root tree.</param>
+/// <param name="ListsTrees">Whether the children of <c>/zookeeper/trees</c> are the list of the ensemble's trees. True only in the root tree.</param>
 /// <param name="EnforceQuota">Whether the hard limits of quotas are enforced.</param>
 /// <param name="Reconfiguration">Whether clients may reconfigure.</param>
 /// <param name="MaxTxnBytes">The maximum size of a transaction in bytes.</param>

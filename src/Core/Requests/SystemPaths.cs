@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.Requests;
 /// <summary>Paths that the servers themselves use.</summary>
 internal static class SystemPaths
 {
-    /// <summary>The name of the tree that lists the others.</summary>
+    /// <summary>The name of the root tree, which contains the list of all other trees.</summary>
     public const string RootTree = "root";
 
     /// <summary>The maximum length of a tree's name.</summary>
@@ -18,12 +18,12 @@ internal static class SystemPaths
     public static ReadOnlySpan<byte> Config => "/zookeeper/config"u8;
 
     /// <summary>
-    /// Whether the list of children and the stat of a node omit <see cref="Trees"/>, because programs compare the nodes below <c>/zookeeper</c> with those of ZooKeeper.
-    /// The omitted node can be read by its path.
+    /// Whether the path is <c>/zookeeper</c>, whose list of children and stat omit <see cref="Trees"/>. That child is hidden because some programs
+    /// expect the same nodes below <c>/zookeeper</c> as in ZooKeeper. It can still be read by its path.
     /// </summary>
     public static bool HidesChild(ReadOnlySpan<byte> path) => path.Length == 10 && path.SequenceEqual("/zookeeper"u8);
 
-    /// <summary>Whether a child is the one that is omitted.</summary>
+    /// <summary>Whether a child of <c>/zookeeper</c> is the hidden node <see cref="Trees"/>.</summary>
     public static bool IsHidden(ReadOnlySpan<byte> name) => name.SequenceEqual("trees"u8);
 
     /// <summary>The stat of a node as clients see it.</summary>

@@ -5,9 +5,9 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Requests;
 
 /// <summary>
-/// The operations that a tree carries out in an atomic commit, as in a multi (create, create2, createContainer, createTTL, delete, setData, check), and
-/// the identities against which ACLs are checked. This is the payload of the tree's participant in a transaction, and its redo. The component that
-/// encodes it must have verified the identities.
+/// The operations that a tree executes in an atomic commit, and the identities against which ACLs are checked. The operations are those of a multi:
+/// create, create2, createContainer, createTTL, delete, setData and check. The encoded form is the payload that the tree receives as a participant,
+/// and also its redo record. The component that encodes it must have verified the identities.
 /// </summary>
 public sealed class TreeOperations
 {

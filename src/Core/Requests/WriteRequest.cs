@@ -9,14 +9,14 @@ namespace GrainKeeper.Core.Requests;
 /// <param name="Type">The operation.</param>
 /// <param name="Who">The identities that ACLs are checked against.</param>
 /// <param name="Body">
-/// The request's record without its header. The memory must not change afterwards. For createSession: the timeout in ms, an int, and then, for a session that caches
-/// replies, their maximum number, another int.
+/// The request's record without its header. The memory must not change afterwards. For createSession, the body is the timeout in ms (int). If the
+/// session caches replies, the maximum number of cached replies (int) follows.
 /// </param>
 /// <param name="CachesReply">Whether the reply is cached with the session. Set by the leader.</param>
 internal readonly record struct WriteRequest(
     long SessionId, int Cxid, OpCode Type, Credentials Who, ReadOnlyMemory<byte> Body, bool CachesReply = false)
 {
-    /// <summary>The number of a createSession that changes the timeout of an existing session.</summary>
+    /// <summary>The <see cref="Cxid"/> that marks a createSession as a renewal, which changes the timeout of an existing session.</summary>
     public const int Renewal = 1;
 
     /// <summary>Whether the request creates a session.</summary>
@@ -33,7 +33,10 @@ internal static class WriteRequestFormat
     /// <summary>Whether an operation may be part of a multi.</summary>
     public static bool IsMultiPart(OpCode type) => IsTransactionPart(type) || IsKeeperWrite(type);
 
-    /// <summary>Whether an operation may be part of an atomic commit. Its participants store the requests, so servers of earlier versions must know them.</summary>
+    /// <summary>
+    /// Whether an operation may be part of an atomic commit. Participants store the requests themselves, so only operations that servers of earlier
+    /// versions can read are allowed.
+    /// </summary>
     public static bool IsTransactionPart(OpCode type) => type is OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl
         or OpCode.Delete or OpCode.SetData or OpCode.Check;
 

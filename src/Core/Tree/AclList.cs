@@ -73,7 +73,7 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
     /// <inheritdoc/>
     public AclEntry this[int index] => _entries[index];
 
-    /// <summary>Whether every client has any of these permissions.</summary>
+    /// <summary>Whether the ACL grants at least one of these permissions to every client.</summary>
     internal bool AllowsAnyone(Permissions any) => _entries.Length == 0 || (_ofAnyone & any) != 0;
 
     /// <summary>Decodes a list.</summary>

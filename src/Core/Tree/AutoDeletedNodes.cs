@@ -1,6 +1,8 @@
 namespace GrainKeeper.Core.Tree;
 
-/// <summary>The nodes that are not persistent, with their owner or time to live. The nodes of a session form a linked list.</summary>
+/// <summary>
+/// The table of ephemeral, container and TTL nodes, with their owning session or time to live. The entries of each session form a linked list.
+/// </summary>
 internal sealed class AutoDeletedNodes
 {
     private readonly ChunkedArray<Entry> _entries = new();

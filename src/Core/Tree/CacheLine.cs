@@ -21,13 +21,17 @@ internal static class CacheLine
         }
         else
         {
-            // .NET has no such instruction for other processors. The compiler keeps a volatile read.
+            // .NET has no prefetch instruction for other processors, so the value is read instead. The read is volatile, so that the compiler does
+            // not remove it.
             _ = Volatile.Read(ref first);
         }
     }
 
     /// <summary>Prefetches a value of up to 64 bytes, which may lie in two cache lines.</summary>
-    /// <remarks>Do not prefetch the fields of a struct instead: to take the address of a field, the compiler reads the struct, and waits for it.</remarks>
+    /// <remarks>
+    /// Do not replace this by prefetching single fields of a struct. To take the address of a field, the compiled code first reads the struct, and so
+    /// waits for the cache miss.
+    /// </remarks>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static void PrefetchWhole<T>(ref readonly T value)
         where T : unmanaged

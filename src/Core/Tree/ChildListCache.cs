@@ -4,16 +4,16 @@ using System.Runtime.InteropServices;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// Keeps the names of a node's children as a reply contains them, because collecting them costs several cache misses for each child. A
-/// list is kept when it is read for the second time without a change, so lists that are read once allocate nothing. When the cache is
-/// full, it starts empty again.
+/// Caches the names of a node's children in the wire format of a reply, because collecting them costs several processor cache misses for each child.
+/// A list is cached when it is read for the second time without a change, so lists that are read once allocate nothing. When the cache is full, it is
+/// cleared.
 /// </summary>
 internal sealed class ChildListCache(NodeStore store)
 {
     /// <summary>The maximum size of all lists in bytes.</summary>
     public const int MaxBytes = 1 << 20;
 
-    /// <summary>Shorter lists are collected as fast as they are found here.</summary>
+    /// <summary>The minimum number of children in a cached list. Collecting a shorter list is as fast as looking it up in the cache.</summary>
     public const int MinChildren = 8;
 
     private const int MaxListBytes = MaxBytes / 4;

@@ -6,8 +6,8 @@ namespace GrainKeeper.Core.Tree;
 
 /// <summary>
 /// An array that grows by chunks, so that growth copies nothing. Only the first chunk grows by doubling, to keep small tables small. References to
-/// elements are invalid after a growth. Each chunk is large enough for the large object heap, where the garbage collector does not move objects. With
-/// smaller, long-lived chunks it copied each of them twice and reserved more memory for young objects.
+/// elements are invalid after the array has grown. Each chunk is large enough for the large object heap, where the garbage collector does not move
+/// objects. With smaller chunks, the collector copied each long-lived chunk twice and reserved more memory for young objects.
 /// </summary>
 /// <remarks>
 /// In a large table several chunks share one array. The bounds check of each access reads the length at the beginning of an array, and with
@@ -21,7 +21,7 @@ internal sealed class ChunkedArray<T>
     /// <summary>The maximum number of chunks in one array. Allocating them delays a request by 0.6 to 3 ms, depending on the cost of new pages.</summary>
     private const int MaxChunksPerArray = 16;
 
-    /// <summary>The capacity is at least this multiple of a new array with several chunks.</summary>
+    /// <summary>Limits overallocation: a new array with several chunks adds at most the present capacity divided by this number.</summary>
     private const int GrowthDivisor = 32;
 
     private Chunk[] _chunks = [new([], Mask)];
@@ -33,8 +33,8 @@ internal sealed class ChunkedArray<T>
     public long Bytes => (long)Capacity * Unsafe.SizeOf<T>();
 
     /// <summary>
-    /// The binary logarithm of the chunk length, for chunks of at least 96 kB. It is a chain of constants: in code compiled ahead of time, which
-    /// loads the tree at startup, every access to a static field would check whether the field is initialized.
+    /// The binary logarithm of the chunk length, for chunks of at least 96 kB. It is a constant expression rather than a static field. The tree is
+    /// loaded at startup by code that was compiled ahead of time, and such code checks at every access whether a static field is initialized.
     /// </summary>
     private static int Shift
     {
@@ -78,7 +78,8 @@ internal sealed class ChunkedArray<T>
                 Array.Resize(ref _chunks, Math.Max(4, _chunks.Length * 2));
             }
 
-            // A power of 2 that divides the number of chunks, so the low bits of an index are its position in the array.
+            // The number of chunks in the new array is a power of 2 that divides the present number of chunks. So the low bits of an index are its
+            // position in that array.
             var chunks = Math.Min(1 << BitOperations.Log2((uint)(_chunkCount / GrowthDivisor)), MaxChunksPerArray);
             var items = Allocate(chunks << Shift);
             _chunks.AsSpan(_chunkCount, chunks).Fill(new Chunk(items, items.Length - 1));
@@ -99,7 +100,7 @@ internal sealed class ChunkedArray<T>
 /// Makes the operating system allocate the memory pages of a new array at once. This is faster than page faults between other work.
 /// </summary>
 /// <remarks>
-/// <c>MADV_POPULATE_WRITE</c> would lock the address space, so the two threads that load a snapshot would wait for each other.
+/// <c>MADV_POPULATE_WRITE</c> is not used, because it locks the address space: the two threads that load a snapshot would wait for each other.
 /// </remarks>
 internal static class MemoryPrefaulter
 {

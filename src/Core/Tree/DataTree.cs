@@ -32,7 +32,7 @@ public sealed class DataTree
         AddInitial("/zookeeper/config"u8, AclList.ReadOnly);
         AddInitial("/zookeeper/trees"u8, AclList.ReadOnly);
 
-        // ZooKeeper sets the ACL of the config node by a change that leaves the ACL version one below the first.
+        // As in ZooKeeper, the config node starts with the ACL version -1 instead of 0.
         _store.GetOrAddExtension(_store.Find("/zookeeper/config"u8)).AVersion = -1;
     }
 
@@ -96,7 +96,10 @@ public sealed class DataTree
     /// <summary>Whether deleted subtrees still take memory.</summary>
     internal bool HasFreeableNodes => _store.DetachedNodes > 0;
 
-    /// <summary>A deleted subtree of at least this number of nodes is removed at once, and <see cref="FreeDeleted"/> frees its memory later.</summary>
+    /// <summary>
+    /// The minimum number of nodes in a deleted subtree that is removed in one step instead of node by node. <see cref="FreeDeleted"/> frees its
+    /// memory later.
+    /// </summary>
     internal int SmallestSubtree
     {
         get => _applier.SmallestSubtree;
@@ -158,7 +161,9 @@ public sealed class DataTree
         }
     }
 
-    /// <summary>Applies only the operations of a committed transaction on some nodes, for a server that keeps no others.</summary>
+    /// <summary>
+    /// Applies only those operations of a committed transaction whose paths pass a filter. A witness uses this, because it keeps only a few nodes.
+    /// </summary>
     /// <exception cref="FormatException">The payload is corrupt. The tree is unchanged.</exception>
     /// <exception cref="InvariantViolationException">One of these operations is impossible in this state.</exception>
     internal void ApplyPart(Zxid zxid, ReadOnlySpan<byte> payload, PathFilter isIncluded, ITreeChangeListener? listener)
@@ -252,10 +257,13 @@ public interface ITreeChangeListener
     /// <param name="type">The operation: delete, deleteContainer, or closeSession, with one call for each node of the session.</param>
     /// <param name="path">The former path.</param>
     /// <param name="acl">The former ACL.</param>
-    /// <param name="parent">The parent. If a whole subtree is deleted, it may still have the values from before.</param>
+    /// <param name="parent">The parent. If a whole subtree is deleted at once, the parent's stat may not reflect the deletion yet.</param>
     void NodeDeleted(Zxid zxid, OpCode type, ReadOnlySpan<byte> path, AclList acl, NodeRef parent);
 
-    /// <summary>All descendants of a node were deleted. Everyone was permitted to read them. The deletion of the node itself follows.</summary>
+    /// <summary>
+    /// All descendants of a node were deleted. This is called only if their ACL allowed every client to read them. The deletion of the node itself is
+    /// reported next.
+    /// </summary>
     /// <param name="zxid">The transaction.</param>
     /// <param name="top">The node.</param>
     /// <param name="count">The number of its descendants.</param>
@@ -319,7 +327,7 @@ public sealed class TreeBuilder
     /// <summary>Adds <c>/zookeeper/config</c> and <c>/zookeeper/trees</c> as in a new tree. <c>/zookeeper</c> must exist.</summary>
     public void AddSystemNodes()
     {
-        // ZooKeeper sets the ACL of the config node by a change that leaves the ACL version one below the first.
+        // As in ZooKeeper, the config node starts with the ACL version -1 instead of 0.
         Add("/zookeeper/config"u8, [], AclList.ReadOnly, NodeKind.Persistent, 0, new PersistedStat { AVersion = -1 });
         Add("/zookeeper/trees"u8, [], AclList.ReadOnly, NodeKind.Persistent, 0, default);
     }

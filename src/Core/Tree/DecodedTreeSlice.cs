@@ -4,8 +4,12 @@ using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
 
-/// <summary>The decoded nodes of a slice of <see cref="TreeSliceWriter"/>. Decoding stores their data, but accesses no other part of the tree, so another thread can add nodes at the same time. An instance is reused for many slices.</summary>
-/// <remarks>The methods that run for each node are compiled with optimizations at once. During a server's start, the runtime would do that only after seconds.</remarks>
+/// <summary>
+/// The decoded nodes of one snapshot slice, which <see cref="TreeSliceWriter"/> has written. Decoding stores the data of the nodes in the tree's
+/// <see cref="ValueArena"/>, but accesses no other part of the tree. So another thread can add the nodes of earlier slices at the same time. An
+/// instance is reused for many slices.
+/// </summary>
+/// <remarks>The methods that run for each node bypass tiered compilation, which would leave them unoptimized for seconds during a server's start.</remarks>
 internal sealed class DecodedTreeSlice
 {
     private readonly List<AclList> _acls = [];
@@ -29,7 +33,7 @@ internal sealed class DecodedTreeSlice
     /// <summary>A size in bytes that no path exceeds.</summary>
     public int MaxPathLength => _path.Length;
 
-    /// <summary>In the last slice: the number of nodes in all slices, and the last transaction of which they may contain a part.</summary>
+    /// <summary>Set only for the last slice: the number of nodes in all slices, and the last transaction whose changes the snapshot may contain.</summary>
     public (ulong Nodes, Zxid FuzzyUntil)? End { get; private set; }
 
     /// <summary>Whether the nodes are in a tree, so that this instance can be reused. Thread-safe.</summary>

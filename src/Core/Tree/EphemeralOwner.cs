@@ -39,7 +39,10 @@ public readonly record struct EphemeralOwner(NodeKind Kind, long Value)
         _ => created.IsEphemeral ? Session(session) : Persistent,
     };
 
-    /// <summary>Parses the value (EphemeralType). A session of server 255 has other bits where a TTL node has zeros.</summary>
+    /// <summary>
+    /// Parses the field (ZooKeeper's EphemeralType). Both the value of a TTL node and a session id of server 255 begin with the byte 0xff. The value
+    /// denotes a TTL node only if the next two bytes are zero.
+    /// </summary>
     public static EphemeralOwner Of(long ephemeralOwner) => ephemeralOwner switch
     {
         0 => Persistent,

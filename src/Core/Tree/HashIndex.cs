@@ -19,7 +19,7 @@ internal sealed class HashIndex
     private readonly ChunkedArray<Link> _links = new();
     private int _bucketCount = FirstBuckets;
 
-    // The next power of 2, minus 1.
+    // The number of buckets, rounded up to a power of 2, minus 1.
     private uint _mask = FirstBuckets - 1;
     private int _count;
 
@@ -127,7 +127,10 @@ internal sealed class HashIndex
         _count--;
     }
 
-    /// <summary>The item to which a bucket or link refers. Item 0 stands in for none, because a branch would be mispredicted for every second bucket.</summary>
+    /// <summary>
+    /// The item to which a bucket or link refers; item 0 if it refers to nothing. The result is computed without a branch, which would be
+    /// mispredicted for every second bucket.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static int ItemOrZero(int reference) => (reference - 1) & ~((reference - 1) >> 31);
 
@@ -151,7 +154,8 @@ internal sealed class HashIndex
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private int Bucket(uint hash)
     {
-        // A bucket that does not exist yet loses its highest bit. A branch would be mispredicted for up to every second hash.
+        // If the bucket does not exist yet, the highest bit of its number is cleared. This is done without a branch, which would be mispredicted for
+        // up to every second hash.
         var bucket = (int)(hash & _mask);
         return bucket & ((int)(_mask >> 1) | ((bucket - _bucketCount) >> 31));
     }

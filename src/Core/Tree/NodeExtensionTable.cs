@@ -18,10 +18,11 @@ internal struct NodeExtension
     public int FirstChild;
 }
 
-/// <summary>The entries of nodes that have changed since their creation, by positive numbers.</summary>
+/// <summary>Stores the <see cref="NodeExtension"/> of each node that has changed since its creation. Entries are identified by positive numbers.</summary>
 /// <remarks>
-/// Each group of consecutive nodes has its own blocks of entries, and reuses only those. A snapshot reads the nodes in order. With entries in the
-/// order of their first change, nearly every node would need another memory page.
+/// Each group of consecutive nodes has its own blocks of entries, and reuses only entries of these blocks. This keeps the entries of neighboring
+/// nodes close together for a snapshot, which reads the nodes in order. If entries were simply stored in the order of their creation, the snapshot
+/// would access a different memory page for nearly every node.
 /// </remarks>
 internal sealed class NodeExtensionTable
 {

@@ -9,7 +9,7 @@ public enum NodeKind
     /// <summary>Exists as long as the session that created it.</summary>
     Ephemeral = 1,
 
-    /// <summary>Is deleted by the collector after its last child was deleted.</summary>
+    /// <summary>Is deleted automatically after its last child was deleted.</summary>
     Container = 2,
 
     /// <summary>Is deleted if it has no children and was not changed for its time to live.</summary>

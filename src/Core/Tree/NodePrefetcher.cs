@@ -4,8 +4,9 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// Loads the nodes of upcoming requests and transactions into the processor's cache. A lookup is a chain of five dependent memory reads, and in a tree of thousands of nodes most of them miss the cache. The misses of several
-/// lookups overlap when each link of the chain is read for all paths in turn. Prefetching changes no state.
+/// Loads the nodes of upcoming requests and transactions into the processor's cache. A lookup is a chain of five dependent memory reads, and in a
+/// tree of thousands of nodes most of them miss the cache. The prefetcher performs the first read for all paths of a batch, then the second read, and
+/// so on. So the cache misses of different lookups overlap. Prefetching changes no state.
 /// </summary>
 internal sealed class NodePrefetcher
 {

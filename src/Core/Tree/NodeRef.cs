@@ -51,7 +51,10 @@ public readonly struct NodeRef
     /// <summary>The transaction that last created or deleted a child.</summary>
     public Zxid Pzxid => new(_store.ExtensionOf(_index).Pzxid);
 
-    /// <summary>The number of children ever created, which is also the next sequence number. Clients see <c>2 × this − children</c>.</summary>
+    /// <summary>
+    /// The number of children ever created, which is also the next sequence number. The cversion that clients see is twice this value minus
+    /// <see cref="NumChildren"/>.
+    /// </summary>
     public int InternalCVersion => _store.ExtensionOf(_index).CVersion;
 
     /// <summary>The number of children.</summary>

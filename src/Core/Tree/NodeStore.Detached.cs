@@ -1,15 +1,16 @@
 namespace GrainKeeper.Core.Tree;
 
 /// <content>
-/// Removal of large subtrees. All nodes disappear at once, but their memory is freed later in small steps, because that takes 50 ms for 100,000 nodes. Until then they keep their numbers and their links among
-/// each other. The top has no parent: so a node exists if its parents lead to the root.
+/// Removal of large subtrees. The subtree is detached from its parent, so all its nodes disappear at once. Their memory is freed later in small
+/// steps, because freeing 100,000 nodes takes 50 ms. Until then the detached nodes keep their numbers and their links to each other. The top of a
+/// detached subtree has no parent, so a node exists only if its chain of parents reaches the root.
 /// </content>
 internal sealed partial class NodeStore
 {
-    /// <summary>If more nodes are detached, the next removal first frees the excess.</summary>
+    /// <summary>The limit for the number of detached nodes. If it is exceeded, the next removal first frees the excess.</summary>
     private const int MaxDetached = 100_000;
 
-    /// <summary>If they have more data, the next removal first frees all of them.</summary>
+    /// <summary>The limit for the paths and data of detached nodes, in bytes. If it is exceeded, the next removal first frees all detached nodes.</summary>
     private const long MaxDetachedBytes = 64L << 20;
 
     private readonly List<int> _detached = [];
@@ -37,7 +38,7 @@ internal sealed partial class NodeStore
         return new SubtreeContent(nodes, hashes, dataBytes, pathBytes, acl, isPlain);
     }
 
-    /// <summary>Removes a subtree, and leaves its memory to <see cref="FreeDetached"/>. There must be no <see cref="Hash"/>.</summary>
+    /// <summary>Removes a subtree without freeing its memory, which <see cref="FreeDetached"/> does later. <see cref="Hash"/> must be null.</summary>
     public void Detach(int top, in SubtreeContent content)
     {
         Invariant.That(Hash is null, "a subtree is detached from a tree with a hash");
@@ -107,5 +108,7 @@ internal sealed partial class NodeStore
 /// <param name="DataBytes">The size of their data in bytes.</param>
 /// <param name="PathBytes">The size of their paths in bytes.</param>
 /// <param name="Acl">Their ACL, or −1 if they have different ones.</param>
-/// <param name="IsPlain">Whether none of them is in a list of ephemeral or other special nodes, or has sorted children.</param>
+/// <param name="IsPlain">
+/// True if certainly no node of the subtree has an entry in <see cref="AutoDeletedNodes"/> or in the <see cref="SortedChildrenCache"/>.
+/// </param>
 internal readonly record struct SubtreeContent(int Nodes, ulong Hashes, long DataBytes, long PathBytes, int Acl, bool IsPlain);

@@ -65,7 +65,9 @@ internal sealed partial class NodeStore
     /// <summary>Prefetches the paths and stat values of the nodes with these hashes; see <see cref="NodePrefetcher"/>.</summary>
     /// <param name="hashes">The <see cref="PathHash"/> of up to <see cref="NodePrefetcher.BatchSize"/> paths.</param>
     /// <param name="withData">Whether the first bytes of their data are prefetched too.</param>
-    /// <param name="willChange">Whether the entries that nodes get at their first change are prefetched too.</param>
+    /// <param name="willChange">
+    /// Whether the nodes are about to change. For a node without a <see cref="NodeExtension"/>, the entry that it will get is then prefetched too.
+    /// </param>
     public void Prefetch(ReadOnlySpan<uint> hashes, bool withData, bool willChange)
     {
         foreach (var hash in hashes)
@@ -112,7 +114,7 @@ internal sealed partial class NodeStore
         }
     }
 
-    /// <summary>Prefetches the stat values that are not stored in the node itself. The number may be free.</summary>
+    /// <summary>Prefetches the <see cref="NodeExtension"/> of a node, if it has one. The node number may be unused.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void PrefetchExtension(int index)
     {
@@ -475,7 +477,9 @@ internal struct TreeNode
 /// <param name="Ctime">The time of creation, in ms since the Unix epoch.</param>
 /// <param name="Mtime">The time of the last change of its data.</param>
 /// <param name="Version">The number of changes of its data.</param>
-/// <param name="CVersion">The number of children ever created, which is also the next sequence number. Clients see another value.</param>
+/// <param name="CVersion">
+/// The number of children ever created, which is also the next sequence number. The cversion that clients see also counts each deletion of a child.
+/// </param>
 /// <param name="AVersion">The number of changes of its ACL.</param>
 public readonly record struct PersistedStat(
     long Czxid, long Mzxid, long Pzxid, long Ctime, long Mtime, int Version, int CVersion, int AVersion)

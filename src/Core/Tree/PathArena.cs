@@ -5,9 +5,10 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// Stores many short byte strings in a few large arrays. So a string needs no object, no header and no work of the garbage collector. Blocks are
-/// multiples of 4 bytes. Freed blocks are reused, the best fitting first. Strings longer than <see cref="MaxBlock"/> get their own array. So do all
-/// new strings once handles cannot address more large arrays, which costs memory but never fails.
+/// Stores many short byte strings in a few large arrays, so that a string needs no object, no header and no work of the garbage collector. Each
+/// string occupies a block of a multiple of 4 bytes. Freed blocks are reused (best fit). A string longer than <see cref="MaxBlock"/> gets its own
+/// array. When the handles cannot address another large array, every string that finds no block also gets its own array. That costs more memory, but
+/// never fails.
 /// </summary>
 /// <param name="maxChunks">The maximum number of large arrays; by default almost 8 GiB of them.</param>
 internal sealed class PathArena(int maxChunks = int.MaxValue / PathArena.ChunkUnits)
@@ -144,7 +145,8 @@ internal sealed class PathArena(int maxChunks = int.MaxValue / PathArena.ChunkUn
             Array.Resize(ref _chunks, Math.Max(4, _chunks.Length * 2));
         }
 
-        // Early chunks are short, to keep small trees small, and have the handles of a full chunk. Large trees need few arrays; see ChunkedArray.
+        // Early chunks are short, to keep small trees small, but each occupies the handle range of a full chunk. Later chunks are longer, so that a
+        // large tree has few arrays; see the remarks of ChunkedArray for the reason.
         var units = _chunkCount == 0 ? FirstChunkUnits : Math.Clamp(_chunkCount * GrowthUnits, SmallChunkUnits, ChunkUnits);
         _chunks[_chunkCount] = _chunkCount == 0 ? new byte[units * Unit] : MemoryPrefaulter.Prefault(RetryingAllocator.AllocateBytes(units * Unit));
         _bump = _chunkCount * ChunkUnits;

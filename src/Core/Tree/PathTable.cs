@@ -101,7 +101,10 @@ internal sealed class PathTable
 
     /// <summary>Enters appended paths in the hash table.</summary>
     /// <param name="first">The number of the first of them. All higher numbers are entered too.</param>
-    /// <param name="duplicates">Receives the paths that already have a lower number, in ascending order of the duplicate. Searches find the original.</param>
+    /// <param name="duplicates">
+    /// Receives a pair of numbers for each appended path that already exists under a lower number, in ascending order of the duplicate. Searches find
+    /// the original, not the duplicate.
+    /// </param>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public void IndexAppended(int first, List<(int Original, int Duplicate)> duplicates)
     {
@@ -130,10 +133,10 @@ internal sealed class PathTable
         ArrayPool<uint>.Shared.Return(buffer);
     }
 
-    /// <summary>Makes a path unknown, so that it can be added under another number. This number remains in use until it is removed.</summary>
+    /// <summary>Hides a path from searches, so that it can be added again under another number. The old number remains in use until it is removed.</summary>
     public void Hide(int id)
     {
-        // No search for the path finds the item under another hash.
+        // The item is stored again under a wrong hash, where no search for its path finds it.
         var hash = _index.HashOf(id);
         _index.Remove(id);
         _index.Add(id, ~hash);

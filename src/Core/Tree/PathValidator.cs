@@ -3,7 +3,10 @@ using System.Text;
 
 namespace GrainKeeper.Core.Tree;
 
-/// <summary>Validates UTF-8 paths by the rules of ZooKeeper's PathUtils. Characters outside the basic plane are surrogates in Java, and therefore not allowed.</summary>
+/// <summary>
+/// Validates UTF-8 paths by the rules of ZooKeeper's PathUtils. Characters outside Unicode's Basic Multilingual Plane are not allowed, because Java
+/// represents them as surrogates, which ZooKeeper rejects.
+/// </summary>
 public static class PathValidator
 {
     /// <summary>Validates a path.</summary>

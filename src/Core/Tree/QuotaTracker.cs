@@ -4,9 +4,10 @@ using System.Text;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// Tracks the usage of subtrees with a quota. The subtree of a path P has one if <c>/zookeeper/quota</c>P has a child <c>zookeeper_limits</c> or
-/// <c>zookeeper_stats</c>. The values depend only on the tree, so they are the same on every server, whether it has applied each change or was
-/// restored from a snapshot. If a client writes to <c>zookeeper_stats</c>, the tracked values immediately replace its data.
+/// Tracks the usage of subtrees with a quota. The subtree <c>/a/b</c> has a quota if the node <c>/zookeeper/quota/a/b</c> has a child
+/// <c>zookeeper_limits</c> or <c>zookeeper_stats</c>. The usage depends only on the tree, so it is the same on every server, whether that server has
+/// applied each change or was restored from a snapshot. If a client writes to <c>zookeeper_stats</c>, the tracked usage immediately replaces the
+/// written data.
 /// </summary>
 internal sealed class QuotaTracker(NodeStore store)
 {
@@ -20,7 +21,7 @@ internal sealed class QuotaTracker(NodeStore store)
 
     private static ReadOnlySpan<byte> StatsName => "/zookeeper_stats"u8;
 
-    /// <summary>Whether any subtree has a quota.</summary>
+    /// <summary>Whether no subtree has a quota.</summary>
     public bool IsEmpty => _usage.Count == 0;
 
     /// <summary>Records the creation of a node.</summary>
@@ -140,7 +141,7 @@ internal sealed class QuotaTracker(NodeStore store)
             return false;
         }
 
-        // A quota on the system nodes would count its own statistics, which change when they are written.
+        // Quotas on /zookeeper and below are ignored: such a quota would count the zookeeper_stats nodes, so writing the usage would change the usage.
         top = path[Root.Length..^name];
         return !top.SequenceEqual(System) && !(top.StartsWith(System) && top[System.Length] == (byte)'/');
     }

@@ -3,8 +3,8 @@ using System.Buffers.Binary;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// The children of one node, sorted by the bytes of their names. It consists of node numbers in arrays of limited length, so that a change moves few
-/// of them. It is created at the first request and then kept up to date.
+/// The children of one node, sorted by the bytes of their names. Their node numbers are stored in chunks of limited length, so that an insert or
+/// removal moves only a few of them. An instance is created when a client first requests the sorted children, and is then kept up to date.
 /// </summary>
 internal sealed class SortedChildren
 {
@@ -34,10 +34,10 @@ internal sealed class SortedChildren
 
     public int Count { get; private set; }
 
-    /// <summary>The time of the last request.</summary>
+    /// <summary>The logical time of the last request for these children. The cache evicts the least recently used instance.</summary>
     public long LastUse { get; set; }
 
-    /// <summary>The number of changes since then.</summary>
+    /// <summary>The number of children added and removed since the last request.</summary>
     public int Changes { get; private set; }
 
     /// <summary>Records a request.</summary>
@@ -60,7 +60,7 @@ internal sealed class SortedChildren
             }
         }
 
-        // The preceding chunk begins below the name and may contain it.
+        // The chunk before "low" is the last one that begins with a smaller name, so it may contain the name.
         var chunk = Math.Max(0, low - 1);
         return new ChildPosition { Chunk = chunk, Index = _chunks.Count == 0 ? 0 : IndexIn(_chunks[chunk], name) };
     }
@@ -164,7 +164,10 @@ internal sealed class SortedChildren
         return children;
     }
 
-    /// <summary>Sorts by the eight bytes after the common prefix of all names, which needs no access to the paths. Only children with equal bytes are compared by name.</summary>
+    /// <summary>
+    /// Sorts the children by a key: the eight bytes that follow the common prefix of all names. Comparing keys needs no access to the paths. Only
+    /// children with equal keys are compared by their full names.
+    /// </summary>
     private void Sort(int[] children)
     {
         if (children.Length < 2)
@@ -216,8 +219,9 @@ internal sealed class SortedChildren
 }
 
 /// <summary>
-/// Caches the sorted children of large nodes that clients list page by page. The total number of children is limited; each takes 4 to 8 bytes. An
-/// order is dropped if it was not requested while as many children were added and removed as it contains, so that writers do not maintain it forever.
+/// Caches the sorted children of large nodes that clients list page by page. The total number of cached children is limited; each takes 4 to 8 bytes.
+/// Every create and delete must update the cached list of its parent. So a list is dropped when its changes since the last request clearly outnumber
+/// its children.
 /// </summary>
 internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, int max = 8_000_000)
 {
@@ -225,7 +229,7 @@ internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, i
     private readonly Dictionary<int, SortedChildren> _orders = [];
     private long _clock;
 
-    /// <summary>The number of cached orders.</summary>
+    /// <summary>The number of nodes whose sorted children are cached.</summary>
     public int Count => _orders.Count;
 
     /// <summary>Returns the sorted children of a node, and caches them if there are many.</summary>
@@ -266,7 +270,7 @@ internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, i
         }
     }
 
-    /// <summary>Removes the order of a deleted node.</summary>
+    /// <summary>Removes the sorted children of a deleted node from the cache.</summary>
     public void Forget(int parent) => _orders.Remove(parent);
 
     private void DropUnused(int parent, SortedChildren order)

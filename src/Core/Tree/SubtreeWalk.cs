@@ -13,7 +13,9 @@ internal sealed class SubtreeWalk(NodeStore store, Func<AclList, bool> mayEnter)
     /// <summary>Starts an enumeration.</summary>
     /// <param name="top">The node. Listing its children must be permitted.</param>
     /// <param name="prefix">The prefix that the names of its children must have.</param>
-    /// <param name="after">The names from the node down to the path after which to start, separated by slashes; empty to start at the beginning.</param>
+    /// <param name="after">
+    /// The path after which to start, relative to <paramref name="top"/> and without a leading slash; empty to start at the beginning.
+    /// </param>
     public void Begin(int top, ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> after)
     {
         _levels.Clear();

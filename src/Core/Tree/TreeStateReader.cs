@@ -6,8 +6,9 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// A fuzzy snapshot of a tree in progress. The caller reads slices between transactions. Each slice begins with the byte <see cref="Section"/>. Nodes
-/// are copied in the order of their numbers, which never change. So a node that exists all the time is in the snapshot exactly once.
+/// Produces a fuzzy snapshot of a tree as a sequence of slices, which the caller reads between transactions. Each slice begins with the byte
+/// <see cref="Section"/>. Nodes are copied in the order of their numbers, which never change. So a node that exists throughout the copy is in the
+/// snapshot exactly once.
 /// </summary>
 public sealed class TreeStateReader
 {
@@ -17,7 +18,9 @@ public sealed class TreeStateReader
     /// <summary>The estimated size of a node in bytes without path, data and ACL. It determines the end of a slice.</summary>
     private const int TypicalOverhead = 32;
 
-    /// <summary>The number of nodes that are prefetched together. Copying a large tree that has changed would otherwise take 1.2 times as long.</summary>
+    /// <summary>
+    /// The number of nodes that are prefetched together. Without prefetching, copying a large tree with changed nodes would take 1.2 times as long.
+    /// </summary>
     private const int PrefetchedNodes = 64;
 
     private readonly DataTree _tree;
@@ -59,7 +62,7 @@ public sealed class TreeStateReader
 
             if (!_store.IsLive(_next))
             {
-                // Long runs of free numbers must not prolong one slice.
+                // An unused node number counts as one byte, so that a long run of them cannot make one call take too long.
                 size++;
                 continue;
             }
@@ -83,7 +86,10 @@ public sealed class TreeStateReader
         return !_done;
     }
 
-    /// <summary>Within a group of nodes, extensions are stored in the order of the first changes, so the processor cannot predict their addresses.</summary>
+    /// <summary>
+    /// Prefetches the extensions of the next nodes. The processor cannot predict their addresses, because within a group of nodes they are stored in
+    /// the order in which the nodes first changed.
+    /// </summary>
     private void PrefetchNextNodes()
     {
         for (int index = _next, end = _next + Math.Min(PrefetchedNodes, _end - _next); index < end; index++)
@@ -124,7 +130,7 @@ internal sealed class TreeSliceWriter
     {
         var aclNumber = NumberOf(acl);
 
-        // A call of the output for each field would take most of the time.
+        // Requests one span for the whole node, because a call to the output for each field would take most of the time.
         var span = _output.GetSpan(MaxOverhead + path.Length + data.Length + (aclNumber == 0 ? acl.Encoded.Length : 0));
         var at = WritePath(span, path);
         span[at++] = (byte)kind;
@@ -158,7 +164,7 @@ internal sealed class TreeSliceWriter
     public void End() => _output.Write<byte>([0, TreeSliceFormat.More]);
 
     /// <summary>Ends the last slice.</summary>
-    /// <param name="fuzzyUntil">The last transaction of which the slices may contain a part.</param>
+    /// <param name="fuzzyUntil">The last transaction whose changes the slices may contain.</param>
     public void EndLast(Zxid fuzzyUntil)
     {
         var writer = new CompactWriter(_output);

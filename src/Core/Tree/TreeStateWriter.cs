@@ -6,10 +6,10 @@ namespace GrainKeeper.Core.Tree;
 
 /// <summary>
 /// Builds a tree from the slices of a <see cref="TreeStateReader"/>. If a path occurs twice, because the node was deleted and created again during
-/// the snapshot, the later values are kept. A node without a parent in the snapshot is dropped: both were created after the snapshot began, or both
-/// were deleted.
+/// the snapshot, the later values are kept. A node whose parent is not in the snapshot is dropped: either the node and its parent were created after
+/// the snapshot began, or both have been deleted.
 /// </summary>
-/// <remarks>The methods that run for each node are compiled with optimizations at once. During a server's start, the runtime would do that only after seconds.</remarks>
+/// <remarks>The methods that run for each node bypass tiered compilation, which would leave them unoptimized for seconds during a server's start.</remarks>
 public sealed class TreeStateWriter
 {
     /// <summary>The number of nodes that are entered in the hash table together. With fewer, most of the time is spent on cache misses of the page tables.</summary>
@@ -20,7 +20,7 @@ public sealed class TreeStateWriter
     private readonly List<int> _sliceAcls = [];
     private readonly List<(int Original, int Duplicate)> _duplicates = [];
 
-    // Decoded slices, oldest first. Each is reused when its nodes are added.
+    // Decoded slices, oldest first. An instance is reused for another slice after its nodes have been added to the store.
     private readonly Queue<DecodedTreeSlice> _slices = new();
 
     private byte[] _path = [];
@@ -201,7 +201,8 @@ internal struct NodeCountEstimator(long expected)
             return 0;
         }
 
-        // While the total is too far away, the next power of 8 is returned: few large steps are cheaper than many small ones.
+        // Until an eighth of the expected bytes is read, the estimate is the next power of 8 above the node count. Reserving capacity in a few large
+        // steps is cheaper than in many small ones.
         return _taken << StepBits >= expected ? (long)(nodes * ((double)expected / _taken)) : 1L << (((BitOperations.Log2((ulong)nodes) / StepBits) + 1) * StepBits);
     }
 }

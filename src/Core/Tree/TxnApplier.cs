@@ -5,18 +5,23 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// Applies transactions to a store. In strict mode each operation must be possible. Idempotent mode is for a fuzzy snapshot, which may already
-/// contain changes of this transaction and of later ones. Each operation then sets the values that it contains, whatever the present values are.
-/// Missing nodes are skipped, because a later transaction has deleted them. After the last transaction that the snapshot may contain, the state is
-/// exact again: (a) a node that exists after all of them was in the snapshot or is created by one of them, (b) each of its values was last set either
-/// before the snapshot began or by one of them, and (c) a node that is not in the final state is deleted by the last transaction that concerns it.
+/// Applies transactions to a store, in strict or in idempotent mode. In strict mode each operation must be possible.
+/// Idempotent mode is for a tree restored from a fuzzy snapshot, which may already contain changes of this transaction and of later ones. Each
+/// operation then sets the values that it contains, whatever the present values are. Missing nodes are skipped, because a later transaction has
+/// deleted them.
+/// The state is exact again once all transactions that the snapshot may contain are replayed, for three reasons: (a) A node that exists in the final
+/// state was in the snapshot, or a replayed transaction creates it. (b) Each of its values was last set before the snapshot began, or by a replayed
+/// transaction. (c) A node that is not in the final state is deleted by the last transaction that concerns it.
 /// </summary>
 internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
 {
     private const int BytesOfDelete = 4;
     private readonly NodeStore _store = store;
 
-    /// <summary>A multi that deletes a subtree of at least this number of nodes removes it at once. A smaller one takes less than 1 ms either way.</summary>
+    /// <summary>
+    /// The minimum number of nodes in a subtree that a multi removes in one step instead of node by node. Deleting a smaller subtree takes less than
+    /// 1 ms either way.
+    /// </summary>
     public int SmallestSubtree { get; set; } = 1_000;
 
     public void Apply(Zxid zxid, ReadOnlySpan<byte> payload, bool strict, ITreeChangeListener? listener)
@@ -58,7 +63,7 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
 
     /// <summary>Deletes a large subtree at once, if the next operations delete all its nodes, the top last.</summary>
     /// <param name="step">The transaction.</param>
-    /// <param name="reader">Before the first of them; after a success, behind the last.</param>
+    /// <param name="reader">The position before the first delete. On success the reader is advanced past the last delete.</param>
     /// <param name="ordinary">The number of operations to apply one by one before the next attempt.</param>
     private bool TryDeleteSubtree(in Step step, ref TxnReader reader, out int ordinary)
     {
@@ -78,8 +83,9 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
             return false;
         }
 
-        // Equal numbers and hashes show that the operations delete each node of the subtree once, and no other node. This replaces the checks of the single deletions.
-        // If the numbers or hashes differ, the operations are applied one by one, and those checks find the error.
+        // If the deletes and the subtree have the same number of paths and the same sum of path hashes, the operations delete each node of the
+        // subtree once, and no other node. This comparison replaces the checks of the single deletes. If it fails, the operations are applied one by
+        // one, and those checks find any error.
         var content = _store.Measure(index);
         if (content.Nodes != count || content.Hashes != hashes)
         {
@@ -94,7 +100,10 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         return true;
     }
 
-    /// <summary>The number of operations up to the last one that does not delete a part of the subtree. Those behind it may still delete the whole subtree.</summary>
+    /// <summary>
+    /// Counts the operations up to and including the last delete outside the subtree. They must be applied one by one, but the remaining operations
+    /// may still delete exactly the subtree. Returns <paramref name="count"/> if no delete is outside the subtree.
+    /// </summary>
     private static int CountOthers(TxnReader reader, int count, ReadOnlySpan<byte> top)
     {
         var others = 0;
@@ -130,7 +139,7 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         }
     }
 
-    /// <summary>Applies only the operations on some nodes.</summary>
+    /// <summary>Applies only the operations whose paths pass a filter.</summary>
     public void ApplyPart(Zxid zxid, ReadOnlySpan<byte> payload, bool strict, PathFilter isIncluded, ITreeChangeListener? listener)
     {
         TxnReader.Validate(payload);
@@ -319,7 +328,7 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
             Delete(step, OpCode.CloseSession, path, step.Header.SessionId);
         }
 
-        // ZooKeeper 3.5 does not list the session's nodes.
+        // A closeSession imported from ZooKeeper 3.5 does not list the session's ephemeral nodes, so any remaining ones are deleted here.
         while (step.Header.IsImported && _store.AutoDeleted.HeadOf(step.Header.SessionId) is not 0 and var entry)
         {
             Delete(step, OpCode.CloseSession, _store.PathOf(_store.AutoDeleted[entry].Node).ToArray(), step.Header.SessionId);

@@ -247,8 +247,9 @@ public readonly ref struct PathList
 public readonly record struct TxnHeader(long SessionId, int Cxid, long Time, OpCode Type, bool CachesReply = false)
 {
     /// <summary>
-    /// The <see cref="Cxid"/> with which ZooKeeper's createSession and closeSession are logged while this ensemble follows ZooKeeper. Such a session also accepts the password that ZooKeeper gave it, and its end deletes all its nodes,
-    /// also those that the transaction does not list. Earlier versions ignore the mark.
+    /// The <see cref="Cxid"/> that marks a createSession or closeSession as copied from ZooKeeper, while this ensemble follows ZooKeeper in a
+    /// migration. Such a session also accepts the password that ZooKeeper gave it. Its closeSession deletes all its ephemeral nodes, including those
+    /// that the transaction does not list. Earlier GrainKeeper versions ignore the mark.
     /// </summary>
     internal const int ImportedCxid = int.MinValue;
 
@@ -265,7 +266,10 @@ public ref struct TxnOperation
     /// <summary>The node: create, delete, setData, setACL, check, reconfig, deleteContainer.</summary>
     public ReadOnlySpan<byte> Path { get; internal set; }
 
-    /// <summary>The data: create, setData, reconfig; the entry: commitRecord; the key: commitForget, commitFinish; the record: standbyChange.</summary>
+    /// <summary>
+    /// The node's data for create, setData and reconfig. The encoded entry for commitRecord, the encoded key for commitForget and commitFinish, and
+    /// the encoded record for standbyChange.
+    /// </summary>
     public ReadOnlySpan<byte> Data { get; internal set; }
 
     /// <summary>Whether the data is null rather than empty.</summary>

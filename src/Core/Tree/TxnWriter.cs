@@ -5,14 +5,14 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// Encodes transactions: <see cref="Begin"/>, one operation (several if the type in the header is <see cref="OpCode.Multi"/>), <see cref="End"/>.
-/// Operations contain resulting values, never differences, so that applying one twice gives the same state. Paths are UTF-8, validated by the caller
-/// (<see cref="PathValidator"/>).
+/// Encodes transactions. Call <see cref="Begin"/>, write one operation (or several if the type in the header is <see cref="OpCode.Multi"/>), and call
+/// <see cref="End"/>. Operations contain resulting values, never differences, so that applying an operation twice gives the same state. Paths are
+/// UTF-8, and the caller must have validated them (<see cref="PathValidator"/>).
 /// </summary>
 /// <param name="output">Receives the bytes.</param>
 public readonly struct TxnWriter(IBufferWriter<byte> output)
 {
-    /// <summary>The first byte of every transaction: the version of the format.</summary>
+    /// <summary>The first byte of an ordinary transaction: the version of the format.</summary>
     internal const byte Format = 1;
 
     /// <summary>The first byte of transactions with operations of the servers themselves: those of atomic commit and of standby ensembles.</summary>
@@ -153,7 +153,10 @@ public readonly struct TxnWriter(IBufferWriter<byte> output)
         _writer.Bytes(key);
     }
 
-    /// <summary>Records that the tree has applied a prepared transaction by the operations that follow, or has abandoned it if none follow. This is the first operation of its transaction.</summary>
+    /// <summary>
+    /// Ends the tree's part in an atomic commit. The operations that follow apply the prepared changes; if none follow, the changes are abandoned.
+    /// This must be the first operation of its transaction.
+    /// </summary>
     /// <param name="key">The bytes that <see cref="AtomicCommit.TransactionRecordCodec.EncodeKey"/> wrote.</param>
     public void CommitFinish(ReadOnlySpan<byte> key)
     {
@@ -164,7 +167,7 @@ public readonly struct TxnWriter(IBufferWriter<byte> output)
     /// <summary>Changes nothing. Its commit proves that the leader that proposed it was still leading.</summary>
     public void CommitBarrier() => _writer.Byte(unchecked((byte)(sbyte)OpCode.CommitBarrier));
 
-    /// <summary>Replaces the record of the pair of ensembles.</summary>
+    /// <summary>Replaces the record that states which of two ensembles is active, and which is the standby.</summary>
     /// <param name="record">The bytes that <c>StandbyRecord</c> wrote.</param>
     public void StandbyChange(ReadOnlySpan<byte> record)
     {

@@ -4,9 +4,9 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// Stores the data of nodes in a few large arrays. A value needs no object, so the garbage collector neither visits values nor moves recent ones.
-/// Values of similar length are stored in blocks of one size, without gaps: when one is removed, the last block of that size moves into its place. So
-/// the reserved memory follows the used memory, whatever the order of writes. Values longer than <see cref="LongestBlock"/> get their own array.
+/// Stores the data of nodes in a few large arrays. A value is not an object, so the garbage collector never has to visit or move it. Values of
+/// similar length are stored in blocks of one size, without gaps: when a value is removed, the last block of that size moves into its place. So the
+/// reserved memory stays close to the used memory, whatever the order of writes. Values longer than <see cref="LongestBlock"/> get their own array.
 /// </summary>
 internal sealed class ValueArena
 {
@@ -77,7 +77,7 @@ internal sealed class ValueArena
     }
 
     /// <summary>Removes a value.</summary>
-    /// <returns>The node that owns the value with this handle from now on; −1 if no value has moved.</returns>
+    /// <returns>The node whose value was moved into the freed block, and therefore has this handle from now on; −1 if no value has moved.</returns>
     public int Remove(int handle, int length)
     {
         if (length > LongestBlock)
@@ -104,8 +104,8 @@ internal sealed class ValueArena
         return moved;
     }
 
-    // Block sizes start at 16 and increase by 4 up to 256, by 16 up to 512, and then by 32. A block is at most an eighth too long, and at most 3
-    // bytes below 256.
+    // Block sizes start at 16 bytes and increase by 4 up to 256, by 16 up to 512, and then by 32. So a block of 20 to 256 bytes wastes at most 3
+    // bytes, and a larger block at most an eighth of its size.
     private static IEnumerable<int> SizesOfBlocks()
     {
         for (var size = 16; size < LongestBlock + OwnerBytes + 32; size += size < 256 ? 4 : size < 512 ? 16 : 32)

@@ -3,8 +3,9 @@ using System.Buffers.Binary;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>
-/// ZooKeeper's hash of a tree (DigestCalculator, version 2): the sum, modulo 2^64, of a CRC32 for each node that is not below <c>/zookeeper/</c>. ZooKeeper 3.6 and later send it with each transaction. The store must be
-/// unchanged between the calls for one operation: <see cref="Remove"/> for each node before the change, <see cref="Add"/> after it.
+/// ZooKeeper's hash of a tree (DigestCalculator, version 2): the sum, modulo 2^64, of a CRC32 for each node that is not below <c>/zookeeper/</c>.
+/// ZooKeeper 3.6 and later send it with each transaction. To keep the hash up to date, call <see cref="Remove"/> for a node before each change of
+/// that node, and <see cref="Add"/> after the change.
 /// </summary>
 internal sealed class ZooKeeperTreeHash
 {
@@ -27,10 +28,10 @@ internal sealed class ZooKeeperTreeHash
     /// <summary>The hash.</summary>
     public ulong Value { get; private set; }
 
-    /// <summary>Adds a node; −1 for none.</summary>
+    /// <summary>Adds a node to the hash. The index −1 is ignored.</summary>
     public void Add(int index) => Value = unchecked(Value + HashOf(index));
 
-    /// <summary>Removes a node; −1 for none.</summary>
+    /// <summary>Removes a node from the hash. The index −1 is ignored.</summary>
     public void Remove(int index) => Value = unchecked(Value - HashOf(index));
 
     private ulong HashOf(int index)

@@ -47,7 +47,10 @@ internal sealed class ByteBuffer : IBufferWriter<byte>
         Length = length;
     }
 
-    /// <summary>Whether the array is too large to be kept, and at least half full. Then it is best detached together with the written bytes.</summary>
+    /// <summary>
+    /// Whether the array is too large to be reused, and at least half full. In that case <see cref="Detach"/> is better than copying the written
+    /// bytes.
+    /// </summary>
     public bool IsLarge => _bytes.Length > MaxRetainedCapacity && Length >= _bytes.Length / 2;
 
     /// <summary>Returns the written bytes with their array, and continues with a new array.</summary>
@@ -74,8 +77,8 @@ internal sealed class ByteBuffer : IBufferWriter<byte>
         var needed = Length + Math.Max(sizeHint, 1);
         if (needed > _bytes.Length)
         {
-            // Short data follows a large value. With some extra space, it does not double the array. The array is not cleared: everything up to the
-            // length is overwritten, and nothing beyond it is read.
+            // A large value is often followed by a few more bytes. The extra space prevents them from doubling the array. The new array is not
+            // cleared: everything up to the length is overwritten, and nothing beyond the length is read.
             var larger = RetryingAllocator.AllocateBytes(Math.Max(needed + InitialCapacity, _bytes.Length * 2));
             Written.CopyTo(larger);
             _bytes = larger;

@@ -112,7 +112,7 @@ internal ref struct CompactReader(ReadOnlySpan<byte> input)
         }
     }
 
-    // Optimized at once, because a starting server calls it for most nodes of its snapshot.
+    // Bypasses tiered compilation, because a starting server calls this method for most nodes of its snapshot.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static (ulong Value, int End) UnsignedOfAnyLength(ReadOnlySpan<byte> input, int position, string what)
     {

@@ -6,8 +6,8 @@ using System.Text;
 namespace GrainKeeper.Core.Wire;
 
 /// <summary>
-/// Writes the primitives of messages between servers and of atomic commit records: integers of fixed width, little-endian, and bytes that follow
-/// their length. It requests large spans from the output, which contains all data only after <see cref="Flush"/>. Formats add their own fields by
+/// Writes the primitives of messages between servers and of atomic commit records: little-endian integers of fixed width, and bytes with a length
+/// prefix. The writer fills large spans of the output, so the output is complete only after <see cref="Flush"/>. Formats add their own fields by
 /// extension methods.
 /// </summary>
 internal ref struct FixedWidthWriter(IBufferWriter<byte> output)
@@ -54,7 +54,10 @@ internal ref struct FixedWidthWriter(IBufferWriter<byte> output)
         value.CopyTo(Take(value.Length));
     }
 
-    /// <summary>Writes immutable bytes after their 32-bit length. An <see cref="IGatheringWriter"/> references long ones.</summary>
+    /// <summary>
+    /// Writes immutable bytes after their 32-bit length. If the output is an <see cref="IGatheringWriter"/>, a long payload is referenced instead of
+    /// copied.
+    /// </summary>
     public void Payload(ReadOnlyMemory<byte> value)
     {
         if (value.Length == 0 || CopiedLength(value) > 0)

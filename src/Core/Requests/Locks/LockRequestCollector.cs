@@ -3,8 +3,8 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Core.Requests.Locks;
 
 /// <summary>
-/// Determines which paths a request uses, and how. The same rules apply to the locks that a prepared transaction holds and to those that other requests need.
-/// `docs/inside/transaction-participants.md` has them as a table.
+/// Determines which path locks a request needs. The same rules apply to a prepared transaction, which holds its locks, and to other requests, which
+/// must not conflict with them. The rules are listed in docs/inside/transaction-participants.md.
 /// </summary>
 internal static class LockRequestCollector
 {
@@ -88,7 +88,7 @@ internal static class LockRequestCollector
     {
         if (mode is CreateMode.PersistentSequential or CreateMode.EphemeralSequential or CreateMode.PersistentSequentialTtl)
         {
-            // Its name depends on every create before it, and may be the one that another request uses.
+            // The name of a sequential node depends on every earlier create under the same parent, and may equal a name that another request uses.
             AddParent(path, LockMode.ChildrenExclusive | LockMode.AclShared, part, needs);
             return;
         }

@@ -1,6 +1,6 @@
 namespace GrainKeeper.Core.Requests.Locks;
 
-/// <summary>Paths that prepared transactions have locked, on the leader.</summary>
+/// <summary>The leader's table of the paths that prepared transactions have locked.</summary>
 /// <param name="seed">Seeds the hash function.</param>
 /// <typeparam name="T">The type that identifies a holder.</typeparam>
 internal sealed class PathLockTable<T>(ulong seed)
@@ -74,7 +74,10 @@ internal sealed class PathLockTable<T>(ulong seed)
         }
     }
 
-    /// <summary>Finds a locked path below one of <see cref="_subtrees"/>. The time does not depend on their number: a request can have thousands.</summary>
+    /// <summary>
+    /// Finds a conflicting lock below one of <see cref="_subtrees"/>. The method looks up the ancestors of each locked path, so its time does not
+    /// depend on the number of subtrees. A request can contain thousands of them.
+    /// </summary>
     private bool TryFindConflictBelow(T? self, out LockConflict<T> conflict)
     {
         foreach (var (path, holds) in _held)
@@ -125,7 +128,7 @@ internal sealed class PathLockTable<T>(ulong seed)
 /// <typeparam name="T">The type that identifies a holder.</typeparam>
 internal readonly record struct LockConflict<T>(ReadOnlyMemory<byte> Path, T Holder, int Part);
 
-/// <summary>The part of a node that is locked, or that a request needs.</summary>
+/// <summary>The kinds of locks on a node: shared or exclusive access to the node itself, its children or its ACL.</summary>
 [Flags]
 internal enum LockMode
 {
@@ -156,5 +159,5 @@ internal enum LockMode
 /// <summary>A path that an operation uses, and how.</summary>
 /// <param name="Path">The path. The memory must not change afterwards.</param>
 /// <param name="Mode">The lock that it needs.</param>
-/// <param name="Part">In a multi, the operation.</param>
+/// <param name="Part">In a multi, the index of the operation that needs the lock.</param>
 internal readonly record struct LockRequest(ReadOnlyMemory<byte> Path, LockMode Mode, int Part);
