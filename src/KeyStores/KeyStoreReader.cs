@@ -11,7 +11,7 @@ namespace GrainKeeper.KeyStores;
 /// <summary>Converts key files with BouncyCastle. <see cref="KeyStorePackage"/> finds this class by its name.</summary>
 internal sealed class KeyStoreReader : IKeyStoreReader
 {
-    /// <summary>Is called by name.</summary>
+    /// <summary>Creates the reader. <see cref="KeyStorePackage"/> calls this constructor by reflection.</summary>
     public KeyStoreReader()
     {
     }

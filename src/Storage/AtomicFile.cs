@@ -43,7 +43,8 @@ internal static class AtomicFile
 }
 
 /// <summary>
-/// Reserves a little disk space in a file without content. If another program fills the disk completely, an election still has to write an epoch: without that space all servers would stop, one after the other.
+/// A file of zeros that reserves a little disk space. It is deleted when the disk is too full for a small file such as an epoch file. An election
+/// must write an epoch even if another program has filled the disk. Without this reserve all servers would stop, one after the other.
 /// </summary>
 internal static class BallastFile
 {

@@ -15,7 +15,7 @@ internal static class Crc32C
     private const uint One = 0x80000000;
 
     /// <summary>Adds bytes to a checksum's state.</summary>
-    /// <remarks>Compiled with optimizations at once, because a server reads its whole snapshot while it starts.</remarks>
+    /// <remarks>Bypasses tiered compilation, because a starting server computes the checksums of its whole snapshot.</remarks>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static uint Add(uint state, ReadOnlySpan<byte> data)
     {

@@ -6,8 +6,10 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Storage;
 
 /// <summary>
-/// Quarantines the data of a damaged replica, which has lost writes that it acknowledged. Its files are moved aside, and the directory marks the history as lost until the replica enters an epoch
-/// again: by then the whole history of that epoch is on the disk. Without a valid <c>currentEpoch</c> no start treats the directory as complete, so a crash at any point leaves it damaged, marked as lost, or complete.
+/// Quarantines the data of a damaged replica, which may have lost writes that it acknowledged. The replica's files are renamed, and the file
+/// <c>lost</c> marks its history as lost. The mark remains until the replica writes <c>currentEpoch</c> again, which it does only when the whole
+/// history of that epoch is on disk. Recovery never treats a directory without a valid <c>currentEpoch</c> as complete. So a crash at any point
+/// leaves the directory damaged, marked as lost, or complete.
 /// </summary>
 public static class DamagedReplicaQuarantine
 {
@@ -18,8 +20,8 @@ public static class DamagedReplicaQuarantine
     private const string LostMark = "GKLOST1\n";
     private const string EmptiedMark = "GKLOST1 emptied\n";
 
-    /// <summary>Returns the last epoch that a damaged replica has promised, as far as its directory is reliable.</summary>
-    /// <returns>Null if no file proves one.</returns>
+    /// <summary>Returns the last epoch that a damaged replica has promised (its acceptedEpoch), if the files in its directory prove it.</summary>
+    /// <returns>Null if the epoch file is missing or damaged, or if other files show that it cannot be trusted.</returns>
     public static Epoch? FindPromisedEpoch(StorageOptions options) => FindPromisedEpoch(DiskFileSystem.Instance, options);
 
     /// <summary>Moves the damaged files aside and marks the history as lost.</summary>
@@ -38,7 +40,7 @@ public static class DamagedReplicaQuarantine
     /// Moves the files aside and restarts the replica as a new one, which votes immediately. Writes that only this replica and permanently removed servers have acknowledged are lost.
     /// </summary>
     /// <param name="directory">The replica's directory, which must not be open.</param>
-    /// <param name="state">An empty state, to check whether the replica is damaged at all.</param>
+    /// <param name="state">An empty state. The replica is loaded into it to check whether it is damaged at all.</param>
     /// <param name="logger">Receives messages for the operator.</param>
     /// <exception cref="StorageException">The replica is not damaged; or the directory is in use, or holds too many quarantined sets; or the disk fails.</exception>
     public static void AcceptLoss(string directory, IRecoveryTarget state, ILogger logger)
@@ -52,7 +54,8 @@ public static class DamagedReplicaQuarantine
         var directory = options.Directory;
         if (FindPromisedEpoch(files, options) is null)
         {
-            // First, because the names of the other files are evidence of the promised epoch.
+            // The epoch is written first. The names of the log and snapshot files may be the only proof that the old epoch file is outdated, and they
+            // are removed below.
             EpochFile.Write(files, directory, FileNames.AcceptedEpoch, promised);
         }
 
@@ -68,7 +71,7 @@ public static class DamagedReplicaQuarantine
             }
         }
 
-        // Last, because a missing identity may be the only sign that the history is incomplete.
+        // The identity file is written last, because its absence may be the only sign that the history is incomplete.
         if (!ServerIdentity.IsSound(files, options))
         {
             ServerIdentity.Write(files, options);
@@ -90,8 +93,9 @@ public static class DamagedReplicaQuarantine
     }
 
     /// <summary>
-    /// Marks a directory whose files were deleted while the server ran. Every start refuses it, whatever it contains, until its files are set aside with an upper bound of the promised epochs:
-    /// files that are put back while the server runs may be incomplete.
+    /// Marks a directory whose files were deleted while the server ran. Recovery refuses a marked directory whatever it contains, because files that
+    /// were put back while the server ran may be incomplete. The directory becomes usable again when its files are set aside with an upper bound of
+    /// the promised epochs.
     /// </summary>
     internal static void MarkEmptied(IFileSystem files, StorageOptions options)
     {
@@ -106,7 +110,9 @@ public static class DamagedReplicaQuarantine
         return files.FileExists(path) && AtomicFile.Read(files, path) == EmptiedMark;
     }
 
-    /// <summary>Whether a file other than <c>lock</c> and initial epoch files proves that a replica has used the directory.</summary>
+    /// <summary>
+    /// Whether a file name proves that a replica has used the directory. The caller excludes <c>lock</c> and epoch files with their initial value.
+    /// </summary>
     internal static bool IsOwnFile(string name) =>
         name is FileNames.Identity or FileNames.Lost or FileNames.AcceptedEpoch or FileNames.CurrentEpoch || IsHistory(name) || name.StartsWith(SetPrefix, StringComparison.Ordinal);
 
@@ -120,7 +126,7 @@ public static class DamagedReplicaQuarantine
 
         if (files.FileExists(Path.Combine(directory, FileNames.CurrentEpoch)))
         {
-            // The epoch was entered, but a crash prevented the removal of the mark.
+            // The replica has written currentEpoch, so its history is complete. A crash prevented the removal of the mark.
             ClearLossMark(files, directory);
             return false;
         }
@@ -129,7 +135,7 @@ public static class DamagedReplicaQuarantine
         return true;
     }
 
-    /// <summary>Removes the mark durably, after an epoch was entered.</summary>
+    /// <summary>Durably removes the file that marks the history as lost. Call it after <c>currentEpoch</c> is written.</summary>
     internal static void ClearLossMark(IFileSystem files, string directory)
     {
         files.Delete(Path.Combine(directory, FileNames.Lost));
@@ -149,7 +155,7 @@ public static class DamagedReplicaQuarantine
             var accepted = EpochFile.Read(files, directory, FileNames.AcceptedEpoch);
             foreach (var name in files.List(directory))
             {
-                // A bad disk may return an old file intact.
+                // A faulty disk may return an old version of the epoch file with a valid checksum. A log segment or snapshot of a later epoch reveals that.
                 if ((FileNames.TryParseLogSegment(name, out var zxid) || FileNames.TryParseSnapshot(name, out zxid)) && zxid.Epoch > accepted)
                 {
                     return null;
@@ -169,7 +175,7 @@ public static class DamagedReplicaQuarantine
         var set = NextSet(files, directory);
         var isEmpty = !files.List(directory).Any(n => n == FileNames.CurrentEpoch || IsHistory(n));
 
-        // From here on no start treats the remaining files as complete.
+        // Once currentEpoch is moved away, recovery never treats the remaining files as complete.
         Move(files, directory, FileNames.CurrentEpoch, set);
         files.FlushDirectory(directory);
         foreach (var name in files.List(directory).Where(IsHistory))
@@ -212,7 +218,10 @@ public static class DamagedReplicaQuarantine
     private static bool IsHistory(string name) =>
         name == FileNames.Install || FileNames.TryParseLogSegment(name, out _) || FileNames.TryParseSnapshot(name, out _);
 
-    /// <summary>Marks the history as lost and deletes it. A witness keeps no copy of damaged files: nothing can be restored from the end of a log, and the disk may have no space for a second one.</summary>
+    /// <summary>
+    /// Marks the history of a witness as lost, and deletes it. A witness keeps no copy of damaged files: it has only the end of the log, from which
+    /// nothing can be restored, and its disk may have no space for a second log.
+    /// </summary>
     private static void DeleteHistory(IFileSystem files, string directory)
     {
         files.Delete(Path.Combine(directory, FileNames.CurrentEpoch));
@@ -233,7 +242,10 @@ public static class DamagedReplicaQuarantine
         files.FlushDirectory(directory);
     }
 
-    /// <summary>Returns the prefix of the next set. If a crash has interrupted the move of a set, its prefix is returned again: the remaining files still have their own names.</summary>
+    /// <summary>
+    /// Returns the file name prefix for the next set of quarantined files. If a crash has interrupted the renaming of a set, the prefix of that set
+    /// is returned again, so that the remaining files join it.
+    /// </summary>
     private static string NextSet(IFileSystem files, string directory)
     {
         var names = files.List(directory);

@@ -3,23 +3,25 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Storage;
 
 /// <summary>
-/// The limit of open files and connections of the process. A server stops if it cannot open the next log segment, and .NET reports an OutOfMemoryException if a new thread does not get its two descriptors. So the last
-/// descriptors are reserved for running trees, and code that can refuse a connection or a tree checks this limit first. The system assigns the lowest free number, so a new descriptor's number shows how many are open.
+/// Checks whether the process is close to its limit of file descriptors (open files and connections). A server stops if it cannot open the next log
+/// segment, and .NET throws an OutOfMemoryException if a new thread does not get its two descriptors. So the last descriptors are reserved for
+/// running trees, and code that can refuse a connection or a tree checks this limit first. The operating system assigns the lowest free number, so
+/// the number of a new descriptor shows how many are open.
 /// </summary>
 public static class FileDescriptorLimit
 {
     private const int MaxReserved = 64;
 
-    /// <summary>With a small limit, a server without clients already uses most of it: 1/32 is reserved.</summary>
+    /// <summary>At most 1/32 of the limit is reserved, because even a server without clients uses most of a small limit.</summary>
     private const int ReservedDivisor = 32;
 
     private static int Limit => NativeMethods.MostOpenFiles;
 
-    /// <summary>Whether a newly opened descriptor is one of the last.</summary>
+    /// <summary>Whether a newly opened descriptor is in the reserved range just below the limit.</summary>
     /// <param name="descriptor">The descriptor's number.</param>
     public static bool IsNearLimit(nint descriptor) => IsNearLimit(descriptor, Limit);
 
-    /// <summary>Why no further tree can start, with the remedy; null if one can.</summary>
+    /// <summary>Returns a message with the remedy if too few descriptors are left to start another tree; otherwise null.</summary>
     public static string? Shortage()
     {
         var limit = Limit;

@@ -14,7 +14,10 @@ internal static class FileNames
     /// <summary>Marks the history as lost (<see cref="DamagedReplicaQuarantine"/>), unless a <see cref="CurrentEpoch"/> exists.</summary>
     public const string Lost = "lost";
 
-    /// <summary>A complete snapshot of the leader that replaces all other data. Once this file exists, the install is decided.</summary>
+    /// <summary>
+    /// A complete snapshot from the leader that replaces all other data. Once this file exists, the installation is committed: after a crash, the
+    /// next start completes it.
+    /// </summary>
     public const string Install = "install";
 
     public const string InstallTemporary = "install.tmp";

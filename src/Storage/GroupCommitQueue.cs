@@ -3,7 +3,8 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Storage;
 
 /// <summary>
-/// The queue of effects for the disk, limited by bytes. For group commit a thread takes all queued effects at once: the writer thread, or another thread that replaces it while it sleeps.
+/// The queue of disk effects, limited by their size in bytes. For group commit one thread takes all queued effects at once. That is usually the
+/// writer thread, but while the writer is idle, another thread may take and execute the effects instead.
 /// </summary>
 internal sealed class GroupCommitQueue(long maxBytes, TimeSpan maxWait)
 {
@@ -62,7 +63,7 @@ internal sealed class GroupCommitQueue(long maxBytes, TimeSpan maxWait)
 
     /// <summary>Adds an effect. Blocks while the queue is full.</summary>
     /// <param name="effect">The effect.</param>
-    /// <param name="wakesWriter">False if <see cref="TakeOnCallingThread"/> follows.</param>
+    /// <param name="wakesWriter">Whether to wake the writer thread. Pass false if the caller will call <see cref="TakeOnCallingThread"/> next.</param>
     /// <returns>False if the queue made no progress for the maximum wait: the disk hangs.</returns>
     public bool Add(ZabEffect effect, bool wakesWriter = true)
     {
@@ -150,7 +151,8 @@ internal sealed class GroupCommitQueue(long maxBytes, TimeSpan maxWait)
             _taken.Clear();
             _taker = null;
 
-            // The writer continues to sleep if the queue is empty, unless it has yet to wait for the idle limit.
+            // If the queue is empty, the writer is normally not woken. The exception is a writer that sleeps without a timeout: it must wake up to
+            // start its idle timer.
             if (_waiting > 0 || _queued.Count > 0 || _closed || (_sleepsUntilDone && _isUnmarked))
             {
                 Monitor.PulseAll(_gate);

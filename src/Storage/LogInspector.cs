@@ -80,7 +80,8 @@ public static class LogInspector
                 files.ThrowIfPurged(file.Path);
             }
 
-            // A running server may have appended records since the scanner read this offset. They are not followed, because the log may grow without end.
+            // A valid record at this offset is not damage: a running server has appended it since the scan. Such records are not reported, because
+            // the log could grow as fast as it is read, and the inspection would never end.
             if (!scanner.OutOfOrder && (verdict.IsUnwritten || (isLast && new RecordScanner(file, header.Salt, scanner.NextOffset, file.Length, last).MoveNext())))
             {
                 tell(new LogInspectionItem.End(scanner.NextOffset));

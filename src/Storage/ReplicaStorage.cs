@@ -38,7 +38,10 @@ public sealed class ReplicaStorage : IAsyncDisposable
     private readonly Lock _snapshotGate = new();
     private PendingSnapshot? _snapshot;
 
-    /// <summary>The last zxid in the queue or the log. Updated only after the transaction is queued: a thread that reads this value and then the queue's count includes that transaction in the count.</summary>
+    /// <summary>
+    /// The last zxid in the queue or the log. It is updated only after the transaction is queued. So if a thread reads this value and then
+    /// <see cref="GroupCommitQueue.Added"/>, that count includes the transaction.
+    /// </summary>
     private long _lastQueued;
 
     private long _reported;
@@ -69,10 +72,13 @@ public sealed class ReplicaStorage : IAsyncDisposable
     /// <summary>The history found on disk.</summary>
     public RecoveredHistory Recovered { get; }
 
-    /// <summary>Whether the calling thread has to write queued effects.</summary>
+    /// <summary>
+    /// Whether the calling thread has disk effects left to execute: it is the writer thread and the queue is not empty, or it has taken effects and
+    /// not finished them.
+    /// </summary>
     public bool HasPendingWritesOnCallingThread => Thread.CurrentThread == _writer ? _queue.Bytes > 0 : _queue.IsTakenByCallingThread;
 
-    /// <summary>Whether the last flush was so fast that waking the writer thread for the next one would take a considerable part of its time.</summary>
+    /// <summary>Whether the last flush was so fast that waking the writer thread would add considerably to the duration of the next flush.</summary>
     public bool IsFlushFast => _engine.Log.Statistics.Last < Quick;
 
     /// <summary>Whether so much data is queued that <see cref="Execute"/> may block.</summary>
@@ -148,7 +154,9 @@ public sealed class ReplicaStorage : IAsyncDisposable
     /// Not thread-safe: one call at a time.
     /// </summary>
     /// <param name="effect">The effect.</param>
-    /// <param name="wakesWriter">False if <see cref="WriteOnCallingThread"/> always follows.</param>
+    /// <param name="wakesWriter">
+    /// Whether to wake the writer thread. Pass false only if a call of <see cref="WriteOnCallingThread"/> is certain to follow.
+    /// </param>
     /// <exception cref="ArgumentException">The effect is not one of these.</exception>
     public void Execute(ZabEffect effect, bool wakesWriter = true)
     {
@@ -159,7 +167,8 @@ public sealed class ReplicaStorage : IAsyncDisposable
                 last = append.Txns[^1].Zxid.Value;
                 break;
             case ZabEffect.TruncateLog truncate:
-                // Immediately, not when the effect is executed: a snapshot that completes before that may contain traces of the truncated transactions.
+                // The snapshot in progress is abandoned now, not when the effect is executed. Otherwise it could complete in the meantime, and it may
+                // contain changes of the truncated transactions.
                 AbandonSnapshot();
                 last = Math.Min(last, truncate.KeepUpTo.Value);
                 break;
@@ -185,8 +194,8 @@ public sealed class ReplicaStorage : IAsyncDisposable
     }
 
     /// <summary>
-    /// Executes the queued effects on the calling thread, which for a single transaction is cheaper than waking the writer thread. Does nothing if that thread is already writing. Blocks while the disk works,
-    /// and calls the listener on this thread.
+    /// Executes the queued effects on the calling thread. For a single transaction this is cheaper than waking the writer thread. Does nothing if
+    /// another thread is already writing. Blocks while the disk works, and calls the listener on the calling thread.
     /// </summary>
     public void WriteOnCallingThread()
     {
@@ -212,8 +221,8 @@ public sealed class ReplicaStorage : IAsyncDisposable
     /// <summary>
     /// Reads durable transactions on another thread, for <see cref="ZabEffect.ReadLog"/>.
     /// </summary>
-    /// <param name="after">Reads transactions with a greater zxid …</param>
-    /// <param name="upTo">… up to this one.</param>
+    /// <param name="after">Only transactions after this zxid are read.</param>
+    /// <param name="upTo">The last zxid to read.</param>
     /// <param name="maxBytes">The approximate maximum of payload bytes. Returns at least one transaction if there is one.</param>
     /// <returns>
     /// The transactions, contiguous; empty if none is durable yet; null if the log starts later, is damaged at this place, or too
@@ -236,7 +245,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
         return posted ? result.Task : Task.FromResult<IReadOnlyList<Txn>?>(null);
     }
 
-    /// <summary>The log contains all transactions after this one.</summary>
+    /// <summary>The zxid after which the log begins. The log contains all later transactions.</summary>
     public Zxid Oldest => _engine.Log.Catalog.Oldest;
 
     /// <summary>Keeps the log after a zxid from being purged until disposed, for a learner that reads it in several parts.</summary>
@@ -265,15 +274,16 @@ public sealed class ReplicaStorage : IAsyncDisposable
     }
 
     /// <summary>
-    /// Frees disk space if the disk is nearly full: deletes all data that is kept only for the case that the newest snapshot is damaged. Runs in the background.
+    /// Deletes, in the background, the older snapshots and log segments that are kept only as a fallback for a damaged newest snapshot. Call it to
+    /// free space when the disk is nearly full.
     /// </summary>
-    /// <param name="committed">The log is never truncated before this transaction.</param>
+    /// <param name="committed">A committed zxid. No truncation of the log can remove this transaction or an earlier one.</param>
     public void PurgeSuperseded(Zxid committed) => _snapshotWorker.TryPost(() => Try(() => _engine.Snapshots.PurgeSuperseded(committed)));
 
     /// <summary>Executes the queued effects, marks the log as cleanly closed, and releases the directory. Waits at most 30 seconds for a hanging disk.</summary>
     public ValueTask DisposeAsync()
     {
-        // On the calling thread: effects queued after this call are dropped, even if the closing thread starts late.
+        // The queue is closed on the calling thread, so that later effects are dropped even if the closing thread starts late.
         _queue.Close(drop: false);
         lock (_reports)
         {
@@ -316,13 +326,16 @@ public sealed class ReplicaStorage : IAsyncDisposable
 
     internal Task<bool> CompleteSnapshot(PendingSnapshot snapshot)
     {
-        // In this order, so that all transactions up to the end are among the counted effects.
+        // The zxid is read before the count, so that the counted effects include all transactions up to that zxid.
         var end = new Zxid(Volatile.Read(ref _lastQueued));
         var executed = _queue.Added;
         return RunForSnapshot(snapshot, () => _queue.WaitUntilDone(executed) && snapshot.Complete(end));
     }
 
-    /// <summary>Abandons a snapshot because the disk is full. Without it the log only becomes longer, which is no reason to stop the server while the log itself has space.</summary>
+    /// <summary>
+    /// Abandons a snapshot because the disk is full. Without the snapshot the log only becomes longer, so the server continues as long as the log
+    /// itself has space.
+    /// </summary>
     private void GiveUp(PendingSnapshot snapshot, DiskFullException cause)
     {
         _logger.LogError(
@@ -461,8 +474,8 @@ public sealed class ReplicaStorage : IAsyncDisposable
     }
 
     /// <summary>
-    /// Marks the directory if its files were deleted. Otherwise the next process would take it for the directory of a new server. Call it only after an error that names a missing file: after any other
-    /// error the disk may hang, and the process must end.
+    /// Marks the directory if its files were deleted. Otherwise the next process would mistake it for the directory of a new server. Call this method
+    /// only after an error about a missing file. After any other error the disk may hang, and accessing it could prevent the process from ending.
     /// </summary>
     private void MarkIfEmptied()
     {
@@ -565,8 +578,8 @@ public sealed class SnapshotWriter
     public Task<bool> AppendAsync(ReadOnlyMemory<byte> slice) => _storage.RunForSnapshot(_snapshot, () => _snapshot.Append(slice.Span));
 
     /// <summary>
-    /// Makes the snapshot durable and usable once the log is durable up to the effects queued before this call. Then purges obsolete snapshots and log
-    /// segments.
+    /// Waits until all effects queued before this call are durable, and then makes the snapshot durable and usable. Afterwards it purges obsolete
+    /// snapshots and log segments.
     /// </summary>
     /// <returns>False if the snapshot was abandoned.</returns>
     public Task<bool> CompleteAsync() => _storage.CompleteSnapshot(_snapshot);

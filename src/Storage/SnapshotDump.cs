@@ -103,7 +103,7 @@ public static class SnapshotDump
 /// <summary>The result of checking a snapshot file.</summary>
 /// <param name="File">Its path.</param>
 /// <param name="Zxid">The transaction after which the log is replayed.</param>
-/// <param name="End">The last transaction that may have left traces in it; the same as <paramref name="Zxid"/> if the file is damaged.</param>
+/// <param name="End">The last transaction whose changes the snapshot may contain; the same as <paramref name="Zxid"/> if the file is damaged.</param>
 /// <param name="Length">The length of the file, in bytes.</param>
 /// <param name="Problem">The damage; null if the snapshot is complete and every checksum is valid.</param>
 public sealed record SnapshotInspection(string File, Zxid Zxid, Zxid End, long Length, string? Problem)

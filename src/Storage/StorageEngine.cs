@@ -80,7 +80,7 @@ internal sealed class StorageEngine : IDisposable
                 break;
 
             case ZabEffect.WriteCurrentEpoch current:
-                // The history before the epoch: a vote must never contain an epoch before its history is on disk.
+                // The log is flushed before the epoch is written: a vote must never contain an epoch whose history is not on disk yet.
                 Sync();
                 TakeToken(current.Token);
                 WriteCurrentEpoch(current.Epoch);

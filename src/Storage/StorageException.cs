@@ -58,7 +58,10 @@ public sealed class StorageCorruptException(string file, long offset, string wha
     public string Remedy { get; } = remedy;
 }
 
-/// <summary>A witness has no data yet, or has lost it. It must not vote before a leader that the other servers have elected has sent it the log, because it may have acknowledged writes.</summary>
+/// <summary>
+/// A witness has no data yet, or has lost it. It may have acknowledged writes in the past, so it must not vote yet. First the other servers must
+/// elect a leader, and that leader must send the log to the witness.
+/// </summary>
 /// <param name="directory">The directory.</param>
 public sealed class EmptyWitnessException(string directory)
     : StorageException($"the witness has no data in {directory}: it votes when it has copied the log, for which all other voting servers must run");
@@ -71,6 +74,6 @@ public sealed class WrongDirectoryException(string message, bool isDamaged = fal
     /// <summary>Whether the identity file cannot be read, so that the directory may still be the right one.</summary>
     public bool IsDamaged { get; } = isDamaged;
 
-    /// <summary>Whether the directory contains only files that no replica has written, so that this server has lost nothing if they are deleted.</summary>
+    /// <summary>Whether none of the files in the directory was written by a replica. In that case deleting them loses no data of this server.</summary>
     public bool IsForeign { get; init; }
 }

@@ -48,10 +48,16 @@ public sealed record StorageOptions
     /// <summary>Whether the replica belongs to a witness, which has no tree. Part of the directory's identity. Default false.</summary>
     public bool IsWitness { get; init; }
 
-    /// <summary>Whether this server certainly had no part in the tree before. Then a witness without data has lost nothing, and votes at once. Default false.</summary>
+    /// <summary>
+    /// Whether it is certain that this server has never taken part in the tree. An empty witness has then lost nothing, and may vote at once. Default
+    /// false.
+    /// </summary>
     public bool IsNew { get; init; }
 
-    /// <summary>Whether the directory certainly had data before. Then an empty one is damaged, and not that of a new server. Default false.</summary>
+    /// <summary>
+    /// Whether it is certain that the directory has contained data before. An empty directory then counts as damaged, not as that of a new server.
+    /// Default false.
+    /// </summary>
     public bool HadData { get; init; }
 
     /// <summary>The size of the log that a witness keeps. The disk needs up to 256 MiB more. Default 1 GiB.</summary>

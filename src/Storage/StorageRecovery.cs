@@ -46,7 +46,7 @@ internal sealed class StorageRecovery
 
         RemoveTemporaryFiles();
 
-        // A file name from a killed process may not be durable yet. It must be before anything relies on it.
+        // A killed process may have created or renamed files without flushing the directory. Their names must be durable before anything relies on them.
         _files.FlushDirectory(directory);
         if (!ServerIdentity.Check(_files, _options))
         {
@@ -125,7 +125,7 @@ internal sealed class StorageRecovery
 
         if (_options.HadData)
         {
-            // Otherwise the next process would take this for the directory of a new server.
+            // The mark prevents the next process from mistaking this empty directory for that of a new server.
             DamagedReplicaQuarantine.MarkEmptied(_files, _options);
             return;
         }
@@ -203,7 +203,10 @@ internal sealed class StorageRecovery
         return Zxid.Zero;
     }
 
-    /// <summary>Checks that the log reaches the snapshot's end. A snapshot gets its name only when the log is durable up to there, so a shorter log has lost transactions.</summary>
+    /// <summary>
+    /// Checks that the log reaches the snapshot's <see cref="SnapshotInfo.End"/>. A snapshot gets its final name only when the log is durable up to
+    /// that zxid, so a shorter log has lost transactions.
+    /// </summary>
     private void CheckLogReaches(SnapshotInfo snapshot)
     {
         if (snapshot.End is not { } end || (_log.Last ?? snapshot.Zxid) >= end)
@@ -288,8 +291,10 @@ internal sealed class StorageRecovery
     }
 
     /// <summary>
-    /// Replays a transaction and keeps the newest ones in memory. A transaction is not copied if more bytes of the log follow it than the newest ones can have, even with a mark after each of them. These bytes include
-    /// zeros at a segment's end, so fewer transactions than allowed may be kept. Compiled with optimizations immediately, like <see cref="RecordScanner.MoveNext"/>.
+    /// Replays a transaction, and keeps a copy if it may be one of the recent transactions that stay in memory. No copy is made if the rest of the
+    /// log (<paramref name="behind"/>, in bytes) is larger than the recent transactions can be, even with a durability mark after each of them. That
+    /// size includes the zeros at the end of a segment, so fewer transactions than allowed may be kept. The method bypasses tiered compilation, like
+    /// <see cref="RecordScanner.MoveNext"/>.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void Replay(Zxid zxid, TxnKind kind, ReadOnlySpan<byte> payload, long behind)
@@ -357,7 +362,7 @@ public interface IRecoveryTarget
 /// <param name="state">An empty state.</param>
 internal sealed class ReplicaRecoveryTarget(ReplicaState state) : IRecoveryTarget
 {
-    /// <summary>Creates an empty state and loads it.</summary>
+    /// <summary>Creates a target with a new, empty state.</summary>
     public ReplicaRecoveryTarget()
         : this(new ReplicaState())
     {

@@ -30,7 +30,7 @@ internal sealed class DirectFileWriter : IFileWriter
     /// <summary>Creates a writer that continues at an offset, and verifies that the file accepts its reads and writes.</summary>
     /// <param name="file">A file that is open for direct I/O. The writer owns it. It is closed if no writer is created.</param>
     /// <param name="offset">The offset of the first write, at most the file's length. The rest of its block is overwritten with zeros.</param>
-    /// <returns>Null if the file rejects them, for example because its disk has larger sectors.</returns>
+    /// <returns>Null if the file rejects the writer's reads or writes, for example because its disk has larger sectors.</returns>
     /// <exception cref="StorageException">The disk is full or has failed.</exception>
     public static DirectFileWriter? TryCreate(IStorageFile file, long offset)
     {
@@ -109,7 +109,7 @@ internal sealed class DirectFileWriter : IFileWriter
         _buffered = partial;
     }
 
-    /// <summary>Native memory, because a pinned array for each segment doubled the number of full garbage collections.</summary>
+    /// <summary>The write buffer. It is native memory, because a pinned array for each log segment doubled the number of full garbage collections.</summary>
     private sealed unsafe class AlignedBuffer : SafeHandleZeroOrMinusOneIsInvalid
     {
         public AlignedBuffer()

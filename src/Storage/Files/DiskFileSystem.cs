@@ -16,7 +16,7 @@ internal sealed class DiskFileSystem : IFileSystem
     {
         try
         {
-            // Each new level must be durable in its parent, or a crash could remove a whole directory of acknowledged writes.
+            // The parent of each new directory is flushed. Otherwise a crash could remove a whole directory of acknowledged writes.
             var missing = new Stack<string>();
             for (var level = Path.GetFullPath(path); !Directory.Exists(level); level = Path.GetDirectoryName(level)!)
             {

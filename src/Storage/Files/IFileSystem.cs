@@ -69,7 +69,10 @@ internal static class FileSystemExtensions
         files.Delete(path);
     }
 
-    /// <summary>For tools that read beside a running server: a file that the server purges is truncated, which looks like damage.</summary>
+    /// <summary>
+    /// Throws if a file has been purged. Tools that read the directory of a running server call this before they report damage: the server truncates
+    /// a file while it purges it, which looks like damage to a reader.
+    /// </summary>
     /// <exception cref="StorageException">The file no longer has this path.</exception>
     public static void ThrowIfPurged(this IFileSystem files, string path)
     {

@@ -91,7 +91,10 @@ internal sealed class LogCatalog
         }
     }
 
-    /// <summary>Records the offset of a record in the active segment. Only the writer thread calls this method, so it may read without the lock.</summary>
+    /// <summary>
+    /// Adds the offset of a record to the sparse index of the active segment. Only the writer thread calls this method and changes that index, so the
+    /// method can read the index without the lock.
+    /// </summary>
     public void Index(LogSegment active, Zxid zxid, long offset)
     {
         if (active.Index!.ShouldAdd(offset))
@@ -233,7 +236,9 @@ internal sealed class LogSegment(string path, LogSegmentHeader header)
     /// <summary>The zxid of its last durable record.</summary>
     public Zxid Last { get; set; } = header.After;
 
-    /// <summary>The index; null until the segment is read for the first time, if it was written before this start.</summary>
+    /// <summary>
+    /// The index of record offsets. For a segment written before this process started, it is null until the segment is read for the first time.
+    /// </summary>
     public SparseIndex? Index { get; set; }
 
     /// <summary>The number of readers and leases that need this segment and all later ones.</summary>

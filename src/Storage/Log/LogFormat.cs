@@ -11,7 +11,10 @@ internal static class LogFormat
     public const int RecordHeaderSize = 24;
     public const uint Version = 1;
 
-    /// <summary>The type of a record without a transaction. It states that everything before it was durable when it was written.</summary>
+    /// <summary>
+    /// The record type of a durability mark. A mark contains no transaction. It states that all earlier records were durable when the mark was
+    /// written.
+    /// </summary>
     public const uint MarkType = 0x4b52414d;
 
     /// <summary>The maximum length of a payload; a greater length indicates damage.</summary>
@@ -97,7 +100,7 @@ internal readonly record struct LogRecordHeader(int Length, uint Checksum, Zxid 
 
 /// <summary>The header of a log segment. It is durable before the file gets its name.</summary>
 /// <param name="Salt">A random number, unique to this segment.</param>
-/// <param name="Sequence">The number of the previous segment plus one, which reveals a missing file.</param>
+/// <param name="Sequence">The sequence number of the segment. The numbers are consecutive, so a gap reveals a missing file.</param>
 /// <param name="After">The last zxid before the segment.</param>
 /// <param name="First">The zxid of its first record.</param>
 /// <param name="IsReused">Whether its file belonged to a purged segment, so that old bytes may follow the last record.</param>

@@ -32,7 +32,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
 
         if (_segments.Count > 0 && !RepairLast(_segments[^1], accepted))
         {
-            // The file was created, but no record became durable: the next transaction would use the same name.
+            // The segment was created, but none of its records became durable. It is deleted, because the next segment may get the same file name.
             files.Delete(_segments[^1].Path);
             files.FlushDirectory(directory);
             _segments.RemoveAt(_segments.Count - 1);
@@ -156,8 +156,9 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
     }
 
     /// <summary>
-    /// Makes the end of the log durable. After a process was killed it may be only in the operating system's cache; or, worse, in pages that failed to flush
-    /// and that the system has marked as clean since. So the end is written again before the log is used, and the file is truncated after it so that no later bytes survive.
+    /// Makes the end of the log durable. After a process was killed, the last records may be only in the operating system's cache. They may even be
+    /// in pages whose flush has failed and that the system has since marked as clean, so that another flush would skip them. Therefore the records
+    /// are written again before the log is used. The file is then truncated after them, so that no later bytes survive.
     /// </summary>
     private static void MakeDurable(IStorageFile file, long from, long end)
     {

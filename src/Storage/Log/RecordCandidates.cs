@@ -53,7 +53,7 @@ internal sealed class RecordCandidates(IStorageFile file, ulong salt)
             {
                 if (unread.IsEmpty)
                 {
-                    // A file that was truncated during a dump gives wrong checksums.
+                    // A short read is ignored. It occurs if the file is truncated during a dump, and only makes the checksums mismatch.
                     _ = file.Read(at, buffer);
                     unread = buffer;
                 }

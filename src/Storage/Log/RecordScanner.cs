@@ -54,7 +54,7 @@ internal sealed class RecordScanner
     /// <summary>The greatest offset that was durable according to the records read so far.</summary>
     public long ProvenDurable { get; private set; } = LogFormat.HeaderSize;
 
-    /// <summary>The reason why reading stopped; null at zeros or at the end.</summary>
+    /// <summary>The damage at which reading stopped; null if it stopped at zeros or at the end.</summary>
     public string? Damage { get; private set; }
 
     /// <summary>Whether <see cref="Damage"/> is a valid record in the wrong order, which a torn write never causes.</summary>
@@ -62,7 +62,7 @@ internal sealed class RecordScanner
 
     private ReadOnlySpan<byte> Available => _buffer.AsSpan(0, _bufferLength)[(int)(Offset - _bufferStart)..];
 
-    // Compiled with optimizations immediately, because this runs at startup, when the runtime is busy: tiered compilation would first run a slow version that counts calls.
+    // Bypasses tiered compilation, which would first run a slow version that counts calls. This method runs at startup, when the runtime is busy.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public bool MoveNext()
     {
@@ -118,7 +118,10 @@ internal sealed class RecordScanner
         return true;
     }
 
-    /// <summary>Passes the payloads of the application's transactions that are already in the buffer, beginning with the current record. Does not verify them, and does not move.</summary>
+    /// <summary>
+    /// Looks ahead: passes the payloads of the application's transactions that are already in the buffer to a callback, beginning with the current
+    /// record. The payloads are not verified, and the position of the scanner does not change.
+    /// </summary>
     /// <param name="next">Receives a payload, and returns whether to continue.</param>
     /// <returns>The offset after the last record that was read.</returns>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]

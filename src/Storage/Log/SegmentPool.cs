@@ -7,7 +7,7 @@ namespace GrainKeeper.Storage.Log;
 /// </summary>
 internal sealed class SegmentPool(IFileSystem files, StorageOptions options)
 {
-    /// <summary>A snapshot of a small tree purges up to three segments.</summary>
+    /// <summary>The maximum number of files in the pool. It is enough for a small tree, where each snapshot purges up to three segments.</summary>
     private const int Capacity = 4;
 
     /// <summary>Files are kept only if the disk has space for this many more segments.</summary>
@@ -18,7 +18,7 @@ internal sealed class SegmentPool(IFileSystem files, StorageOptions options)
     private long _added;
 
     /// <summary>Takes over the file of a purged segment, unless the pool is full or the disk is low on space.</summary>
-    /// <param name="path">A file that was durably set aside, so that no start can take it for a part of the log.</param>
+    /// <param name="path">The file. It must already have a durable temporary name, so that recovery cannot mistake it for a part of the log.</param>
     public bool TryAdd(string path)
     {
         lock (_gate)

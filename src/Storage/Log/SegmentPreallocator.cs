@@ -5,18 +5,21 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Storage.Log;
 
 /// <summary>
-/// Prepares the next segment's file in the background: reuses the file of a purged segment, or fills a new one with zeros. Flushes into existing blocks need no change of metadata, and filling the file
-/// when the log changes to it would block every writer.
+/// Prepares the next segment's file in the background: reuses the file of a purged segment, or fills a new file with zeros. A write into existing
+/// blocks changes no file system metadata, so it is faster to flush. The file is prepared in advance, because filling it when the log rolls over
+/// would block all writes.
 /// </summary>
 internal sealed class SegmentPreallocator(IFileSystem files, StorageOptions options, SegmentPool pool) : IDisposable
 {
     private const int ChunkSize = 256 * 1024;
     private const int FlushEvery = 1024 * 1024;
 
-    /// <summary>In ms. After a portion that took longer, the file would be ready too late.</summary>
+    /// <summary>The maximum pause between two flushed portions of the file, in ms. With longer pauses the file would be ready too late.</summary>
     private const int MaxPause = 20;
 
-    /// <summary>A file is preallocated only if the disk has space for this many: the rest of the space is reserved for the log itself.</summary>
+    /// <summary>
+    /// A file is preallocated only if the disk has space for this many files of its size. The remaining space is reserved for the log itself.
+    /// </summary>
     private const int MinFreeSegments = 3;
 
     private readonly Lock _gate = new();
@@ -83,13 +86,14 @@ internal sealed class SegmentPreallocator(IFileSystem files, StorageOptions opti
 
             Fill(file.Length, size);
 
-            // Direct I/O writes whole blocks.
+            // Sets the exact size, because direct I/O writes whole blocks and may have extended the file.
             file.SetLength(size);
             file.Flush();
         }
         catch (DiskFullException)
         {
-            // The remaining space is reserved for the log: the server would stop without it. Tries again only if the system reports the free space.
+            // The partial file is deleted, because the log needs the remaining space: the server would stop without it. Preallocation is tried again
+            // later only if the system reports the free space, so that the check above can prevent another failure.
             file?.Dispose();
             files.Delete(_path);
             lock (_gate)
@@ -161,7 +165,8 @@ internal sealed class SegmentPreallocator(IFileSystem files, StorageOptions opti
         {
             writer.Write(offset, zeros.AsSpan(0, (int)Math.Min(zeros.Length, size - offset)));
 
-            // Flushes small portions and pauses as long as each took, because the log's own flushes wait for them.
+            // The log's own flushes have to wait for these writes. So the zeros are flushed in small portions, each followed by a pause as long as
+            // the portion took.
             if ((offset - start + zeros.Length) % FlushEvery == 0)
             {
                 writer.FlushData();

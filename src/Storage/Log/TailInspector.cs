@@ -5,15 +5,18 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Storage.Log;
 
 /// <summary>
-/// Distinguishes a torn tail from corruption. With group commit the pages of one unflushed batch may reach the disk in any order, so an invalid record before
-/// a valid one proves nothing by itself. But each record contains the offset up to which the log was durable when it was written. If the invalid record is before
-/// that offset, durable data is damaged.
+/// Distinguishes a torn tail from corruption. With group commit the pages of one unflushed batch may reach the disk in any order, so an invalid
+/// record before a valid one proves nothing by itself. But each record contains the offset up to which the log was durable when that record was
+/// written. If the invalid record lies before the durable offset of a later valid record, durable data is damaged.
 /// </summary>
 internal static class TailInspector
 {
     private const int ChunkSize = 1024 * 1024;
 
-    /// <summary>Possible records are verified in batches of one per this many bytes of the file. This limits both the memory and the number of passes over the file.</summary>
+    /// <summary>
+    /// Determines the batch size for verifying possible records: the file's length divided by this number. This limits both the memory and the number
+    /// of passes over the file.
+    /// </summary>
     private const int BytesPerCandidate = 1024;
 
     private const int MinBatchSize = 65_536;
@@ -31,7 +34,8 @@ internal static class TailInspector
             return new TailInspectionResult(IsUnwritten: true, ProofOffset: null);
         }
 
-        // Clients' old data can look like millions of records, and one of their 32-bit checksums could match by chance. The epoch excludes nearly all of them.
+        // In a reused file, old client data can look like millions of records, and one of their 32-bit checksums could match by chance. Ignoring
+        // records with an epoch above the accepted one excludes nearly all of them.
         var maxEpoch = header.IsReused && accepted >= last.Epoch && accepted >= header.First.Epoch ? accepted : null;
         if (FindRecord(file, header.Salt, badOffset, last, onlyProof: false, maxEpoch) is null)
         {
@@ -98,7 +102,10 @@ internal static class TailInspector
         return dirty;
     }
 
-    /// <summary>Whether a zxid is later than the last one, and the transactions between them fit into a number of bytes. The log has no gaps in its counters.</summary>
+    /// <summary>
+    /// Whether a record can have the zxid <paramref name="later"/>. That zxid must be greater than <paramref name="last"/>. The log has no gaps in
+    /// its counters, so the records of all transactions between the two must also fit into <paramref name="bytesBetween"/>.
+    /// </summary>
     private static bool CanFollow(Zxid last, Zxid later, long bytesBetween) =>
         later > last && later.Counter - (later.Epoch == last.Epoch ? last.Counter : 0) <= (bytesBetween / LogFormat.RecordHeaderSize) + 1;
 

@@ -281,7 +281,8 @@ internal sealed class TransactionLog : IDisposable
         _files.Rename(file.Path, path);
         _files.FlushDirectory(_options.Directory);
 
-        // Opened again with its new name, so that later errors show that name. Direct writes that extend a file are slower than buffered ones.
+        // The file is opened again under its new name, so that later errors show that name. Direct I/O is used only for a preallocated file, because
+        // direct writes that extend a file are slower than buffered ones.
         file.Dispose();
         _file = _isPrepared && _options.DirectIo ? _files.OpenDirect(path, LogFormat.HeaderSize) : _files.OpenWrite(path);
         _active = new LogSegment(path, header) { Index = new SparseIndex() };
@@ -290,7 +291,7 @@ internal sealed class TransactionLog : IDisposable
         _writeOffset = _durableOffset = LogFormat.HeaderSize;
     }
 
-    /// <summary>Ends a reused file after its last record, because only the last segment may continue with other bytes than zeros.</summary>
+    /// <summary>Truncates a reused file after its last record. Recovery accepts nonzero bytes after the last record only in the newest segment.</summary>
     private void RemoveOldRecords(LogSegment full)
     {
         if (full.Header.IsReused)
@@ -351,7 +352,7 @@ internal sealed class FlushStatistics
 
     public void Flushed(TimeSpan took, int txns, long bytes)
     {
-        // The longest duration is written first, so that a reader that reads the last one first never sees it exceed the longest.
+        // _longest is written before _last. So a thread that reads Last and then Longest never sees Last exceed Longest.
         Volatile.Write(ref _longest, Math.Max(_longest, took.Ticks));
         Volatile.Write(ref _last, took.Ticks);
         Volatile.Write(ref _total, _total + took.Ticks);

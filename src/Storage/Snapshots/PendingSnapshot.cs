@@ -52,7 +52,7 @@ internal sealed class PendingSnapshot(IFileSystem files, SnapshotStore store, st
     }
 
     /// <summary>Makes the snapshot durable and visible, then purges. The log must be durable up to <paramref name="end"/>.</summary>
-    /// <param name="end">The last zxid that may have left traces in it.</param>
+    /// <param name="end">The last zxid whose changes the snapshot may contain.</param>
     /// <returns>False if the snapshot was abandoned.</returns>
     public bool Complete(Zxid end)
     {
@@ -68,8 +68,9 @@ internal sealed class PendingSnapshot(IFileSystem files, SnapshotStore store, st
         IReadOnlyList<string> purged;
         lock (store.Gate)
         {
-            // A truncation or an install abandons the snapshot before it takes this lock. So whichever takes the lock first, no snapshot with
-            // traces of truncated transactions survives.
+            // A truncation or an install abandons this snapshot before it takes the same lock. If it has done so, the check below discards the
+            // snapshot. Otherwise the snapshot is published first, and the truncation or install deletes it if necessary. Either way, no snapshot
+            // with changes of truncated transactions survives.
             if (_abandoned)
             {
                 files.Delete(_path);

@@ -25,7 +25,7 @@ internal sealed class SnapshotFileReader : IDisposable
 
     public Zxid Zxid { get; }
 
-    /// <summary>The last zxid that may have left traces in the snapshot, from the footer; valid after <see cref="TryReadSlice"/> has returned false.</summary>
+    /// <summary>The last zxid whose changes the snapshot may contain, from the footer; valid after <see cref="TryReadSlice"/> has returned false.</summary>
     public Zxid End { get; private set; }
 
     /// <summary>The length of the file, in bytes.</summary>

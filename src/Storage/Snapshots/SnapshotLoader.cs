@@ -4,13 +4,18 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Storage.Snapshots;
 
-/// <summary>Passes the slices of a snapshot to a state. A large snapshot is loaded by two threads: the caller's thread reads and begins each slice, and the second one finishes it.</summary>
+/// <summary>
+/// Loads the slices of a snapshot into a state. A large snapshot is loaded by two threads. The caller's thread reads each slice and passes it to
+/// <see cref="IStateWriter.BeginWrite"/>, and a second thread runs the remaining work that this method returns.
+/// </summary>
 internal sealed class SnapshotLoader(SnapshotFileReader reader, IStateWriter writer)
 {
-    /// <summary>For a smaller file, a second thread saves less than some milliseconds.</summary>
+    /// <summary>The minimum file size in bytes for which a second thread is used. For a smaller file it would save only a few milliseconds at most.</summary>
     public const long LargeSnapshot = 4 << 20;
 
-    /// <summary>The number of slices that may wait for the second thread. That thread works in bursts, which must not stop the first one.</summary>
+    /// <summary>
+    /// The number of slices that may wait for the second thread. That thread works in bursts, and the reading thread should not block during a burst.
+    /// </summary>
     private const int MaxWaitingSlices = 24;
 
     private volatile ExceptionDispatchInfo? _failure;

@@ -28,7 +28,10 @@ internal sealed class SnapshotStore(
     /// <summary>The zxid of the newest snapshot; null if none exists.</summary>
     public Zxid? Last => Volatile.Read(ref _last) is >= 0 and var last ? new Zxid(last) : null;
 
-    /// <summary>Whether a snapshot of this zxid exists that survives more truncations than one with this end. Called with <see cref="Gate"/> held.</summary>
+    /// <summary>
+    /// Whether a snapshot with the same zxid and an earlier <see cref="SnapshotInfo.End"/> exists. Such a snapshot is better, because fewer
+    /// truncations of the log make it unusable. Called with <see cref="Gate"/> held.
+    /// </summary>
     public bool HasBetter(Zxid zxid, Zxid end) => _snapshots.Exists(s => s.Zxid == zxid && s.End < end);
 
     /// <summary>Renames a finished temporary file, durably. Called with <see cref="Gate"/> held.</summary>
@@ -45,7 +48,8 @@ internal sealed class SnapshotStore(
     }
 
     /// <summary>
-    /// Prepares a truncation: durably deletes the snapshots that may contain traces of the truncated transactions. Called with <see cref="Gate"/> held.
+    /// Prepares a truncation: durably deletes the snapshots that may contain changes of the truncated transactions. Called with <see cref="Gate"/>
+    /// held.
     /// </summary>
     /// <exception cref="StorageException">No state would remain from which the log can be replayed; nothing was changed.</exception>
     public void RemoveTracesAfter(Zxid keepUpTo)
@@ -94,16 +98,18 @@ internal sealed class SnapshotStore(
     /// <returns>The files to erase after <see cref="Gate"/> is released, because that takes long.</returns>
     public IReadOnlyList<string> Purge()
     {
-        // The latest snapshots may all have traces of uncommitted transactions. A truncation then needs an earlier one, or the log from its start.
+        // The latest snapshots may all contain changes of uncommitted transactions, so a truncation could make all of them unusable. For that case an
+        // earlier snapshot is kept, or else the whole log.
         var needed = _snapshots.Count - _snapshots.FindLastIndex(s => s.End <= _snapshots[^1].Zxid);
         return PurgeTo(Math.Max(needed, options.IsWitness ? CountForWitness() : options.SnapshotsToRetain));
     }
 
     /// <summary>
-    /// Deletes all data before the newest snapshot that no truncation can invalidate, provided that this snapshot can be read completely. A witness deletes only the oldest part of that, because other servers may need
-    /// its log. Called by the snapshot thread.
+    /// Finds the newest snapshot that no truncation can invalidate. If that snapshot can be read completely, deletes the older snapshots and the log
+    /// before it. A witness deletes only its oldest snapshot and the segments that no later snapshot needs, because other servers may need its log.
+    /// Called by the snapshot thread.
     /// </summary>
-    /// <param name="committed">The log is never truncated before this transaction.</param>
+    /// <param name="committed">A committed zxid. No truncation of the log can remove this transaction or an earlier one.</param>
     public void PurgeSuperseded(Zxid committed)
     {
         pool.Clear();
@@ -136,7 +142,10 @@ internal sealed class SnapshotStore(
         pool.Clear();
     }
 
-    /// <summary>The number of the newest snapshots from the oldest of which on a witness keeps the log. Its snapshots are tiny, and only mark where the log may begin.</summary>
+    /// <summary>
+    /// Returns how many snapshots a witness retains: enough that the log after the oldest of them has at least
+    /// <see cref="StorageOptions.WitnessLogBytes"/>. The snapshots of a witness are tiny, and only mark the points at which its log may begin.
+    /// </summary>
     private int CountForWitness()
     {
         var count = 1;
@@ -238,15 +247,15 @@ internal sealed class SnapshotStore(
 /// <param name="Path">Its file.</param>
 /// <param name="Zxid">The log is replayed after this zxid.</param>
 /// <param name="End">
-/// The last zxid that may have left traces in it. The log was durable up to it before the snapshot got its name, and truncating the log before it makes the
-/// snapshot unusable. Null if the footer is damaged.
+/// The last zxid whose changes the snapshot may contain; null if the footer is damaged. The log was durable up to this zxid before the snapshot got
+/// its final name. Truncating the log to an earlier zxid makes the snapshot unusable.
 /// </param>
 internal sealed record SnapshotInfo(string Path, Zxid Zxid, Zxid? End);
 
 /// <summary>
-/// Replaces the snapshots and the whole log by the leader's snapshot, atomically. Renaming the complete, durable file to <c>install</c>
-/// is the point of decision. After a crash before it the old state remains. After a crash later every start repeats the remaining steps, which are idempotent:
-/// deleting the old files, then giving the snapshot its final name.
+/// Atomically replaces the snapshots and the whole log by the leader's snapshot. The commit point is the renaming of the complete, durable file to
+/// <c>install</c>. After a crash before that point, the old state remains. After a later crash, recovery repeats the remaining steps, which are
+/// idempotent: it deletes the old files, and then gives the snapshot its final name.
 /// </summary>
 internal static class SnapshotInstaller
 {
@@ -270,7 +279,7 @@ internal static class SnapshotInstaller
         }
     }
 
-    /// <summary>Called at startup: completes an install that was decided.</summary>
+    /// <summary>Called at startup: completes an installation that was interrupted after its commit point.</summary>
     /// <exception cref="StorageCorruptException">The file is damaged.</exception>
     public static bool FinishInterrupted(IFileSystem files, string directory)
     {

@@ -7,8 +7,8 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Storage.ZooKeeper;
 
 /// <summary>
-/// Writes a state as the data directory of a server that has never run. The directory gets its final name only after it was written completely and verified: a server
-/// that started with incomplete data would be an empty one, and vote as such.
+/// Writes a state as the data directory of a server that has never run. The directory gets its final name only after it is completely written and
+/// verified. Otherwise a server could start with incomplete data, and would vote as if it were a new, empty server.
 /// </summary>
 internal static class ImportWriter
 {

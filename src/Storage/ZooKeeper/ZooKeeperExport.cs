@@ -7,7 +7,10 @@ using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage.ZooKeeper;
 
-/// <summary>Writes the data directory with which ZooKeeper servers start from that of a stopped server, with all sessions. See docs/use/migrate.md.</summary>
+/// <summary>
+/// Converts the data directory of a stopped GrainKeeper server, including all sessions, to a data directory from which ZooKeeper servers can start.
+/// See docs/use/migrate.md.
+/// </summary>
 public static class ZooKeeperExport
 {
     private const string Final = "version-2";
@@ -84,7 +87,7 @@ public static class ZooKeeperExport
     }
 
     /// <summary>Checks that a directory has no files of ZooKeeper.</summary>
-    /// <exception cref="ExportException">It has.</exception>
+    /// <exception cref="ExportException">The directory already contains <c>version-2</c>.</exception>
     internal static void CheckEmpty(string target)
     {
         if (Path.Combine(target, Final) is var found && Directory.Exists(found))

@@ -36,8 +36,8 @@ public static class ZooKeeperImport
             throw new ImportException($"zxid {source.Last} or epoch {source.Epoch} is above {LastEpoch}: there are not enough epochs left for this ensemble");
         }
 
-        // A ZooKeeper ensemble that has just entered an epoch has counter 0, without a transaction for it. A leader of an earlier version would reject a server
-        // with such a zxid. So the import itself counts as the first transaction of that epoch.
+        // A ZooKeeper ensemble that has just entered an epoch has a zxid with counter 0, which belongs to no transaction. A leader that runs an
+        // earlier GrainKeeper version would reject a server with such a zxid. So the import itself counts as the first transaction of that epoch.
         var last = source.Last.Counter == 0 && source.Last != Zxid.Zero ? source.Last.Next() : source.Last;
         var warnings = new List<string>(source.Warnings);
         if (!source.HasLog)
@@ -169,7 +169,8 @@ internal static class ImportLimits
 public sealed record ImportReport(Zxid Last, Epoch Epoch, int Nodes, long Replayed, int Sessions, int Ephemerals, IReadOnlyList<string> Warnings);
 
 /// <summary>
-/// Finds nodes that only clients with certain authentication schemes may change, which the new servers support only if configured, or never. After the import no client could change these nodes, so the import warns about them.
+/// Finds nodes that no client may be able to change after the import, so that the import can warn about them. The ACL of such a node allows changes
+/// only by authentication schemes that GrainKeeper does not support, or supports only if they are configured.
 /// </summary>
 internal sealed class InaccessibleNodes
 {

@@ -12,7 +12,7 @@ internal sealed class ZooKeeperLogReader : IDisposable
     private const int Magic = 0x5A4B4C47; // ZKLG
     private const int FileHeader = 16;
 
-    /// <summary>The checksum and the length.</summary>
+    /// <summary>The length of a record's header in bytes. The header contains the checksum and the length of the transaction.</summary>
     private const int RecordHeader = 12;
 
     /// <summary>The length of a transaction's header in bytes: no record is shorter.</summary>
@@ -128,7 +128,7 @@ internal sealed class ZooKeeperLogReader : IDisposable
 
             for (var at = 0; at <= last; at++)
             {
-                // The length is not zero, so runs of zeros are skipped.
+                // The length field of a record is never zero, so runs of zeros can be skipped.
                 var zeros = chunk.AsSpan(at + 8, read - at - 8).IndexOfAnyExcept((byte)0);
                 if (zeros < 0)
                 {

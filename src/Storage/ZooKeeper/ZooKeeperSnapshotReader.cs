@@ -115,7 +115,8 @@ internal static class ZooKeeperSnapshotReader
             return;
         }
 
-        // Both start with a zxid. In 3.9 its checksum follows; a digest is followed by its version.
+        // Both optional fields start with a zxid. If the next value is the checksum, this field is the last processed zxid of ZooKeeper 3.9.
+        // Otherwise it is a digest, and continues with the digest's version.
         input.Long();
         var sum = input.Sum;
         var next = input.Long();
@@ -128,7 +129,7 @@ internal static class ZooKeeperSnapshotReader
         var (version, half) = ((int)(next >> 32), (int)next);
         if (version < 2)
         {
-            // The length of the string has already been read.
+            // Before version 2 the digest is a string. Its length was read above, together with the version.
             input.Skip(half, "a digest");
         }
         else

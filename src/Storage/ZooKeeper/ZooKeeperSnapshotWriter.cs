@@ -14,7 +14,7 @@ public sealed class ZooKeeperSnapshotWriter(ReplicaState state)
     private const int BytesOfChunk = 64 * 1024;
     private const long OpenAcl = -1;
 
-    /// <summary>The length of the largest data of a node, when all chunks have been returned.</summary>
+    /// <summary>The length in bytes of the largest data of any node. Valid after all chunks have been returned.</summary>
     public int LargestData { get; private set; }
 
     /// <summary>Returns the file in chunks, each valid until the next one is requested.</summary>
