@@ -41,8 +41,8 @@ namespace GrainKeeper.Core.Replica;
 /// </remarks>
 public sealed class ReplicaCore : IZabApplication
 {
-    // Session ids start at firstChannel * 8. The host sets firstChannel to the start time in milliseconds * 8,192.
-    // So a server can use 65,536 session ids for each millisecond between two starts.
+    // Session ids start at firstChannel * 8. The host sets firstChannel to the start time in milliseconds * 8,192. So the first id grows by 65,536 per
+    // millisecond, and ids of two starts do not overlap unless the server creates sessions faster than that.
     private const int SessionBits = 3;
 
     private readonly ServerId _self;
@@ -137,7 +137,7 @@ public sealed class ReplicaCore : IZabApplication
         }
     }
 
-    /// <summary>Queries for administrators. Between steps only.</summary>
+    /// <summary>Queries for administrators. Use them only between calls of <see cref="Step"/>. Other members state this rule as "between steps only".</summary>
     public ReplicaQueries Queries { get; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ReplicaInput.Tick"/> is due, or null.</summary>
@@ -394,7 +394,7 @@ public sealed class ReplicaCore : IZabApplication
         _leader?.Begin(now, moreFollows);
         if (_dueAt is { } due && now.Monotonic - due > _options.TickTime / 2)
         {
-            // The host is late: its queue may still hold requests of active clients.
+            // The host calls this step late, so its queue may still hold requests of active clients. Their sessions must not expire because of that delay.
             _leader?.PostponeSessionExpiry();
         }
 
@@ -545,7 +545,8 @@ public sealed class ReplicaCore : IZabApplication
             return known;
         }
 
-        // Many connections come from the same few hosts, often one after another.
+        // Reuse the credentials of the previous connection if the address is the same: many connections come from the same few hosts, often one after
+        // another.
         var caller = opened.Address.Equals(_lastClient.Address) ? _lastClient.Who : Credentials.OfAddress(opened.Address);
         _lastClient = (opened.Address, caller);
         return opened.Certificate is { } subject ? AuthSchemes.WithCertificate(caller, subject, _options.SuperCertificate) : caller;
@@ -584,7 +585,7 @@ public sealed class ReplicaCore : IZabApplication
             }
             else if (_peer.OutstandingCount == 0)
             {
-                // Everything is applied, as at the beginning of a leadership.
+                // Start serving only when all proposals are applied, as they are at the beginning of a leadership.
                 StartServing(_peer.Role, _peer.Leader, _now, effects);
             }
         }
@@ -635,7 +636,7 @@ public sealed class ReplicaCore : IZabApplication
         {
             if (learner.IsSynchronized)
             {
-                // It joined before this server could serve clients.
+                // The learner joined before the LeaderRequestProcessor existed, so the processor was not notified then.
                 _leader.LearnerJoined(learner.Server);
             }
         }

@@ -25,7 +25,8 @@ public abstract record ReplicaEffect : Effect
     public sealed record CloseConnection(ConnectionId Connection, string Reason) : ReplicaEffect;
 
     /// <summary>
-    /// The next part of a snapshot. Write it, then answer <see cref="ReplicaInput.ContinueSnapshot"/>. After the final part, answer when the snapshot is durable or has failed: the next one begins only then.
+    /// The next part of a snapshot. Write it, then answer with <see cref="ReplicaInput.ContinueSnapshot"/>. After the final part, answer only when the
+    /// snapshot is durable or has failed, because the answer allows the next snapshot to begin.
     /// </summary>
     /// <param name="Zxid">The zxid after which the log must be replayed.</param>
     /// <param name="Data">The bytes. They are valid until the answer.</param>
@@ -44,8 +45,9 @@ public abstract record ReplicaEffect : Effect
     public sealed record TreesListed(IReadOnlyList<ListedTree> Trees) : ReplicaEffect;
 
     /// <summary>
-    /// Another reconfiguration is known to be committed. The host must use it for the election, the connections and the addresses, and store it for the next start. Only
-    /// the root tree's replica reports it. The replica also does so in its first step if the disk had a newer configuration than the host.
+    /// Reports that a newer reconfiguration is committed. The host must use the new membership for the election, the connections and the addresses, and
+    /// store it for the next start. Only the root tree's replica emits this effect. It also emits the effect in its first step if the disk had a newer
+    /// configuration than the host.
     /// </summary>
     /// <param name="Membership">The membership in force.</param>
     public sealed record Reconfigured(Membership Membership) : ReplicaEffect;
@@ -75,7 +77,10 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Event">The event.</param>
     public sealed record TransactionLogNotification(TransactionLogEvent Event) : ReplicaEffect;
 
-    /// <summary>Search the log and answer <see cref="ReplicaInput.HistoryRead"/>: at the end, when the page is full, or after a limited part of the log.</summary>
+    /// <summary>
+    /// Search the log for the history of a node, and answer with <see cref="ReplicaInput.HistoryRead"/>. The search stops at the end of the log, when the
+    /// page is full, or after a limited part of the log.
+    /// </summary>
     /// <param name="Query">The query.</param>
     public sealed record ReadHistory(HistoryQuery Query) : ReplicaEffect;
 
@@ -88,13 +93,16 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Token">The token.</param>
     public sealed record Authenticate(ConnectionId Connection, ReadOnlyMemory<byte> Token) : ReplicaEffect;
 
-    /// <summary>Pass a question to the replica of the same tree on a server of the other ensemble of the pair, and answer <see cref="ReplicaInput.RemoteAnswered"/>. The question may get lost.</summary>
+    /// <summary>
+    /// Send a request to the replica of the same tree in the other ensemble of an active/standby pair, and answer with
+    /// <see cref="ReplicaInput.RemoteAnswered"/>. The request may get lost.
+    /// </summary>
     /// <param name="Ticket">Identifies the answer.</param>
-    /// <param name="Server">The index of the server in the record of the pair.</param>
-    /// <param name="Question">The question.</param>
+    /// <param name="Server">The index of the other ensemble's server in the <c>StandbyRecord</c>.</param>
+    /// <param name="Question">The encoded request.</param>
     public sealed record AskRemote(long Ticket, int Server, ReadOnlyMemory<byte> Question) : ReplicaEffect;
 
-    /// <summary>Answer a question of the other ensemble.</summary>
+    /// <summary>Send the response to a request from the other ensemble of an active/standby pair.</summary>
     /// <param name="Ticket">The ticket of <see cref="ReplicaInput.RemoteAsked"/>.</param>
     /// <param name="Answer">The answer.</param>
     public sealed record AnswerRemote(long Ticket, ReadOnlyMemory<byte> Answer) : ReplicaEffect;
@@ -104,17 +112,21 @@ public abstract record ReplicaEffect : Effect
     /// lacks these transactions. Answer <see cref="ReplicaInput.AloneSaved"/> when the file is durable.
     /// </summary>
     /// <param name="Ticket">Identifies the answer.</param>
-    /// <param name="After">The transactions after this one …</param>
-    /// <param name="UpTo">… up to this one.</param>
+    /// <param name="After">The start of the range to save, exclusive.</param>
+    /// <param name="UpTo">The end of the range to save, inclusive.</param>
     public sealed record SaveAlone(long Ticket, Zxid After, Zxid UpTo) : ReplicaEffect;
 
     /// <summary>
-    /// Keep the part of the log after a transaction even if snapshots cover that part, because the other ensemble will read it. Replaces the previous such effect; a new core begins with no such request.
+    /// Retain the log after a given transaction even if snapshots cover that part, because the other ensemble will read it. Each such effect replaces the
+    /// previous one. A new core starts without a request to retain the log.
     /// </summary>
     /// <param name="After">The transaction; null to keep nothing.</param>
     public sealed record KeepLog(Zxid? After) : ReplicaEffect;
 
-    /// <summary>Answer <see cref="ReplicaInput.TransactionsReached"/> when this server's other trees have certain records (<see cref="ReplicaCore.Has"/>).</summary>
+    /// <summary>
+    /// Answer with <see cref="ReplicaInput.TransactionsReached"/> when this server's other trees have the given atomic commit records
+    /// (<see cref="ReplicaCore.Has"/>). A standby uses this effect to delay a copied transaction that depends on these records.
+    /// </summary>
     /// <param name="Ticket">Identifies the answer.</param>
     /// <param name="Dependencies">The records.</param>
     /// <param name="ReceivedAt">Monotonic ms at which the waiting transaction was received.</param>
@@ -125,7 +137,10 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Problem">Why it was not carried out; null if it was.</param>
     public sealed record StandbyCommandCompleted(long Ticket, string? Problem) : ReplicaEffect;
 
-    /// <summary>The state of the pair has changed on this server. The root tree's replica reports it for the other trees: pass it to them as <see cref="ReplicaInput.RootStandbyChanged"/>.</summary>
+    /// <summary>
+    /// The state of the active/standby pair has changed on this server. The root tree's replica reports it for the other trees: pass it to them as
+    /// <see cref="ReplicaInput.RootStandbyChanged"/>.
+    /// </summary>
     /// <param name="State">The state.</param>
     public sealed record StandbyChanged(RootStandbyState State) : ReplicaEffect;
 

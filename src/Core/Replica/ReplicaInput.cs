@@ -23,10 +23,12 @@ public abstract record ReplicaInput
     /// <summary>A client has connected. Its first frame must be a ConnectRequest.</summary>
     /// <param name="Connection">A number never used before in this process.</param>
     /// <param name="Address">The client's address, for <c>ip</c> ACLs; <see cref="IPAddress.None"/> for a client connected through a gateway.</param>
-    /// <param name="Certificate">The subject of the certificate that it has shown and that was verified, in RFC 2253's notation, for <c>x509</c> ACLs; null without one.</param>
+    /// <param name="Certificate">
+    /// The subject of the client's verified certificate in RFC 2253's notation, for <c>x509</c> ACLs; null if the client has presented no certificate.
+    /// </param>
     /// <param name="ReplyCacheSize">
-    /// The number of replies that a session created by this client caches, so that its writes can be sent again. The client then numbers them without gaps. At most <see cref="Tree.TxnReader.MaxReplyCacheSize"/>. 0 for none,
-    /// as for all of ZooKeeper's own clients.
+    /// The number of replies to cache for a session that this client creates, so that the client can resend its writes. Such a client numbers its writes
+    /// without gaps. At most <see cref="Tree.TxnReader.MaxReplyCacheSize"/>. 0 disables the cache, as for all of ZooKeeper's own clients.
     /// </param>
     /// <param name="Credentials">The credentials that the host has determined; null when only address and certificate are known.</param>
     public sealed record ConnectionOpened(ConnectionId Connection, IPAddress Address, string? Certificate = null, int ReplyCacheSize = 0, Credentials? Credentials = null) : ReplicaInput;
@@ -72,20 +74,23 @@ public abstract record ReplicaInput
     }
 
     /// <summary>
-    /// For the root tree: the addresses of the servers, including this one and those without a vote. They replace 0.0.0.0 in a reconfiguration. None is known before the first such input.
+    /// For the root tree: the addresses of the servers, including this server and servers without a vote. They replace the address 0.0.0.0 in a
+    /// reconfiguration request. Before the first such input, no address is known.
     /// </summary>
     /// <param name="Addresses">By server; not changed afterwards.</param>
     public sealed record ServerAddressesChanged(IReadOnlyDictionary<ServerId, IPAddress> Addresses) : ReplicaInput;
 
     /// <summary>
-    /// The connected servers whose version does not support the operations of ClickHouse Keeper. This server offers these operations to ClickHouse only if the list is empty, as it is before the first such input.
+    /// The connected servers whose version does not support the operations of ClickHouse Keeper. This server offers these operations to ClickHouse only if
+    /// the list is empty. It is empty before the first such input.
     /// </summary>
     /// <param name="Servers">The servers; not changed afterwards.</param>
     public sealed record OutdatedServersChanged(IReadOnlyCollection<ServerId> Servers) : ReplicaInput;
 
     /// <summary>
-    /// How much more data the servers can store before their memory or their disks are full. While this server leads, it refuses requests that need more (SystemError, which every client knows). Later creations and deletions
-    /// are accounted for. There is no limit before the first such input.
+    /// How much more data the servers can store before their memory or their disks are full. While this server leads, it refuses requests that need more,
+    /// with SystemError, an error code that every client knows. The replica adjusts the capacity for later creations and deletions. There is no limit
+    /// before the first such input.
     /// </summary>
     /// <param name="Capacity">Bytes.</param>
     public sealed record DataCapacityChanged(AvailableCapacity Capacity) : ReplicaInput;
@@ -111,7 +116,10 @@ public abstract record ReplicaInput
     /// <param name="Session">The session.</param>
     public sealed record ExpireSession(long Session) : ReplicaInput;
 
-    /// <summary>A question of the other ensemble of a pair. The answer is a <see cref="ReplicaEffect.AnswerRemote"/>; the question may also get lost.</summary>
+    /// <summary>
+    /// A request from the other ensemble of an active/standby pair. The replica answers with <see cref="ReplicaEffect.AnswerRemote"/>, but an answer is
+    /// not guaranteed.
+    /// </summary>
     /// <param name="Ticket">Identifies the answer.</param>
     /// <param name="Question">The question.</param>
     public sealed record RemoteAsked(long Ticket, ReadOnlyMemory<byte> Question) : ReplicaInput;
@@ -146,7 +154,10 @@ public abstract record ReplicaInput
     /// <summary>Begin a snapshot, unless one is in progress, and complete it without pauses. The answer is a <see cref="ReplicaEffect.SnapshotChunk"/>.</summary>
     public sealed record BeginSnapshot : ReplicaInput;
 
-    /// <summary>The last chunk is written: continue with the next one. After the final chunk: the snapshot is durable, or has failed.</summary>
+    /// <summary>
+    /// The host has written the previous <see cref="ReplicaEffect.SnapshotChunk"/>, so the replica may produce the next chunk. After the final chunk, this
+    /// input means that the snapshot is durable or has failed.
+    /// </summary>
     public sealed record ContinueSnapshot : ReplicaInput
     {
         /// <summary>Whether storage has abandoned the snapshot, for example because the log was truncated.</summary>

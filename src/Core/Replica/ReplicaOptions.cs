@@ -7,7 +7,8 @@ namespace GrainKeeper.Core.Replica;
 /// <summary>Limits and switches of a replica. All times in milliseconds.</summary>
 public sealed record ReplicaOptions
 {
-    // A transaction contains the data of a request and more. Servers of version 0.1.0 stop when they must log a transaction above 32 MiB, and a batch between servers has at most 64 MiB.
+    // A transaction is larger than the request that it comes from, so this limit is 64 KiB below 32 MiB. Servers of version 0.1.0 stop when they must log
+    // a transaction above 32 MiB, and a batch between servers has at most 64 MiB.
     private const int MaxFrameLimit = (32 * 1024 * 1024) - (64 * 1024);
 
     /// <summary>The smallest <see cref="MaxReplyBytes"/>.</summary>
@@ -47,8 +48,8 @@ public sealed record ReplicaOptions
     public int MaxOutstandingRequests { get; init; } = 10_000;
 
     /// <summary>
-    /// While more writes than this wait at the leader, those that have waited for longer than <see cref="ThrottleAfter"/> are refused (<see cref="Jute.ErrorCode.Throttled"/>). Default 0: none is refused,
-    /// because older clients do not know this error.
+    /// While more than this number of writes wait at the leader, it refuses those that have waited for longer than <see cref="ThrottleAfter"/>
+    /// (<see cref="Jute.ErrorCode.Throttled"/>). Default 0, which disables throttling, because older clients do not know this error.
     /// </summary>
     public int ThrottleAbove { get; init; }
 
@@ -59,14 +60,16 @@ public sealed record ReplicaOptions
     public long MaxOutstandingBytes { get; init; } = 64L * 1024 * 1024;
 
     /// <summary>
-    /// After this many bytes are sent to one connection, its requests are not processed until the client has received these bytes (<see cref="ReplicaEffect.NotifyWhenDrained"/>). A few bytes of requests may ask
-    /// for gigabytes of replies. Default 256 KiB.
+    /// After this many bytes are sent to one connection, its requests are not processed until the client has received these bytes
+    /// (<see cref="ReplicaEffect.NotifyWhenDrained"/>). The limit is needed because a few bytes of requests may ask for gigabytes of replies. Default 256
+    /// KiB.
     /// </summary>
     public int MaxUntakenBytes { get; init; } = 256 * 1024;
 
     /// <summary>
-    /// The maximum number and bytes of requests that the host may queue for one connection before the replica processes them. Further requests must stay at the client. Otherwise a client that sends fast while the
-    /// replica is delayed would be disconnected for not pausing, although it could not be asked to pause.
+    /// The maximum number and size in bytes of the requests that the host may queue for one connection before the replica processes them. At this limit
+    /// the host must stop reading from the connection. Otherwise the queue could grow while the replica is delayed and cannot request a pause, and the
+    /// replica would then disconnect the client for having too many pending requests.
     /// </summary>
     public (int Requests, long Bytes) QueuedPerConnection
     {
@@ -126,8 +129,9 @@ public sealed record ReplicaOptions
     public bool ReadOnlyMode { get; init; }
 
     /// <summary>
-    /// Whether the replica follows a leader outside of this ensemble until <see cref="ReplicaInput.StandbyEnded"/>. Such a replica serves only new
-    /// read-only sessions. It refuses other sessions at once, so that clients try their next address. Default false.
+    /// Whether the replica follows a leader outside of this ensemble (a running ZooKeeper, during a migration) until
+    /// <see cref="ReplicaInput.StandbyEnded"/>. Such a replica serves only new read-only sessions. It refuses other sessions at once, so that clients try
+    /// their next address. Default false.
     /// </summary>
     public bool Standby { get; init; }
 
@@ -135,7 +139,8 @@ public sealed record ReplicaOptions
     public int MaxCommits { get; init; } = 1_000_000;
 
     /// <summary>
-    /// The maximum size of these records in bytes, in memory and in snapshots. For roles that already have records the limit is twice as high, so that transactions that have begun can end. Default 1 GiB.
+    /// The maximum size of all atomic commit records in bytes, in memory and in snapshots. For roles that already have records the limit is twice as high,
+    /// so that transactions in progress can finish. Default 1 GiB.
     /// </summary>
     public long MaxCommitBytes { get; init; } = 1024L * 1024 * 1024;
 
@@ -146,12 +151,16 @@ public sealed record ReplicaOptions
     public int MaxLockWait { get; init; } = 5_000;
 
     /// <summary>
-    /// The number of transactions after which the replica begins a snapshot by itself. Default null: a snapshot begins when a start would need as long to apply the log after the last snapshot as to read the tree,
-    /// but not before about 100,000 small transactions. In the first minutes after a snapshot, the log may grow five times as large.
+    /// The number of transactions after which the replica begins a snapshot automatically. Default null: a snapshot begins when replaying the log since
+    /// the last snapshot would take as long as loading the tree, but not before about 100,000 small transactions. In the first minutes after a snapshot,
+    /// the log may grow to five times that size.
     /// </summary>
     public int? SnapshotEvery { get; init; }
 
-    /// <summary>The approximate number of bytes of a snapshot that are copied between two requests. The more, the longer writes wait. 64 B to 64 MiB; default 256 KiB.</summary>
+    /// <summary>
+    /// The approximate number of bytes of a snapshot that are copied between two requests. Larger slices delay writes for longer. 64 B to 64 MiB; default
+    /// 256 KiB.
+    /// </summary>
     public int SnapshotSliceBytes { get; init; } = 256 * 1024;
 
     /// <summary>The approximate size of the parts in which a standby ensemble asks for transactions. Default 128 KiB.</summary>

@@ -47,7 +47,10 @@ public sealed record ReplicaStatus(
     bool Serving,
     bool IsHistoryLost = false)
 {
-    /// <summary>Monotonic ms since which this server has no leader, or since its start; null while it has one.</summary>
+    /// <summary>
+    /// The monotonic time in ms at which this server started, or last stopped serving clients, for example because it lost its leader; null while it
+    /// serves.
+    /// </summary>
     public long? LeaderlessSince { get; init; }
 
     /// <summary>Why ClickHouse is not offered the features of ClickHouse Keeper, with the remedy; null if it is.</summary>
@@ -56,9 +59,11 @@ public sealed record ReplicaStatus(
     /// <summary>Why this server cannot lead although a quorum may be connected, with the remedy; null if nothing is known to prevent it.</summary>
     public string? LeadershipObstacle { get; init; }
 
-    /// <summary>The state of the pair of ensembles; null if the ensemble belongs to none.</summary>
+    /// <summary>The state of the active/standby pair of ensembles; null if this ensemble belongs to no pair.</summary>
     public StandbyStatus? Standby { get; init; }
 
-    /// <summary>Clients of this server that are not read because all clients together have too much pending.</summary>
+    /// <summary>
+    /// The number of connections from which this server has stopped reading, because the pending requests of all clients together exceed the limit.
+    /// </summary>
     public int PausedConnections { get; init; }
 }

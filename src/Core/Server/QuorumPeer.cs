@@ -5,8 +5,9 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Server;
 
 /// <summary>
-/// Connects one server's election and replica for one tree, which do not know each other. When the replica has no leader, this class asks the election for one, with a new ticket each time. An answer to an earlier
-/// request is ignored. The object exists as long as the process, even if the replica is loaded again.
+/// Connects one server's election and replica for one tree, which have no reference to each other. When the replica has no leader, this class asks the
+/// election for a leader. Each request has a new ticket (a sequence number), so that answers to earlier requests are ignored. The object exists as long as
+/// the process, even if the replica is loaded again.
 /// </summary>
 public sealed class QuorumPeer
 {
@@ -32,7 +33,8 @@ public sealed class QuorumPeer
                 StartElection(new ElectionInput.StartLooking(loaded.LastLogged, loaded.CurrentEpoch, IsAfterLoad: true), loaded.IsHistoryLost, effects);
                 break;
             case QuorumPeerInput.Unloaded:
-                // Loading can take long, and forever with damaged data. The others must not follow this server in that time.
+                // Withdraw from the election, so that other servers do not follow this server while it loads. Loading can take long, and never finishes if
+                // the data is damaged.
                 Volatile.Write(ref _ticket, _ticket + 1);
                 effects.Add(new QuorumPeerEffect.ToElection(new ElectionInput.Withdraw(), _ticket));
                 break;
@@ -71,7 +73,7 @@ public sealed class QuorumPeer
         }
     }
 
-    /// <summary>Counts the consecutive times that this server was elected and never served clients, for any reason.</summary>
+    /// <summary>Counts the consecutive times that this server was elected but did not reach the broadcast phase, for any reason.</summary>
     private void NoteLeadership(ZabEffect.RoleChanged change)
     {
         if (change.Phase == ZabPhase.Broadcast)
@@ -93,7 +95,7 @@ public sealed class QuorumPeer
         Volatile.Write(ref _ticket, _ticket + 1);
         if (isHistoryLost)
         {
-            // An election would rely on the history that this server has lost.
+            // This server must not vote, because an election would rely on the history that it has lost. It looks for an established leader instead.
             effects.Add(new QuorumPeerEffect.FindLeader(_ticket));
             return;
         }
@@ -110,7 +112,8 @@ public sealed class QuorumPeer
             return;
         }
 
-        // This server follows a leader that it has not elected. It needs the leader's vote to report that leader to other servers. Otherwise a server that rejoins might find no quorum behind the leader.
+        // This server follows a leader that it has not elected. It needs the leader's vote to report that leader to other servers. Otherwise a server that
+        // rejoins might find no quorum that reports this leader.
         _hasElected = true;
         effects.Add(new QuorumPeerEffect.RequestLeaderVote(change.Leader!.Value, _ticket));
     }
@@ -137,8 +140,8 @@ public abstract record QuorumPeerEffect : Effect
     public sealed record FindLeader(long Ticket) : QuorumPeerEffect;
 
     /// <summary>
-    /// Ask a leader for its vote. A replica that had lost its history has received it again from this leader, which it has not elected. Repeat the request until the leader answers, or until the ticket
-    /// is no longer <see cref="QuorumPeer.Ticket"/>.
+    /// Ask a leader for its vote. This is needed when a replica that had lost its history has synchronized with a leader without taking part in the
+    /// election. Repeat the request until the leader answers, or until the ticket is no longer <see cref="QuorumPeer.Ticket"/>.
     /// </summary>
     /// <param name="Leader">The leader.</param>
     /// <param name="Ticket">Returned with the answer.</param>

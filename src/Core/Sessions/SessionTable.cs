@@ -59,7 +59,10 @@ public sealed class SessionTable
         return all;
     }
 
-    /// <summary>All sessions for a snapshot, in no particular order. Those that ZooKeeper has created are listed twice, which earlier versions read as once.</summary>
+    /// <summary>
+    /// All sessions for a snapshot, in no particular order. Sessions that ZooKeeper has created are marked by listing them twice. Earlier versions read
+    /// such a duplicate as one ordinary session.
+    /// </summary>
     public KeyValuePair<long, int>[] ToCopy() => [.. ToArray(), .. _imported.Select(id => KeyValuePair.Create(id, _timeouts[id]))];
 
     /// <summary>All sessions with their timeouts in ms, by id.</summary>
@@ -72,12 +75,14 @@ public sealed class SessionTable
 }
 
 /// <summary>
-/// Generates the ids of the sessions that one server creates: the server's id in the high byte, then a counter that begins with the number of the server's start. Ids are unique across servers, and a
-/// server does not reuse them. A password is derived from the id, so otherwise the client of an ended session could take over the session that has got its id. If a server has lost both its disk and its
-/// clock, ids of existing sessions are skipped.
+/// Generates the ids of the sessions that one server creates. An id has the server's id in the high byte, followed by a counter that begins with the
+/// number of the server's start. Ids are unique across servers, and a server does not reuse them. Reuse would be unsafe because a password is derived
+/// from the id: the client of an ended session could take over a new session with the same id. The generator also skips the ids of existing sessions,
+/// which matters if a server has lost both its disk and its clock.
 /// <para>
-/// A server with id 0 or an id above 255 uses 0 as the high byte, which no other server does, and then its id in two bytes. ZooKeeper uses the lowest byte of each id, so that servers 1 and 257 can generate the same
-/// session id. The counter of such a server is shorter: it has 16 sessions for each millisecond between two starts instead of 65,536, and wraps around after two years.
+/// A server with id 0 or an id above 255 uses 0 as the high byte, which no other server does, followed by its id in two bytes. (ZooKeeper uses only the
+/// lowest byte of a server's id, so its servers 1 and 257 can generate the same session id.) The counter of such a server is shorter: it allows 16
+/// sessions for each millisecond between two starts instead of 65,536, and wraps around after two years.
 /// </para>
 /// </summary>
 /// <param name="self">The server.</param>

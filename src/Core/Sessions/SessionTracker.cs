@@ -24,7 +24,10 @@ public sealed class SessionTracker(int tick)
     /// <summary>The monotonic time in ms at which <see cref="CollectExpired"/> is due, or null.</summary>
     public long? NextDeadline => _dueBuckets.TryPeek(out _, out var due) ? due : null;
 
-    /// <summary>Returns the monotonic ms before which a session must not expire, or null. The arguments are its owner if known, its timeout and the time.</summary>
+    /// <summary>
+    /// Returns the monotonic time in ms before which a session must not expire, or null for no restriction. The arguments are the session's owner (null if
+    /// unknown), its timeout, and the current time.
+    /// </summary>
     internal Func<ServerId?, int, long, long?>? FindEarliestExpiry { get; init; }
 
     /// <summary>Whether a server owns sessions.</summary>
@@ -132,7 +135,7 @@ public sealed class SessionTracker(int tick)
         return true;
     }
 
-    /// <summary>Records that the session's end is proposed. From now on it accepts no requests and does not expire.</summary>
+    /// <summary>Marks a session as closing, because its end is requested. From now on it accepts no requests and does not expire.</summary>
     /// <param name="sessionId">The session.</param>
     /// <returns>False when it is unknown or was closing already.</returns>
     public bool SetClosing(long sessionId)
@@ -152,7 +155,7 @@ public sealed class SessionTracker(int tick)
     {
         if (_sessions.Remove(sessionId, out var entry))
         {
-            // Its bucket drops it when it comes due.
+            // The entry stays in its bucket. CollectExpired discards closing entries when the bucket is due.
             entry.Closing = true;
             SetOwner(entry, null);
         }
@@ -175,7 +178,8 @@ public sealed class SessionTracker(int tick)
                     continue;
                 }
 
-                // Only once without a touch in between: a server that is cut off repeatedly must not keep a dead client's session.
+                // Postpone the expiry at most once between two touches. Otherwise a server that is cut off repeatedly would keep a dead client's session
+                // alive.
                 if (entry.Expires <= now && entry.Expires != entry.PostponedTo && FindEarliestExpiry?.Invoke(entry.Owner, entry.Timeout, now) is { } earliest && earliest > now)
                 {
                     entry.PostponedTo = entry.Expires = ExpiryOf(earliest, 0);
@@ -244,7 +248,8 @@ public sealed class SessionTracker(int tick)
         public long PostponedTo { get; set; }
 
         /// <summary>
-        /// The bucket in which it is checked next. After a change to a shorter timeout, the session is also in a later bucket, which is ignored.
+        /// The expiry time of the bucket in which the session is checked next. After a change to a shorter timeout, the session is also in a later bucket,
+        /// where it is ignored.
         /// </summary>
         public long? Bucket { get; set; }
 

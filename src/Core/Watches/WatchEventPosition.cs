@@ -48,6 +48,6 @@ internal struct WatchEventSequencer
     /// <summary>The position of a transaction's next event.</summary>
     public WatchEventPosition Next(Zxid zxid) => Skip(zxid, 1);
 
-    /// <summary>Counts events that need no position. Returns that of the last one.</summary>
+    /// <summary>Advances the numbering by several events of a transaction, and returns the position of the last of them.</summary>
     public WatchEventPosition Skip(Zxid zxid, int events) => _last = new WatchEventPosition(zxid, _last.Zxid == zxid ? _last.Ordinal + events : events);
 }

@@ -10,7 +10,10 @@ namespace GrainKeeper.Core.Watches;
 /// </summary>
 public sealed class WatchManager : ITreeChangeListener
 {
-    /// <summary>The number of events of a deleted node, delivered or not: its own, and that of its parent's children.</summary>
+    /// <summary>
+    /// The number of event positions that a deletion uses, whether or not events are delivered: one for the node, and one for the change of its parent's
+    /// children.
+    /// </summary>
     internal const int EventsOfDeletion = 2;
 
     private const WatchKind OnNode = WatchKind.Data | WatchKind.Persistent | WatchKind.PersistentRecursive;
@@ -143,7 +146,8 @@ public sealed class WatchManager : ITreeChangeListener
             });
         }
 
-        // The event is delivered without a check for READ permission, as in ZooKeeper. An exists request reveals as much without any permission, and a watch that is neither set nor answered would be lost.
+        // The event is delivered without a check for READ permission, as in ZooKeeper. An exists request reveals the same information without any
+        // permission. Also, withholding the event would lose the watch, because the watch is not registered again.
         _sink.Deliver(watcher, missed, path, WatchEventPosition.After(tree.LastApplied));
         return WatchAddResult.Added;
     }

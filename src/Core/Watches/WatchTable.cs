@@ -41,7 +41,7 @@ internal sealed class WatchTable
 
     /// <summary>Whether a change below a node may trigger a watch.</summary>
     /// <param name="top">The node.</param>
-    /// <param name="maxPaths">The result is true if more paths would have to be examined.</param>
+    /// <param name="maxPaths">The maximum number of watched paths to examine. If there are more, the method returns true without examining them.</param>
     public bool MayConcernDescendants(ReadOnlySpan<byte> top, int maxPaths)
     {
         var concerned = _paths.HighWater > maxPaths;
@@ -77,7 +77,7 @@ internal sealed class WatchTable
         return true;
     }
 
-    /// <summary>Gives the watcher a mark that no later one exceeds.</summary>
+    /// <summary>Stops all events for a watcher: gives it the highest possible mark, so that <see cref="Mark"/> always returns false.</summary>
     public void Mute(long watcher)
     {
         if (_watcherNumbers.TryGetValue(watcher, out var number))

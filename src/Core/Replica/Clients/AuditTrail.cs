@@ -187,7 +187,9 @@ internal sealed class AuditTrail
         permissions.HasFlag(Permissions.Admin) ? "a" : string.Empty);
 }
 
-/// <summary>An entry of the audit log (<c>audit.enable</c>): a change, or a change that was refused. The fields and their values are those of ZooKeeper.</summary>
+/// <summary>
+/// An entry of the audit log (<c>audit.enable</c>): a successful or refused change. The fields and their values are the same as in ZooKeeper.
+/// </summary>
 /// <param name="SessionId">The client's session.</param>
 /// <param name="User">The identities of the connection, comma-separated. For a digest, only the user name.</param>
 /// <param name="Address">The client's IP address.</param>

@@ -79,7 +79,7 @@ internal sealed class ClientAuthenticator(ReplicaOptions options)
         return (PendingReplyKind.Ready, ErrorCode.Ok, answer.Token is { } token ? Record(token.Span) : NoToken);
     }
 
-    /// <summary>Appends the requests to the host.</summary>
+    /// <summary>Appends the effects that ask the host to evaluate SASL tokens.</summary>
     public void Flush(List<Effect> effects)
     {
         effects.AddRange(_asked);

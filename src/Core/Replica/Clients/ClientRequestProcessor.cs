@@ -187,7 +187,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Appends the requests to the host: reads of the log, and SASL tokens.</summary>
+    /// <summary>Appends the effects that ask the host to read the log or to evaluate SASL tokens.</summary>
     public void Flush(List<Effect> effects)
     {
         _resumption.Flush(effects);
@@ -376,7 +376,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Handles a request. Reads that can be answered at once, and linearizable reads, do not come here.</summary>
+    /// <summary>Routes a request by its type. Not called for linearizable reads, or for reads that can be answered at once.</summary>
     private void Dispatch(ConnectedClient client, int xid, OpCode type, ReadOnlyMemory<byte> body)
     {
         if (ReadProcessor.IsRead(type))
@@ -651,12 +651,15 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Repeats the reply to a write that the client has sent again. The leader's outcome has delayed this reply until the original write was applied here.</summary>
+    /// <summary>
+    /// Sends the cached reply to a write that the client has resent. The original write is already applied on this server, because the leader's outcome
+    /// names a zxid that must be applied before the reply.
+    /// </summary>
     private void SendCachedReply(ConnectedClient client, in PendingReply pending)
     {
         if (_state.ReplyCache.Find(client.SessionId, pending.Xid) is not { } kept)
         {
-            // The reply is no longer cached, so the client has had more writes pending than its session allows.
+            // The reply was evicted from the cache, which means that the client had more pending writes than its session's cache holds.
             Reply(client, pending.Xid, ErrorCode.RequestTimeout);
             return;
         }
@@ -706,7 +709,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    /// <summary>Answers a request that needs the log, unless the log must be read first. It is the client's only pending request.</summary>
+    /// <summary>Answers a request that needs the log, which is the client's only pending request. Returns false if the log must be read first.</summary>
     private bool TryAnswerFromLog(ConnectedClient client)
     {
         ref var pending = ref client.Pipeline[0];

@@ -33,7 +33,10 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Whether the session is read-only. This server serves it without a leader.</summary>
     public bool IsReadOnly { get; set; }
 
-    /// <summary>Whether it is connected through a gateway, as .NET clients are. Such a client expects the event's ordinal after every watch event that has a zxid.</summary>
+    /// <summary>
+    /// Whether the client is connected through a gateway, as .NET clients are. Such a client expects every watch event that has a zxid to be followed by
+    /// the event's ordinal.
+    /// </summary>
     public bool IsNative { get; init; }
 
     /// <summary>Whether its events include their positions, because it has asked to resume watches from a position.</summary>
@@ -57,7 +60,9 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Pending requests, in order.</summary>
     public Deque<PendingReply> Pipeline { get; } = new();
 
-    /// <summary>Frames that arrived before the session was open, or while a request waits for the host.</summary>
+    /// <summary>
+    /// Frames that cannot be processed yet: the session is not open, an earlier request waits for the host, or the client has not read its replies.
+    /// </summary>
     public Deque<ReadOnlyMemory<byte>> EarlyFrames { get; } = new();
 
     /// <summary>The bytes of its pending requests and waiting frames.</summary>

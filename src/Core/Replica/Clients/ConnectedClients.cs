@@ -20,7 +20,7 @@ internal sealed class ConnectedClients : IWatchSink
     private const int MaxSpareBuffers = 256;
     private const int MaxSpareBytes = 8 * 1024 * 1024;
 
-    /// <summary>The range of <see cref="EventBytesLimit"/>.</summary>
+    /// <summary>The lower and upper bounds of <see cref="EventBytesLimit"/>.</summary>
     private const int MinEventBytes = 4 * 1024 * 1024;
     private const int MaxEventBytes = 64 * 1024 * 1024;
 
@@ -57,7 +57,7 @@ internal sealed class ConnectedClients : IWatchSink
         ReplyLimit = new ReplyLimit(options);
     }
 
-    /// <summary>The limit of replies.</summary>
+    /// <summary>Limits the size of replies.</summary>
     public ReplyLimit ReplyLimit { get; }
 
     /// <summary>The clients' watches. A client's watches are removed with its connection.</summary>
@@ -88,7 +88,10 @@ internal sealed class ConnectedClients : IWatchSink
         }
     }
 
-    /// <summary>If the events of one step exceed this size in total, clients with more than their share of it are closed. Until the events are sent, they take up to three times their size in memory.</summary>
+    /// <summary>
+    /// The limit for the total size of the watch events of one step. Above it, clients with more than an equal share of this limit are disconnected. Until
+    /// the events are sent, they take up to three times their size in memory.
+    /// </summary>
     private int EventBytesLimit => (int)Math.Clamp(ReplyLimit.Memory, MinEventBytes, MaxEventBytes);
 
     private bool CanResume => Waiting <= _limits.Requests / 4 * 3 && WaitingBytes <= _limits.Bytes / 4 * 3;
@@ -204,8 +207,9 @@ internal sealed class ConnectedClients : IWatchSink
     }
 
     /// <summary>
-    /// Closes the clients that did not get all events of a transaction, before they get a reply that shows its changes. The removal of a large subtree causes 14 MB of events for each
-    /// recursive watch. No server has the memory or the time for hundreds of such watches. A closed client resumes its watches as after any lost connection.
+    /// Closes the connections for which watch events of a transaction were dropped, before these clients get a reply that shows the transaction's changes.
+    /// Events are dropped because deleting a large subtree can cause 14 MB of events for each recursive watch, and a server has neither the memory nor the
+    /// time for hundreds of such watches. A disconnected client resumes its watches as after any lost connection.
     /// </summary>
     public void CloseFlooded()
     {
@@ -220,7 +224,7 @@ internal sealed class ConnectedClients : IWatchSink
     /// <summary>Whether <see cref="CloseFlooded"/> will close the client.</summary>
     public bool IsFlooded(ConnectedClient client) => _flooded.Contains(client);
 
-    /// <summary>Closes all connections, by id.</summary>
+    /// <summary>Closes all connections, in the order of their ids.</summary>
     public void CloseAll(string reason)
     {
         foreach (var client in SortedById())
@@ -229,7 +233,7 @@ internal sealed class ConnectedClients : IWatchSink
         }
     }
 
-    /// <summary>Closes the connections with an open session, by id: their clients connect again and get new passwords.</summary>
+    /// <summary>Closes the connections with an open session, in the order of their ids. Their clients reconnect and get new passwords.</summary>
     public void CloseOpen(string reason)
     {
         foreach (var client in SortedById().Where(static c => c.Phase == ClientPhase.Open))
@@ -270,7 +274,9 @@ internal sealed class ConnectedClients : IWatchSink
         _awaitingChanges.Add(client);
     }
 
-    /// <summary>Removes and returns the first client for which <see cref="AwaitChanges"/> is over; null when no client is ready.</summary>
+    /// <summary>
+    /// Removes and returns the first client in <see cref="AwaitChanges"/> whose last seen zxid is now applied; null if there is no such client.
+    /// </summary>
     public ConnectedClient? TakeAwaitingChanges(Zxid applied)
     {
         // A client waits only for transactions that are not applied yet. So one search per applied transaction is enough, however many clients arrive.
@@ -292,7 +298,9 @@ internal sealed class ConnectedClients : IWatchSink
         return null;
     }
 
-    /// <summary>Closes the connections that have a session, by id. Clients that are still creating a session wait for the next leader.</summary>
+    /// <summary>
+    /// Closes the connections that have a session, in the order of their ids. Clients that are still creating a session wait for the next leader.
+    /// </summary>
     public void CloseSessions(string reason, long now)
     {
         foreach (var client in SortedById())
@@ -452,7 +460,8 @@ internal sealed class ConnectedClients : IWatchSink
             return;
         }
 
-        // The missed events that setWatches sends are never dropped: the size of the request limits them, and after the reply the client would not notice a missing event.
+        // Drop the event if this step has produced too many events. The missed events that setWatches sends (ordinal End) are never dropped: the size of
+        // the request limits their number, and after the reply the client would not notice a missing event.
         if (at.Ordinal != WatchEventPosition.End && _eventBytes > EventBytesLimit && client.Output?.Length > Math.Max(EventBytesLimit / _withOutput.Count, MinEventBytesOfClient))
         {
             _flooded.Add(client);
@@ -548,7 +557,8 @@ internal sealed class ClientRequestLimits(ReplicaOptions options)
     public long BytesPerConnection { get; } = Math.Max(4L * 1024 * 1024, options.MaxFrame * 2L);
 
     /// <summary>
-    /// Requests of one connection that may wait in the host's queue. The replica may take two such batches before a pause takes effect, so twice this number must not exceed <see cref="RequestsBeforeClose"/>.
+    /// The number of requests of one connection that may wait in the host's queue. The replica may receive the content of a full queue twice before a
+    /// pause takes effect, so twice this number must not exceed <see cref="RequestsBeforeClose"/>.
     /// </summary>
     public int QueuedRequestsPerConnection => RequestsPerConnection * 4;
 
@@ -565,8 +575,9 @@ internal sealed class ClientRequestLimits(ReplicaOptions options)
     public int HandshakeTimeout { get; } = Math.Max(10_000, options.TickTime * 5);
 
     /// <summary>
-    /// Milliseconds for which a client that asks for a session waits while there is no leader. An election takes a fraction of this time. The time is below the client's own
-    /// timeout for one server (a third of 4 s with three servers), because the next server in the client's list may be the one that hangs.
+    /// Milliseconds for which a client that asks for a session waits while there is no leader. An election takes a fraction of this time. The wait is
+    /// shorter than the client's own timeout for one server (a third of 4 s with three servers), so that the client has time left if the next server in
+    /// its list hangs.
     /// </summary>
     public int LeaderWaitTimeout { get; } = 1_000;
 

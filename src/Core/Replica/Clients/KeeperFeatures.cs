@@ -4,11 +4,12 @@ using GrainKeeper.Core.Replica.State;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
-/// The nodes by which ClickHouse learns which operations of ClickHouse Keeper a server has. They are not in the tree, and no list of children contains them. A client reads them once
-/// for each connection, and all connections are closed when a leadership ends. So a client never uses an operation that the leader does not know.
+/// Provides the virtual nodes from which ClickHouse learns which ClickHouse Keeper operations a server supports. These nodes are not stored in the tree,
+/// and no list of children contains them. A client reads them once for each connection, and all connections are closed when a leadership ends. So a client
+/// never uses an operation that the leader does not support.
 /// </summary>
 /// <param name="state">The tree. If it has a node <c>/keeper</c>, that node is user data, and the features are not offered.</param>
-/// <param name="host">The connected servers with an earlier version.</param>
+/// <param name="host">Lists the connected servers that run an earlier version.</param>
 /// <param name="ttlNodes">Whether TTL nodes can be created.</param>
 internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, bool ttlNodes)
 {
@@ -26,7 +27,10 @@ internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, b
     /// <summary>The features as bits; feature 0 is the highest bit of the first byte. Features 0 to 13 are set, but feature 12 only if TTL nodes are enabled.</summary>
     private ReadOnlySpan<byte> Flags => ttlNodes ? [0xff, 0xfc] : [0xff, 0xf4];
 
-    /// <summary>Whether this is the path of one of the nodes. A client that has read it is ClickHouse, also if users have copied the nodes from ClickHouse Keeper.</summary>
+    /// <summary>
+    /// Whether the path names one of the feature nodes. A client that reads such a path is treated as ClickHouse, even if the node is real data that users
+    /// have copied from ClickHouse Keeper.
+    /// </summary>
     public static bool IsPath(ReadOnlySpan<byte> path) => path.StartsWith(Top) && (path.SequenceEqual(FlagsPath) || path.SequenceEqual(VersionPath));
 
     /// <summary>Reads one of the nodes.</summary>

@@ -42,7 +42,7 @@ internal sealed class KeeperListReader(ReplicaState state, ConnectedClients conn
             return connections.ReplyLimit.RefuseLarge(client);
         }
 
-        // A buffer that grows step by step would need twice the memory.
+        // Reserve the whole size at once, because a buffer that grows step by step would need twice the memory.
         output.GetSpan((int)size);
         WriteNames(parent, request, count, writer);
         SystemPaths.WithoutHidden(parent.Stat, request.Path).Write(writer);

@@ -4,8 +4,9 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
-/// Replies to writes that ClickHouse Keeper has added to ZooKeeper's protocol, alone or in a multi. Their transactions are ordinary multis, in which each such operation is represented by the creates
-/// and deletes that it caused, followed by a check. The reply is derived from the request and from the results of the transaction, which all servers cache alike.
+/// Builds the replies to the write operations that ClickHouse Keeper has added to ZooKeeper's protocol, whether sent alone or in a multi. The transaction
+/// of such a request is an ordinary multi. In it, each Keeper operation appears as the creates and deletes that it caused, followed by a check that marks
+/// its end. The reply is derived from the request and from the results of the transaction, which are the same in every server's reply cache.
 /// </summary>
 internal static class KeeperReplies
 {

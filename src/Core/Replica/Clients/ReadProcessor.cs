@@ -27,7 +27,10 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         or OpCode.GetEphemerals or OpCode.GetAllChildrenNumber or OpCode.WhoAmI or OpCode.GetChildrenPage or OpCode.GetSubtreePage or OpCode.GetNode
         or OpCode.FilteredList or OpCode.FilteredListWithStatsAndData or OpCode.ListRecursive;
 
-    /// <summary>Prefetches the nodes of the next requests, except for reads that must wait: their nodes would leave the cache again. The frames are not validated yet.</summary>
+    /// <summary>
+    /// Loads the nodes of the next requests into the processor's cache. Reads that must wait are skipped, because their nodes would be evicted before they
+    /// are used. The frames are not validated yet.
+    /// </summary>
     /// <param name="client">The client that has sent them.</param>
     /// <param name="frames">Requests without their length prefixes.</param>
     /// <param name="first">The index of the next one.</param>
@@ -85,7 +88,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
             var writer = new JuteWriter(output);
             new ReplyHeader(xid, state.LastApplied.Value, ErrorCode.Ok).Write(writer);
 
-            // A list of names alone has no limit, like that of getChildren.
+            // FilteredList returns only names, so its reply has no size limit, like the reply to getChildren.
             var end = type == OpCode.FilteredList ? int.MaxValue : start + connections.ReplyLimit.GetBytes(client);
             var error = Read(client, type, ref reader, writer, output, end);
             if (error != ErrorCode.Ok)
@@ -399,7 +402,8 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     {
         var request = SetWatchesRequest.Read(ref reader, type);
 
-        // If a promotion has lost changes that the client has seen, any watched node may differ.
+        // If the client has seen changes that were lost when a standby ensemble was promoted, any watched node may differ from what the client saw. So all
+        // changes since zxid 0 count as missed.
         var since = state.Standby?.IsCutOff(new Zxid(request.RelativeZxid)) == true ? Zxid.Zero : new Zxid(request.RelativeZxid);
         return Resume(client, since, request.Data, ResumedWatchKind.Data)
             && Resume(client, since, request.Exist, ResumedWatchKind.Exist)
@@ -487,7 +491,10 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
 /// <summary>Predicts, before a replica core has processed them, whether requests are answered by the server that receives them, without its leader.</summary>
 public static class LocalRequestClassifier
 {
-    /// <summary>The maximum length of a multiRead. It may be longer than other requests, because it never becomes a transaction, and ClickHouse reads the 65,409 keys of a block by one request.</summary>
+    /// <summary>
+    /// The maximum length of a multiRead request in bytes. It may be longer than other requests because it never becomes a transaction. ClickHouse needs
+    /// this length to read the 65,409 keys of one data block in a single request.
+    /// </summary>
     public const int MaxMultiRead = 16 * 1024 * 1024;
 
     private const int TypeAt = 4;
@@ -501,7 +508,8 @@ public static class LocalRequestClassifier
     }
 
     /// <summary>
-    /// Whether all frames are reads or pings. This is a guess: only the core knows which requests precede them on the connection, and whether it has a session.
+    /// Whether all frames are reads or pings. This is a guess: only the core knows which requests precede them on the connection, and whether the
+    /// connection has a session.
     /// </summary>
     /// <param name="frames">Requests without their length prefixes.</param>
     public static bool All(IReadOnlyList<ReadOnlyMemory<byte>> frames)

@@ -21,7 +21,8 @@ internal sealed class ReplyLimit(ReplicaOptions options)
     public int GetBytes(ConnectedClient client) => client.UsesKeeperDialect ? Bytes : ReplicaOptions.MinReplyBytes;
 
     /// <summary>
-    /// Whether a client may get another reply that cannot wait, because the client's next write is applied now. All clients together may get twice as much in one step as a single one.
+    /// Whether a client may get another forced reply. A reply is forced if it cannot wait for the client to read its earlier replies, because the client's
+    /// next write is being applied. The limit for all clients together in one step is twice the limit for a single client.
     /// </summary>
     /// <param name="output">The bytes of the client's output in this step.</param>
     public bool AdmitsForcedReply(int output)
@@ -30,7 +31,7 @@ internal sealed class ReplyLimit(ReplicaOptions options)
         return output < (_forcedBytes < 2 * limit ? limit : MinForcedBytesOfClient);
     }
 
-    /// <summary>Counts such a reply until the end of the step.</summary>
+    /// <summary>Adds a forced reply to the total of this step.</summary>
     public void CountForcedReply(int bytes) => _forcedBytes += bytes;
 
     /// <summary>Refuses a read with a reply above the limit.</summary>
@@ -47,7 +48,7 @@ internal sealed class ReplyLimit(ReplicaOptions options)
         return ErrorCode.MarshallingError;
     }
 
-    /// <summary>Appends the report of this step, which has the first refused read only.</summary>
+    /// <summary>Ends a step. Appends an effect for the first read that was refused in this step, if any.</summary>
     public void Flush(List<Effect> effects)
     {
         _forcedBytes = 0;

@@ -77,7 +77,8 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 
         if (state.Standby?.IsCutOff(new Zxid(request.LastZxidSeen)) == true)
         {
-            // The client may believe that it holds a lock which does not exist here.
+            // Expire the session: the changes were lost when this standby was promoted, so the client may believe that it holds a lock which does not
+            // exist here.
             Refuse(client, "the client has seen changes that were lost with another ensemble: its session has expired");
             return false;
         }
@@ -121,7 +122,8 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 
         if (client.ReplyCacheSize == 0 && state.ReplyCache.Contains(sessionId))
         {
-            // This client's request numbers would collide with the session's write numbers, and the client would get the cached replies to other writes.
+            // The session numbers its writes, but this client does not. Its request numbers would collide with the session's write numbers, and the client
+            // would get the cached replies to other writes.
             connections.Close(client, "the session belongs to a client that numbers its writes");
             return null;
         }
@@ -138,7 +140,9 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
         return client;
     }
 
-    /// <summary>Opens the session: its timeout is in the log now, or no leader can change it.</summary>
+    /// <summary>
+    /// Opens the session and sends the ConnectResponse. Call it when the session's timeout is in the log, or when no leader can change the timeout.
+    /// </summary>
     public void Open(ConnectedClient client)
     {
         if (connections.FindSession(client.SessionId) is { } old)
@@ -208,8 +212,9 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 }
 
 /// <summary>
-/// Keeps ClickHouse off a server that follows another ensemble. ClickHouse always accepts a read-only session, and would keep it without being able to write. Its ConnectRequest is like that of any read-only client, so
-/// it is recognized by its first read. That connection is closed, and further ones from its address are refused at once, which makes ClickHouse try the next server.
+/// Keeps ClickHouse off a server that follows another ensemble. ClickHouse always accepts a read-only session, and would keep that session although it
+/// cannot write. Its ConnectRequest looks like that of any read-only client, so the filter recognizes ClickHouse by its first read. That connection is
+/// closed, and further connections from the same address are refused at once, which makes ClickHouse try the next server.
 /// </summary>
 internal sealed class ClickHouseFilter
 {

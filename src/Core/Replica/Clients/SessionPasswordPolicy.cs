@@ -6,9 +6,9 @@ using GrainKeeper.Core.Sessions;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
-/// Decides which session passwords clients get. ZooKeeper accepts only its own passwords, so a session can continue on ZooKeeper only if its
-/// client has such a password. The policy is the data of the node <c>/zookeeper/trees</c>, which only the
-/// administrator can change: so all servers change it at the same transaction.
+/// Decides which session passwords are accepted and issued. ZooKeeper accepts only its own passwords, so a session can move to a ZooKeeper ensemble only
+/// if its client has such a password. The policy is stored in the node <c>/zookeeper/trees</c>, so all servers change it at the same transaction. Only the
+/// administrator can change that node.
 /// </summary>
 /// <remarks>
 /// The administrator first lets all servers accept ZooKeeper's passwords, and only then lets the servers issue such passwords. Otherwise a
@@ -40,14 +40,16 @@ internal sealed class SessionPasswordPolicy(ReplicaOptions options, ReplicaState
     private ZooKeeperPasswordUse Current => _hasPolicy && state.Tree.TryFind(SystemPaths.Trees, out var node) ? ZooKeeperPasswords.Parse(node.Data) : ZooKeeperPasswordUse.Refused;
 }
 
-/// <summary>The use of ZooKeeper's session passwords, as stored in <c>/zookeeper/trees</c>.</summary>
+/// <summary>
+/// Reads and writes the policy for ZooKeeper's session passwords (<see cref="ZooKeeperPasswordUse"/>), which is stored in <c>/zookeeper/trees</c>.
+/// </summary>
 public static class ZooKeeperPasswords
 {
     private const string Accept = "accept ZooKeeper's session passwords";
     private const string Issue = "issue ZooKeeper's session passwords";
     private const string Replace = "replace ZooKeeper's session passwords";
 
-    /// <summary>The node that stores it.</summary>
+    /// <summary>The path of the node that stores the policy.</summary>
     public static string Path => Encoding.ASCII.GetString(SystemPaths.Trees);
 
     /// <summary>Returns the data to store.</summary>

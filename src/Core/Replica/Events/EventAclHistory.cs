@@ -7,13 +7,17 @@ using GrainKeeper.Core.Watches;
 namespace GrainKeeper.Core.Replica.Events;
 
 /// <summary>
-/// The ACLs that applied to watch events when the events occurred. They are needed to replay events from the log, which does not record a node's ACL when the node is changed or deleted. Only
-/// ACLs that restrict reading are kept, each once, up to a limited number and size, so a tree that everyone may read costs nothing. The history is not part of snapshots: it
-/// begins with the first exact state after a start.
+/// Records the ACLs that applied to watch events when the events occurred. Replaying events from the log needs these ACLs, because the log does not record
+/// a node's ACL when the node is changed or deleted. Only ACLs that restrict reading are kept, so a tree that everyone may read costs nothing. Each
+/// distinct ACL is stored once, and the number of events and the size of the ACLs are limited. The history is not part of snapshots: after a start, it
+/// begins when the tree is exact (no longer fuzzy).
 /// </summary>
 /// <param name="since">The ACLs of events of all transactions after this one are known.</param>
 /// <param name="max">The maximum number of events with an ACL that restricts reading.</param>
-/// <param name="maxBytes">The maximum size of the encoded ACLs in bytes. One ACL may have 4,096 entries, and its nodes may have been deleted long ago.</param>
+/// <param name="maxBytes">
+/// The maximum size of the encoded ACLs in bytes. The limit is needed because one ACL may have 4,096 entries, and is kept here even after its nodes are
+/// deleted.
+/// </param>
 internal sealed class EventAclHistory(Zxid since, int max = 100_000, int maxBytes = 8 * 1024 * 1024) : ITreeChangeListener
 {
     private readonly Deque<(WatchEventPosition At, int Acl)> _restricted = new();

@@ -9,8 +9,9 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Events;
 
 /// <summary>
-/// Resumes persistent watches after a transaction that their client has seen, on any server. It replies with the events since then, a limited number at a time. It registers the watches in the step that sends the last of
-/// these events, so no event is lost or sent twice. The events come from the transactions in memory, or from the log on disk, which is read asynchronously for a few clients at a time.
+/// Resumes a client's persistent watches from the last event that the client has seen on any server. Each reply contains a limited number of the missed
+/// events. The watches are registered in the step that sends the last missed event, so no event is lost or sent twice. The events come from the
+/// transactions in memory, or from the log on disk, which is read asynchronously for a few clients at a time.
 /// </summary>
 internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog, ConnectedClients connections, bool skipAcl)
 {
@@ -24,8 +25,8 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
     private readonly List<Effect> _effects = [];
     private long _lastRead;
 
-    // All watchers of a large removal ask for its events at the same time, page by page. So the transactions that were read from the log
-    // are kept, until the client that last needed another page has finished with them or disconnected.
+    // After a large subtree is deleted, all its watchers ask for the events at the same time, page by page. So the result of the log read is cached in
+    // _kept. It is released when _keptFor, the last client that needed another page, has finished or disconnected.
     private PendingLogRead? _kept;
     private ConnectedClient? _keptFor;
 

@@ -96,7 +96,8 @@ internal static class ForwardingMessageCodec
     /// <param name="connection">The connection.</param>
     /// <param name="sessionId">The session.</param>
     /// <param name="timeout">
-    /// Its timeout in ms; 0 when the session has expired. The byte after it states that the timeout can be changed. Versions up to 0.1.0 neither send nor read this byte.
+    /// The session's timeout in ms; 0 when the session has expired. In the message, it is followed by a byte which states that the leader can change the
+    /// timeout. Versions up to 0.1.0 neither send nor read this byte.
     /// </param>
     public static void WriteAttached(ByteBuffer output, long connection, long sessionId, int timeout)
     {
@@ -256,6 +257,8 @@ internal enum ForwardingMessageKind : byte
     /// <summary>Leader to learner, in an ensemble with a standby: clients may be served.</summary>
     Permitted = 8,
 
-    /// <summary>Leader to learner, in a standby: the time before which the standby has all writes that the active ensemble acknowledged, and the time of the active ensemble's last answer.</summary>
+    /// <summary>
+    /// Leader to learner, in a standby: the age of the copy, and the time of the active ensemble's last response. See <c>CopyAges</c>.
+    /// </summary>
     Copied = 9,
 }

@@ -9,8 +9,8 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Forwarding;
 
 /// <summary>
-/// The requests that this server's clients have pending at the leader, and the messages to it. A new link is created for each leadership, so the outcome of an earlier leader never answers a request of the
-/// present one.
+/// Forwards the requests of this server's clients to the leader, and matches the leader's outcomes to these requests. A new link is created for each
+/// leadership, so an outcome from an earlier leader never answers a request to the current leader.
 /// </summary>
 /// <remarks>
 /// <para>
@@ -304,8 +304,8 @@ internal interface ILeaderResponseHandler
 }
 
 /// <summary>
-/// The leader's outcome for a request. The leader reports it to the client's server before the transaction itself, so that the server knows which of its requests a transaction answers, whatever numbers the clients
-/// use.
+/// The result of a request, as decided by the leader. The leader reports it to the client's server before the transaction itself. So that server knows
+/// which of its requests a transaction answers, without relying on the request numbers that clients choose.
 /// </summary>
 /// <param name="Zxid">The request's transaction, or the one that must be applied before the reply.</param>
 /// <param name="IsTxn">Whether <paramref name="Zxid"/> is the request's own transaction.</param>
@@ -316,7 +316,7 @@ internal interface ILeaderResponseHandler
 /// </param>
 internal readonly record struct RequestOutcome(Zxid Zxid, bool IsTxn, ErrorCode Error, int Number = 0)
 {
-    /// <summary>The number of a request that has no outcome yet, because it waits for a lock.</summary>
+    /// <summary>The value of <see cref="Number"/> for a request that has no outcome yet, because it waits for a lock.</summary>
     public const int WaitsForLock = -1;
 
     /// <summary>The oldest request without an outcome waits for a lock; later ones pass it.</summary>

@@ -4,15 +4,19 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Replica.Leader;
 
 /// <summary>
-/// Decides whether trees with paused writes form a consistent cut: they contain everything that was written before the pause, and each transaction over several trees either
-/// completely or not at all. Transactions for which the trees have voted may still be applied during a pause, in one tree after the other.
+/// Decides whether trees with paused writes form a consistent cut. In a consistent cut, the trees contain everything that was written before the pause,
+/// and each multi-tree transaction is applied in all of its trees or in none. The check is needed because transactions for which the trees have already
+/// voted may still be applied during a pause, in one tree after the other.
 /// </summary>
 public static class ConsistentCut
 {
     /// <summary>Whether the trees form a consistent cut.</summary>
     /// <param name="trees">All trees, each in its state at some time during a pause that they share.</param>
     /// <param name="asked">The transactions that every tree was asked about.</param>
-    /// <param name="isPatient">Whether to wait for an open transaction if its decision may be known only to acceptors, and may be missing in every tree's log.</param>
+    /// <param name="isPatient">
+    /// If true, an open transaction prevents a consistent cut unless it is known to use 2PC or 3PC. With other protocols, only the acceptors may know the
+    /// decision, which may then be missing in every tree's log.
+    /// </param>
     public static bool IsConsistent(IReadOnlyCollection<PausedTree> trees, IReadOnlySet<TransactionId> asked, bool isPatient)
     {
         var committed = trees.SelectMany(t => t.Transactions).Where(t => t.IsCommitted).Select(t => t.Id).ToHashSet();

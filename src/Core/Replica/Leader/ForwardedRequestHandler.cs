@@ -48,7 +48,8 @@ internal sealed class ForwardedRequestHandler(ServerId self, ZabPeer peer, ILead
         List<(ServerId From, string Problem)>? rejected = null;
         foreach (var (from, message) in _received)
         {
-            // A learner that was lost in the same step has closed its clients' connections.
+            // Skip the messages of a learner that was lost in the same step: it has closed its clients' connections. Also skip a learner that was just
+            // rejected.
             if (!_learners.ContainsKey(from) || (rejected is not null && rejected.Exists(r => r.From == from)))
             {
                 continue;
@@ -196,7 +197,7 @@ internal sealed class ForwardedRequestHandler(ServerId self, ZabPeer peer, ILead
             leader.Submit(from, CollectionsMarshal.AsSpan(_batch));
         }
 
-        // The requests would keep the message in memory.
+        // The requests are slices of the message, and would keep the whole message in memory.
         _batch.Clear();
     }
 
@@ -235,7 +236,7 @@ internal sealed class PendingReadConfirmations(ZabPeer peer, ForwardedRequestHan
     /// <summary>Removes the reads of a server that is lost.</summary>
     public void Remove(ServerId server) => _entries.RemoveAll(e => e.Server == server);
 
-    /// <summary>Begins the next confirmation, and informs the servers with confirmed reads.</summary>
+    /// <summary>Begins the next leadership confirmation, and notifies the servers whose reads are now confirmed.</summary>
     public void Flush(List<Effect> effects)
     {
         peer.BeginConfirmation(effects);

@@ -66,7 +66,7 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
     }
 }
 
-/// <summary>Ends the sessions of clients that were not active in time.</summary>
+/// <summary>Expires the sessions whose clients have not been active within the session timeout.</summary>
 /// <param name="sessions">The sessions.</param>
 /// <param name="forgiveness">Milliseconds for which no session expires after the host ran late.</param>
 /// <param name="requests">Processes the ends of sessions.</param>
@@ -98,8 +98,8 @@ internal sealed class SessionExpiry(SessionTracker sessions, int forgiveness, II
     {
         if (sessions.ReattachedCount / ReconnectBatch > _batches && now - since < MaxReconnectTime)
         {
-            // A client that an overloaded server has ignored tries the next one after up to a third of its session timeout. Sessions that are due now
-            // have a timeout of at most the time since the election.
+            // A client that an overloaded server has ignored tries the next server after up to a third of its session timeout. A session that is about to
+            // expire has a timeout of at most the time since the election. So if clients reconnect quickly, allow a third of that time for their retries.
             var retryTime = now - _lastBatchAt < forgiveness ? (now - since) / 3 : 0;
             (_batches, _lastBatchAt) = (_batches + 1, now);
             Postpone(Math.Max(now, Math.Min(now + retryTime, since + MaxReconnectTime - forgiveness)));

@@ -47,7 +47,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private readonly long _since;
     private long _revalidations;
 
-    // The end of a session with more nodes than fit into one transaction. It continues when more can be proposed.
+    // A closeSession request whose ephemeral nodes do not fit into one transaction. It continues when the leader can propose again.
     private QueuedRequest? _unfinished;
 
     public LeaderRequestProcessor(
@@ -58,8 +58,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _peer = peer;
         _since = now.Monotonic;
 
-        // A client relies on its session for two thirds of the timeout after its last reply. That reply may come from a server that has not noticed that it is cut off.
-        // A session without an owner may still be attached to a server of the previous epoch.
+        // A client relies on its session for two thirds of the timeout after its last reply. That reply may come from a server that has not noticed yet
+        // that it is cut off from the leader. So a session must not expire until two thirds of its timeout after that server has stopped serving. A
+        // session without a known owner may still be attached to a server of the previous epoch, which may serve until earlierEpochEnd.
         long? earlierEpochEnd = peer.Configuration.Members.Count > 1 ? _since + options.Zab.SyncTimeout + options.Zab.HeartbeatInterval : null;
         _sessions = new SessionTracker(options.TickTime)
         {
@@ -82,7 +83,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _collector = new ExpiredNodeCollector(options, state, this, now.Monotonic);
         TransactionLogWriter = new TransactionLogWriter(options, state, _proposals, _resourceManager, effects);
 
-        // Clients had no leader until now: each has its whole timeout to reach the new one.
+        // Clients had no leader until now, so each session gets its whole timeout to reach the new leader.
         foreach (var (session, timeout) in state.Sessions.ToSortedArray())
         {
             _sessions.Track(session, timeout, null, now.Monotonic, state.ReplyCache.LastWriteOf(session));
@@ -183,7 +184,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         ForwardedRequests.Remove(learner);
         if (_unfinished is { } unfinished && unfinished.Origin == learner)
         {
-            // The session still ends, but the learner's next channel must not get the outcome.
+            // The session still ends, but the outcome must not be sent: after reconnecting, the learner would match it to the wrong request.
             _unfinished = unfinished with { Origin = null };
         }
 
@@ -247,7 +248,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         {
             _expiry.OnAttached(_proposals.Now.Monotonic);
 
-            // The tracker may have a newer timeout that is never committed.
+            // Report the committed timeout, because the tracker may have a newer timeout that will never be committed.
             timeout = committed;
         }
 
@@ -274,7 +275,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     /// <summary>Holds back all proposals except those of <see cref="Propose"/>, or ends the hold.</summary>
     public void Hold(bool isHeld) => _proposals.IsHeld = isHeld;
 
-    /// <summary>Proposes a transaction that no client has requested and that changes no node. It does not wait for other proposals to gather.</summary>
+    /// <summary>
+    /// Proposes a transaction that no client has requested and that changes no node. The proposal is sent without waiting for a larger batch.
+    /// </summary>
     public void Propose(ReadOnlyMemory<byte> payload) => ((ITxnProposer)_proposals).Propose(payload);
 
     /// <summary>Writes the server list of the configuration files to the tree, if the tree has a different list.</summary>
@@ -390,7 +393,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 
         if (held.Refusal == ErrorCode.Ok && _host.OutdatedServers.Count > 0 && held.Origin is { } origin && _host.OutdatedServers.Contains(origin) && KeeperReplies.IsNeeded(request.Type, request.Body.Span))
         {
-            // That server could not derive the reply from the request.
+            // The client's server runs an older version, which could not build the reply to a ClickHouse Keeper operation.
             held = held with { Refusal = ErrorCode.MarshallingError };
         }
 
@@ -428,7 +431,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         }
     }
 
-    /// <summary>Whether a request needs a locked path. Then it waits, or is refused because it has waited for too long.</summary>
+    /// <summary>Whether a request needs a locked path. If so, the request is queued, or refused if it has waited for too long.</summary>
     private bool MustWait(in QueuedRequest held)
     {
         if (!_waiters.MustWait(held, out var refused))

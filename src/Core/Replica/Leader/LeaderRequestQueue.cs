@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// <summary>Requests that wait at the leader until they can be proposed, in the order of their arrival.</summary>
 /// <param name="options">The limits.</param>
 /// <param name="servers">The number of servers with clients that send requests.</param>
-/// <param name="proposals">Has the time of the step.</param>
+/// <param name="proposals">Provides the time of the current step.</param>
 internal sealed class LeaderRequestQueue(ReplicaOptions options, int servers, ProposalFlowControl proposals)
 {
     private readonly Deque<QueuedRequest> _held = new();
@@ -68,7 +68,8 @@ internal sealed class SessionRequestValidator(SessionTracker sessions)
     /// <returns>Null for a valid request; else its result, once everything proposed so far is applied.</returns>
     public ErrorCode? Validate(ref QueuedRequest held, ServerId asking, long now)
     {
-        // An earlier refusal is not a cached result: a write that is repeated through another server must not get it.
+        // A request that ValidateEarly has refused as moved or expired keeps that error. The error is not cached as the result of the write, because the
+        // client may resend the write through another server.
         var request = held.Request;
         int? lastWrite = null;
         var gone = held.Refusal is ErrorCode.SessionMoved or ErrorCode.SessionExpired ? held.Refusal : Check(asking, request, out lastWrite);
@@ -93,8 +94,9 @@ internal sealed class SessionRequestValidator(SessionTracker sessions)
     }
 
     /// <summary>
-    /// Checks a request that must wait. Whether its session is attached to the sending server is decided now, because the session may return to that server later, after other
-    /// writes through another server. A refused request keeps its place in the queue, so that replies stay in order. Its body is discarded.
+    /// Checks a request that must wait. It checks now whether the session is attached to the sending server. A later check could wrongly succeed, because
+    /// the session may move to another server, write there, and move back. A refused request keeps its place in the queue, so that replies stay in order.
+    /// Its body is discarded.
     /// </summary>
     public QueuedRequest ValidateEarly(in QueuedRequest held)
     {

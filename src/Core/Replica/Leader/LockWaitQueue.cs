@@ -10,8 +10,8 @@ using GrainKeeper.Core.Requests.Locks;
 namespace GrainKeeper.Core.Replica.Leader;
 
 /// <summary>
-/// Requests that wait for paths which atomic commit transactions have locked. Requests of other sessions pass them, those of the same session do not. The end of a session waits until the locks are released; every
-/// other request waits for a limited time.
+/// Holds requests that wait for paths which atomic commit transactions have locked. Requests of other sessions may overtake a waiting request, but
+/// requests of the same session wait behind it. A closeSession request waits until the locks are released; every other request waits for a limited time.
 /// </summary>
 internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, TreeResourceManager part, OutstandingChanges changes, ForwardedRequestHandler servers, ProposalFlowControl proposals)
 {
@@ -37,7 +37,10 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
 
     /// <summary>Lets a request wait if it needs a locked path.</summary>
     /// <param name="held">The request.</param>
-    /// <param name="refused">If it has waited long enough and must be refused: the part of it that needs the locked path. Else null.</param>
+    /// <param name="refused">
+    /// If the request must be refused because it has waited too long or the queue is full: the index of its operation that needs the locked path.
+    /// Otherwise null.
+    /// </param>
     /// <returns>False when it needs no locked path.</returns>
     public bool MustWait(in QueuedRequest held, out int? refused)
     {

@@ -34,13 +34,16 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// <summary>The maximum time in ms for which proposals gather during a round.</summary>
     public const int MaxRoundWait = 3;
 
-    /// <summary>The minimum size of a group. A group consists of the writes of the last round and the writes that wait at its end. The next round waits for as many writes as the group has.</summary>
+    /// <summary>
+    /// The minimum size of a group for which the next round waits. A group consists of the writes of the last round and the writes that are waiting when
+    /// that round ends. The next round waits for up to as many writes as the group has.
+    /// </summary>
     public const int MinGroupSize = 12;
 
     /// <summary>If this percentage of a group's writes is already waiting when the round ends, the next round does not wait for the rest.</summary>
     public const int ReadyPercent = 80;
 
-    /// <summary>The minimum part of a group, in thousandths, for which a round waits, however few requests arrived for earlier rounds.</summary>
+    /// <summary>The lower bound of the share of a group that a round waits for, in thousandths. See <see cref="AdaptShare"/>.</summary>
     public const int MinGroupShare = 700;
 
     /// <summary>The maximum time in ms for which a round waits for a group. Measured: with 5 ms, clients that mostly read are 8 % slower; with 2 ms, 16 clients that write are 6 % slower.</summary>
@@ -51,7 +54,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
 
     private const int Whole = 1000;
 
-    /// <summary>The thousandths by which the awaited part of a group grows after each round for which all awaited requests came.</summary>
+    /// <summary>The amount, in thousandths, by which the awaited share of a group grows after each round in which all awaited requests arrived.</summary>
     private const int ShareIncrease = 2;
 
     /// <summary>A server that lacks more transactions than this is far behind.</summary>
@@ -78,7 +81,10 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// <summary>The pause of clients' writes.</summary>
     public WritePause Pause { get; } = new();
 
-    /// <summary>Whether anything may be proposed. Nothing follows a reconfiguration before its commit, so a transaction that follows one in a log proves that it was committed.</summary>
+    /// <summary>
+    /// Whether anything may be proposed. The leader proposes nothing after a reconfiguration until that is committed. So if a log has a transaction after
+    /// a reconfiguration, the reconfiguration is known to be committed.
+    /// </summary>
     public bool CanPropose => !IsHeld && peer.CanPropose && !peer.IsReconfiguring && !IsWaitingForSlowest;
 
     /// <summary>Whether a client's request may become a proposal.</summary>
@@ -111,8 +117,9 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     private int Gathered => checked((int)(Count - _countBefore));
 
     /// <summary>
-    /// Under load a slow server falls behind the others, until it is useless to its clients. So while one is far behind, the leader proposes only half of the time. The others
-    /// then run at the pace of the slow server, but never below half of their own pace. The leader does not wait for a server with a hanging disk.
+    /// Whether the leader is holding back proposals so that a slow server can catch up. Under load, a slow server would fall behind until it is useless to
+    /// its clients. So while a server is far behind, the leader proposes only half of the time. The other servers then run at the pace of the slow server,
+    /// but never below half of their own pace. The leader does not wait for a server with a hanging disk.
     /// </summary>
     private bool IsWaitingForSlowest => _isCatchUpPeriod && peer.LargestBacklog(Now) > MaxLag;
 
@@ -232,8 +239,9 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     }
 
     /// <summary>
-    /// Clients that also read have a varying number of writes pending. When that number is lower than in the last round, all their writes have already arrived, and waiting longer has no
-    /// effect. So after a wait has timed out, later rounds wait only for the share of the group that had arrived by then. The share grows again slowly.
+    /// Adapts the share of a group that a round waits for. Clients that also read have a varying number of pending writes. If that number is lower than in
+    /// the last round, all their writes have already arrived, and waiting longer is useless. So after a wait has timed out, later rounds wait only for the
+    /// share of the group that had arrived by then. The share grows again slowly.
     /// </summary>
     private void AdaptShare(int arrivedCount, bool hasTimedOut)
     {

@@ -6,7 +6,7 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Leader;
 
-/// <summary>What the leader knows about its ensemble when a request changes the server list or the list of trees.</summary>
+/// <summary>Provides the leader's knowledge of its ensemble to the checks of requests that change the server list or the list of trees.</summary>
 internal sealed class ReconfigurationRules(
     ServerId self,
     ReplicaOptions options,
@@ -28,7 +28,8 @@ internal sealed class ReconfigurationRules(
         {
             if (state.Standby is not null)
             {
-                // Majorities of fixed servers decide which ensemble of a pair is active.
+                // An ensemble in an active/standby pair cannot be reconfigured, because majorities of fixed sets of servers decide which ensemble is
+                // active.
                 return null;
             }
 
@@ -67,7 +68,8 @@ internal sealed class ReconfigurationRules(
     /// <summary>The server list that the leader must write to the tree, because the tree has a different list; null if nothing must be written.</summary>
     public ReadOnlyMemory<byte>? FindListToPublish()
     {
-        // After the first reconfiguration the files are no longer used. A standby has copied the node of the other ensemble.
+        // Before the first reconfiguration, the list comes from the configuration files. After it, the files are no longer used, and the list is rewritten
+        // only in an active/standby pair, because a standby has copied the other ensemble's /zookeeper/config node.
         var list = state.LatestMembership is { } latest ? state.Standby is null ? default : latest.Text[..LengthWithoutVersion(latest.Text.Span)] : options.Membership;
         return !list.IsEmpty && state.Tree.TryFind(SystemPaths.Config, out var node) && !node.Data[..LengthWithoutVersion(node.Data)].SequenceEqual(list.Span) ? list : default(ReadOnlyMemory<byte>?);
     }

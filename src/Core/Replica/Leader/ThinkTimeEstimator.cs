@@ -3,9 +3,10 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Replica.Leader;
 
 /// <summary>
-/// Estimates whether clients write again as soon as they get a reply, or pause first. It follows one request at a time, until its session writes again after the reply, or has not done so for
-/// <see cref="ShortThinkTime"/>. If the followed request opens a session, any later request that opens a session counts as the
-/// next write: a program that opens many sessions has a limited number of such requests pending.
+/// Estimates whether clients write again as soon as they get a reply, or pause first. It samples one request at a time, and checks whether the same
+/// session writes again within <see cref="ShortThinkTime"/> after the reply. If the sampled request opens a session, any later request that opens a
+/// session counts as the next write. The reason is that a program that opens many sessions keeps a limited number of these requests pending, so a reply
+/// triggers its next request.
 /// </summary>
 internal sealed class ThinkTimeEstimator
 {
@@ -17,7 +18,7 @@ internal sealed class ThinkTimeEstimator
 
     private const int Scale = 1 << 14;
 
-    /// <summary>The weight of the past in the moving average is this number minus one, and that of a new sample is one.</summary>
+    /// <summary>The length of the moving average: a new sample has the weight 1 / AverageLength.</summary>
     private const int AverageLength = 16;
 
     private long _session;

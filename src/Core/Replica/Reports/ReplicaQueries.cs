@@ -35,7 +35,7 @@ public sealed class ReplicaQueries
     public bool MayReconfigure(Credentials who) =>
         _skipAcl || (_state.Tree.TryFind(SystemPaths.Config, out var node) && AclChecker.Allows(node.Acl, Permissions.Write, who));
 
-    /// <summary>Reads a node; null while the state is not complete.</summary>
+    /// <summary>Reads a node; null while the tree is still fuzzy after a restore.</summary>
     public NodeReport? FindNode(NodeQuery query)
     {
         if (!_state.Tree.IsExact)
@@ -114,7 +114,7 @@ public sealed class ReplicaQueries
     }
 
     /// <summary>Lists the sessions of the ensemble, by id.</summary>
-    /// <param name="who">The user. Only paths with names that the user may know are included.</param>
+    /// <param name="who">The user. Only paths that the ACLs allow this user to see are included.</param>
     /// <param name="from">The lowest id to include.</param>
     /// <param name="limit">The maximum number of sessions.</param>
     /// <param name="maxPaths">The maximum number of paths for each.</param>
@@ -139,7 +139,7 @@ public sealed class ReplicaQueries
     }
 
     /// <summary>Lists the connections that sessions have to this server.</summary>
-    /// <param name="who">The user. Only paths with names that the user may know are included.</param>
+    /// <param name="who">The user. Only paths that the ACLs allow this user to see are included.</param>
     /// <param name="sessions">The sessions.</param>
     /// <param name="maxPaths">The maximum number of watched paths for each.</param>
     public IReadOnlyList<ClientReport> ListClients(Credentials who, IReadOnlyList<long> sessions, int maxPaths)
@@ -309,10 +309,10 @@ public sealed record NodeReport(Zxid AppliedTo)
 /// <param name="Address">The client's address; empty when it is connected through a gateway.</param>
 /// <param name="Waiting">Its pending requests.</param>
 /// <param name="Watches">The number of paths that it watches.</param>
-/// <param name="Paths">The first paths that the user may know.</param>
+/// <param name="Paths">The first of the watched paths that the ACLs allow the user to see.</param>
 public sealed record ClientReport(long Session, string Address, int Waiting, int Watches, IReadOnlyList<string> Paths);
 
-/// <summary>Whether a user may know the name of a path. That is decided by the ACL of its parent, or of the nearest ancestor that exists.</summary>
+/// <summary>Decides whether a user may see a path's name. That requires read permission on the parent, or on the nearest ancestor that exists.</summary>
 internal static class PathVisibility
 {
     public static bool IsVisible(DataTree tree, ReadOnlySpan<byte> path, Credentials caller)
@@ -351,5 +351,5 @@ public sealed record SessionPage(int Total, IReadOnlyList<SessionReport> Session
 /// <param name="Id">Its id.</param>
 /// <param name="Timeout">Its timeout in ms.</param>
 /// <param name="Ephemerals">The number of its ephemeral nodes.</param>
-/// <param name="Paths">The first paths that the user may know.</param>
+/// <param name="Paths">The first paths of its ephemeral nodes that the ACLs allow the user to see.</param>
 public sealed record SessionReport(long Id, int Timeout, int Ephemerals, IReadOnlyList<string> Paths);

@@ -32,8 +32,8 @@ public sealed record ReplicaReport
     public IReadOnlyList<InDoubtTransaction> InDoubt { get; init; } = [];
 
     /// <summary>
-    /// Atomic commit roles with unfinished work according to the records, by transaction and role. Without a leader, the records also include those in this server's log after the last
-    /// transaction that it knows to be committed.
+    /// Atomic commit roles with unfinished work according to the tree's records, sorted by transaction and role. While the server has no leader, the list
+    /// also considers the records in its log that are not known to be committed.
     /// </summary>
     public IReadOnlyList<UnfinishedTransaction> UnfinishedTransactions { get; init; } = [];
 

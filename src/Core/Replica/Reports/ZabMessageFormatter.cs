@@ -5,7 +5,7 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Reports;
 
-/// <summary>Formats messages between replicas for charts, in the terms of the ZooKeeper literature.</summary>
+/// <summary>Formats messages between replicas for message sequence charts, with the message names of the ZooKeeper literature.</summary>
 public static class ZabMessageFormatter
 {
     /// <summary>Formats a message between two servers.</summary>
@@ -16,7 +16,7 @@ public static class ZabMessageFormatter
     /// <param name="withObserver">
     /// Whether the sender or the receiver is an observer. Observers are informed of committed transactions, and their acknowledgements are excluded from the quorum.
     /// </param>
-    /// <param name="withPaths">Whether to include the paths of nodes, which not every user may know.</param>
+    /// <param name="withPaths">Whether to include the paths of nodes, which not every user is allowed to see.</param>
     public static string Format(ZabMessage message, bool fromLeader, bool withObserver, bool withPaths = true) => message switch
     {
         ZabMessage.Proposals when withObserver => "INFORM" + Format(message, withPaths)["PROPOSAL".Length..],

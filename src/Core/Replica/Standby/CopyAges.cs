@@ -5,7 +5,10 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <summary>Tracks the age of a standby's copy of a tree. The leader measures the age and reports it to its learners, so that the next leader knows it. All times are monotonic ms of this server, or null if they are unknown.</summary>
 internal sealed class CopyAges
 {
-    /// <summary>A time from the leader replaces a known time only if its age is below this limit, in ms. Otherwise clock drift would accumulate while the active ensemble is unreachable.</summary>
+    /// <summary>
+    /// A time that the leader reports replaces a known time only if the reported age is below this limit, in ms. Otherwise clock drift would accumulate
+    /// while the active ensemble is unreachable.
+    /// </summary>
     private const int MaxAge = 5_000;
 
     /// <summary>The latest time such that the standby has all writes that the active ensemble acknowledged before it.</summary>
@@ -51,7 +54,8 @@ internal sealed class CopyAges
         var (complete, contact, copied, passed) = (reader.Fixed64("age"), reader.Fixed64("age"), reader.Fixed64("age"), reader.Fixed64("age"));
         if (IsNews(CompleteAt, complete))
         {
-            // The leader's clock may be 5 % slow, and this one 5 % fast, for the whole age.
+            // Add an eighth to the age as a margin for clock drift: over the whole age, the leader's clock may have run 5 % slow, and this server's clock
+            // 5 % fast.
             var age = Math.Max(complete, now.Wall - completeUntil);
             CompleteAt = Latest(CompleteAt, now.Monotonic - age - (age / 8));
         }

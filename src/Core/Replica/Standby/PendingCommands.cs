@@ -2,7 +2,10 @@ using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>Tracks the administrative commands that a leader has started, and the records that it has proposed. The ticket is 0 if no command waits for a record.</summary>
+/// <summary>
+/// Tracks the administrative commands that a standby or active leader has started, and the <c>StandbyRecord</c> changes that it has proposed. A
+/// proposed record that no command waits for has the ticket 0.
+/// </summary>
 internal sealed class PendingCommands
 {
     private const int MaxCommands = 64;

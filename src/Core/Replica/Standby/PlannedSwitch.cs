@@ -3,7 +3,10 @@ using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>A leader's state of a planned switch. The root tree's leader keeps it until the switch is decided. Another tree's leader keeps it while that tree is closed.</summary>
+/// <summary>
+/// A leader's state during a planned switch, in which the active and the standby ensemble exchange roles. The root tree's leader keeps this state until
+/// the switch is decided. The leader of any other tree keeps it while that tree is closed for writes.
+/// </summary>
 /// <param name="number">The number of the switch.</param>
 /// <param name="ticket">The command that waits for the switch; 0 for none.</param>
 /// <param name="until">Monotonic ms at which the switch times out.</param>

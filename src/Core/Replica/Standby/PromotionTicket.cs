@@ -3,8 +3,9 @@ using GrainKeeper.Core.Standby;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// This server's consent to a promotion, in two steps. First the administration tool gets a ticket, before the operator states that the active ensemble is stopped. Then the promotion starts.
-/// The ticket and the promotion become invalid when this server permits the other ensemble to serve, restarts, or is suspended.
+/// This server's consent to the promotion of its standby ensemble to the active one. A promotion has two steps. First the administration tool gets a
+/// ticket, before the operator states that the active ensemble is stopped. Then the tool starts the promotion with that ticket. The ticket and the
+/// promotion become invalid when this server permits the other ensemble to serve, restarts, or is suspended.
 /// </summary>
 internal sealed class PromotionTicket
 {

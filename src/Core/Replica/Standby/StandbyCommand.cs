@@ -4,7 +4,7 @@ using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
-/// <summary>A command about a pair of ensembles, for the replica of one tree.</summary>
+/// <summary>An administrative command for an active/standby pair of ensembles, addressed to the replica of one tree.</summary>
 public abstract record StandbyCommand
 {
     private StandbyCommand()

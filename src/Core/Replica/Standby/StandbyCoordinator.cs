@@ -14,8 +14,11 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <summary>
 /// Manages this replica's role in a pair of ensembles: an active ensemble and its standby. It decides whether the replica may serve clients. Without a pair it does nothing.
 /// </summary>
-/// <remarks>`docs/inside/standby.md` describes the protocol. A replica starts serving at most once per leadership, because the leader and its learners match outcomes to requests by their order. A server that must stop
-/// serving therefore leaves the leadership.</remarks>
+/// <remarks>
+/// <c>docs/inside/standby.md</c> describes the protocol and its terms: generation, permission, planned switch and promotion. "The record" in this class
+/// is the <see cref="StandbyRecord"/> that describes the pair. A replica starts serving at most once per leadership, because the leader and its learners
+/// match outcomes to requests by their order. A server that must stop serving therefore steps down as leader, or leaves its leader.
+/// </remarks>
 internal sealed class StandbyCoordinator
 {
     /// <summary>Milliseconds for which a server may serve clients after it last received the permission.</summary>
@@ -151,7 +154,11 @@ internal sealed class StandbyCoordinator
 
     private StandbyRecord? Record => _isRoot ? _state.Standby : _root.Record;
 
-    /// <summary>Whether it is unknown if the ensemble belongs to a pair: this tree has a record, but the local replica of the root tree, which may be behind, has no record. This state ends after a timeout, or when that replica has applied the end of the pair.</summary>
+    /// <summary>
+    /// Whether it is unknown if the ensemble belongs to a pair. That is the case when this tree has a record of a pair, but this server's replica of the
+    /// root tree has none, perhaps because it is behind. The uncertainty ends after a timeout, or when the root tree's replica has applied the end of the
+    /// pair.
+    /// </summary>
     private bool IsUncertain => !_isRoot && !IsPaired && _state.Standby is not null && _now.Monotonic < _certainAt;
 
     private int Generation => Math.Max(Record?.Generation ?? 0, Math.Max(_higherGeneration, _isRoot ? 0 : _root.Generation));
@@ -234,7 +241,7 @@ internal sealed class StandbyCoordinator
         });
     }
 
-    /// <summary>Leaves the leadership at the end of this step.</summary>
+    /// <summary>Requests a step-down at the end of this step: a leader stops leading, and a learner leaves its leader.</summary>
     public void Leave(string reason) => _stepDownReason ??= reason;
 
     /// <summary>Handles a change of the role or phase.</summary>
@@ -247,7 +254,7 @@ internal sealed class StandbyCoordinator
         _nextMessage = _nextAsk = _now.Monotonic;
         if (IsLeader && Mode == StandbyMode.Active && !Record!.IsComplete)
         {
-            // The standby cannot replace this ensemble yet.
+            // No permission is needed: the standby has no complete copy yet, so it cannot have replaced this ensemble.
             Permit();
         }
     }
@@ -358,8 +365,9 @@ internal sealed class StandbyCoordinator
         }
         else if (question is StandbyQuestion.Fetch or StandbyQuestion.Copy && (OwnGeneration == 0 || (Mode == StandbyMode.Active && (!HasPresentRecord || _now.Monotonic >= ServesUntil))))
         {
-            // Without the current record, the standby could not distinguish a copy from its own data, and would not learn that a promotion has replaced some of its transactions. Without permission, this
-            // ensemble may have been restored from a backup that is older than the standby.
+            // Serve no data until this tree has the current record and permission. Without the current record, the standby could not distinguish a copy
+            // from its own data, and would not learn that a promotion has replaced some of its transactions. Without permission, this ensemble may have
+            // been restored from a backup that is older than the standby.
             Refuse(ticket, $"tree {_tree} does not serve generation {record.Generation} yet");
         }
         else if (question is StandbyQuestion.Fetch fetch)
@@ -411,7 +419,7 @@ internal sealed class StandbyCoordinator
         _root = state;
         if (state.Record?.Pair != before.Record?.Pair)
         {
-            // One pair may directly replace another. What the copier has learned belongs to the old one.
+            // One pair may directly replace another pair. The copier's state belongs to the old pair, so discard it.
             _higherGeneration = 0;
             DropCopier();
         }
@@ -473,7 +481,7 @@ internal sealed class StandbyCoordinator
         next = Epoch.Max(next, Mode == StandbyMode.Following ? record.FollowingEpoch(Generation) : record.ActiveEpoch(record.Generation));
         next = _remoteEpoch >= next ? _remoteEpoch.Next() : next;
 
-        // A promotion that has failed may have used epochs that are reserved for it.
+        // A failed promotion may have used epochs of the range that is reserved for promotions. If the next epoch is in that range, skip past the range.
         return record.PromotedGenerationOf(next) is { } reserved ? record.ActiveEpoch(reserved) : next;
     }
 
@@ -716,7 +724,8 @@ internal sealed class StandbyCoordinator
             return record;
         }
 
-        // All servers must accept the pair's session passwords before any server issues them.
+        // This tree's first record of a pair is never marked complete, because all servers must accept the pair's session passwords before any server
+        // issues them (see ReplicaState.IssuesPairPasswords).
         var before = _state.Standby?.Pair == record.Pair ? _state.Standby : null;
         var own = record with { Forks = before?.Forks ?? [], IsComplete = record.IsComplete && before is not null };
         return record.LastPromotion > OwnGeneration ? own.Promote(record.LastPromotion, _peer.LastProposed) with { Generation = record.Generation } : own;
@@ -750,7 +759,7 @@ internal sealed class StandbyCoordinator
             _higherGeneration = _isRoot && refused.Generation > record.Generation ? Math.Max(_higherGeneration, refused.Generation) : _higherGeneration;
         }
 
-        // A tree that was just created here does not exist in the other ensemble yet.
+        // A tree that was just created here does not exist in the other ensemble yet. So for an empty tree, a missing response counts as permission.
         var isPermitted = answer is StandbyAnswer.Permitted || (answer is null && !_isRoot && _peer.LastLogged == Zxid.Zero);
 
         // Late responses to earlier requests count too, because a server never withdraws a permission that it has granted. A new leadership ignores responses to the requests of earlier leaderships.
@@ -789,7 +798,10 @@ internal sealed class StandbyCoordinator
         return null;
     }
 
-    /// <summary>Whether a promotion that has used later epochs can no longer succeed: a quorum follows a leader of an ordinary epoch, without the record of the promotion.</summary>
+    /// <summary>
+    /// Whether a promotion that has used later epochs can no longer succeed. That is the case once a quorum follows a leader whose epoch is not reserved
+    /// for a promotion, and the record of the promotion was not written.
+    /// </summary>
     private bool IsPromotionOver(StandbyRecord record) => _peer.Phase == ZabPhase.Broadcast && record.PromotedGenerationOf(_peer.CurrentEpoch) is null;
 
     private void AnswerPermission(long ticket, string? problem)
@@ -866,7 +878,7 @@ internal sealed class StandbyCoordinator
 
         if (record is { SessionKey.IsEmpty: false } && !_state.PairSessionKey.IsEmpty)
         {
-            // Clients have passwords from an earlier pair.
+            // Keep the existing key, because clients still have session passwords that an earlier pair has issued with it.
             record = record with { SessionKey = _state.PairSessionKey };
         }
 
@@ -986,7 +998,11 @@ internal sealed class StandbyCoordinator
     private void Refuse(long ticket, string reason) =>
         _effects.Add(new ReplicaEffect.AnswerRemote(ticket, new StandbyAnswer.Refused(Generation, _peer.Leader is { } leader && leader != _self ? leader : null, reason).Encode()));
 
-    /// <summary>Discards the state and pending requests of the last leadership, so that a late permission is not valid for the next leadership. A step-down due to a suspension stays pending, so it also ends a role that a queued message has just started.</summary>
+    /// <summary>
+    /// Discards the state and the pending requests of the last leadership, so that a late permission does not count for the next leadership. A step-down
+    /// that was requested because the server was suspended stays pending. So it also ends a role that was started by a message which was queued during the
+    /// suspension.
+    /// </summary>
     private void EndLeadership()
     {
         _commands.End(_switch is { IsDecided: false } change ? change.Ticket : 0);

@@ -77,7 +77,9 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     /// <summary>Why this server must step down; null if it need not.</summary>
     public string? MustStepDown { get; private set; }
 
-    /// <summary>See <see cref="CopyAges.CopiedAt"/>. A wait that is abandoned because trees waited for each other also counts as a full copy.</summary>
+    /// <summary>
+    /// See <see cref="CopyAges.CopiedAt"/>. It is also set when a wait for another tree is abandoned (<see cref="DependencyResult.Abandoned"/>).
+    /// </summary>
     public long? CopiedAt { get; private set; }
 
     /// <summary>See <see cref="CopyAges.PassedAt"/>.</summary>
@@ -122,7 +124,8 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
             _nextPosition = now.Monotonic + PositionInterval;
             if (now.Monotonic >= _notBefore && peer.CanPropose)
             {
-                // A non-root tree may have received its copy before the root tree.
+                // A non-root tree may have received its copy before the root tree. Then, as in an empty tree, there are no transactions of its own to
+                // save.
                 var isCopy = state.Standby is { NeedsCopy: false } copied && copied.Pair == record.Pair;
                 Replace(isCopy || !state.HasNodes ? peer.LastLogged : Zxid.Zero);
             }
@@ -180,7 +183,8 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     {
         if (ticket == _awaitTicket && _received.TryPeek(out var next))
         {
-            // After an abandoned wait, no transaction waits until all trees have caught up.
+            // An abandoned wait counts as a full copy of the tree. So no further transaction waits until all trees have caught up (see
+            // DependencyWait.AreConsistent).
             CopiedAt = result == DependencyResult.Abandoned ? _now.Monotonic : CopiedAt;
             PassedAt = result == DependencyResult.Reached ? PassedAt : _now.Monotonic;
             (_awaitTicket, _cleared) = (0, next.Txn.Zxid);
@@ -323,7 +327,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
             {
                 if (TransactionDependencies.IsCommitRecord(txn))
                 {
-                    // The state lacks the proposals that are not committed yet.
+                    // Track the records in a separate copy, because the replica's state lacks the proposals that are not committed yet.
                     _records ??= state.TransactionRecordTable.Copy();
                     if (txn.Zxid > _cleared && TransactionDependencies.Of(tree, txn, _records) is { Count: > 0 } dependencies)
                     {

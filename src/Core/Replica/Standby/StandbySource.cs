@@ -93,7 +93,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         {
             if (question.Last != Zxid.Zero && state.LastApplied.Epoch < record.ActiveEpoch(1))
             {
-                // The standby's own transactions may have the same zxids.
+                // The standby's own transactions may have the same zxids as this ensemble's transactions, so begin a new epoch before the copy.
                 NeedsNewEpoch = true;
                 Answer(ticket, new StandbyAnswer.Refused(0, null, $"the standby has used the same epochs as this ensemble: a new one begins after {state.LastApplied}"));
                 return;
@@ -197,7 +197,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
                 return false;
             }
 
-            // A copy of the state is smaller than the whole log.
+            // The standby is empty. Make it copy the state, which is smaller than the whole log.
             AnswerDiverged(ticket, isUnknown: false);
             return true;
         }

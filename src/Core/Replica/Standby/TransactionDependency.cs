@@ -19,10 +19,13 @@ public enum DependencyResult
     /// <summary>The record exists, or existed and was removed.</summary>
     Reached,
 
-    /// <summary>The record is missing, but the transaction does not wait, because the trees are not yet consistent with each other anyway.</summary>
+    /// <summary>
+    /// The record is missing, but the transaction does not wait, because the trees have not caught up with the last full copy and are inconsistent with
+    /// each other anyway.
+    /// </summary>
     Passed,
 
-    /// <summary>The record is missing, because the trees waited for each other.</summary>
+    /// <summary>The record is missing, and the wait was abandoned because the trees appear to wait for each other.</summary>
     Abandoned,
 }
 
@@ -90,15 +93,17 @@ public sealed class DependencyWait(int maxStandstill, long receivedAt)
             (_last, _movedAt) = (lastApplied, now);
         }
 
-        // Without contact with the active ensemble, the record may arrive at any later time. If it never arrives, a promotion begins without this transaction.
+        // Abandon the wait only if the other tree has contact with the active ensemble but makes no progress. Without contact, the record may still arrive
+        // at any later time. If it never arrives, a promotion begins without this transaction.
         Result = DependencyResult.Abandoned;
         return other?.ContactAt - _movedAt > maxStandstill;
     }
 }
 
 /// <summary>
-/// Keeps the copies of several trees consistent although each is copied at its own speed: a two-phase commit over several trees is either complete in the standby, or can be completed there. A decision is copied after
-/// all records that were prepared for it. It is applied and forgotten in the same order as in the active ensemble.
+/// Keeps a standby's copies of several trees consistent, although each tree is copied at its own speed. A two-phase commit over several trees is either
+/// complete in the standby, or can be completed there. To ensure this, a commit decision is copied only after the prepared records of all participating
+/// trees. The decision is then applied and forgotten in the same order as in the active ensemble.
 /// </summary>
 internal static class TransactionDependencies
 {

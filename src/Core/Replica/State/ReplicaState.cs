@@ -57,8 +57,8 @@ public sealed class ReplicaState
     public Membership? LatestMembership { get; private set; }
 
     /// <summary>
-    /// The last reconfiguration that is known to be committed, or null. It is known because another transaction follows: a leader proposes nothing
-    /// after a reconfiguration until its commit.
+    /// The last reconfiguration that is known to be committed, or null. A reconfiguration is known to be committed when another transaction follows it,
+    /// because a leader proposes nothing after a reconfiguration until its commit.
     /// </summary>
     public Membership? CommittedMembership { get; private set; }
 
@@ -69,7 +69,8 @@ public sealed class ReplicaState
     public ReadOnlyMemory<byte> PairSessionKey { get; private set; }
 
     /// <summary>
-    /// Whether clients get passwords with that key. Before the first copy is complete, servers accept such passwords but do not issue them, so that no server refuses a password that another server has issued.
+    /// Whether clients get passwords that are derived from <see cref="PairSessionKey"/>. Before the first copy is complete, servers accept such passwords
+    /// but do not issue them, so that no server refuses a password that another server has issued.
     /// </summary>
     public bool IssuesPairPasswords => !PairSessionKey.IsEmpty && Standby is null or { IsComplete: true };
 
@@ -92,7 +93,7 @@ public sealed class ReplicaState
     /// <exception cref="FormatException">The payload is not a transaction.</exception>
     public void Replay(Txn txn) => Replay(txn.Zxid, txn.Kind, txn.Payload.Span);
 
-    /// <summary>Applies a transaction from the log, like the other overload, without an object for it.</summary>
+    /// <summary>Applies a transaction from the log, like <see cref="Replay(Txn)"/>, but without allocating a <see cref="Txn"/>.</summary>
     /// <param name="zxid">The transaction's zxid.</param>
     /// <param name="kind">Whether it is a reconfiguration.</param>
     /// <param name="payload">The transaction's payload. The state keeps no reference to it.</param>
@@ -139,7 +140,10 @@ public sealed class ReplicaState
         return new ReplicaState { Tree = builder.Complete(LastApplied), CommittedMembership = CommittedMembership, LatestMembership = LatestMembership }.OpenState();
     }
 
-    /// <summary>Begins to build another state from such a copy. <see cref="IStateWriter.Complete"/> replaces the present content by it.</summary>
+    /// <summary>
+    /// Begins to restore the state from a copy that <see cref="OpenState"/> has produced. <see cref="IStateWriter.Complete"/> replaces the current content
+    /// with the copy.
+    /// </summary>
     public IStateWriter BeginRestore() => new ReplicaStateWriter(this);
 
     /// <summary>Creates the state of an imported tree, which has no sessions.</summary>
@@ -151,10 +155,10 @@ public sealed class ReplicaState
     /// <summary>A measure of the work to read the nodes from a snapshot: their bytes, and a fixed cost for each.</summary>
     internal long ReadingCost => (Tree.Count * (long)RecordCost) + Tree.DataBytes;
 
-    /// <summary>The same measure for the transactions in the log after the last snapshot.</summary>
+    /// <summary>The estimated work to replay the log since the last snapshot, in the same unit as <see cref="ReadingCost"/>.</summary>
     internal long ReplayCost { get; private set; }
 
-    /// <summary>The size of that log in bytes.</summary>
+    /// <summary>The size in bytes of the log since the last snapshot.</summary>
     internal long ReplayBytes { get; private set; }
 
     /// <summary>Applies a transaction and reports the changes.</summary>

@@ -82,8 +82,8 @@ public sealed class ReplyCache
 public readonly record struct CachedReply(Zxid Zxid, ErrorCode Error, ReadOnlyMemory<byte> Body);
 
 /// <summary>
-/// The numbers of a session's writes: 1, 2, 3, …, and 1 again after <see cref="int.MaxValue"/>. There are no gaps, so the last number determines the next one. Of two numbers, the earlier
-/// one is determined by the shorter distance around the wraparound.
+/// Arithmetic for the numbers of a session's writes: 1, 2, 3, …, and 1 again after <see cref="int.MaxValue"/>. There are no gaps, so the last number
+/// determines the next one. Because the numbers wrap around, a number precedes another one if it is less than half of the range behind it.
 /// </summary>
 public static class WriteSequenceNumber
 {

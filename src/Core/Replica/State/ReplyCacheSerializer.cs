@@ -7,8 +7,9 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Replica.State;
 
 /// <summary>
-/// Writes and reads the slices of a state that contain cached replies. If no session caches replies, no slices are written, so earlier versions can read such a state. The slices follow the
-/// tree: a reply that is computed again over a fuzzy tree could differ from the original reply, so the copy of a session's replies must be at least as recent as every part of the copied tree.
+/// Writes and reads the slices of a state that contain cached replies. If no session caches replies, no slices are written, so earlier versions can read
+/// such a state. These slices follow the slices of the tree, so that the copied replies are at least as recent as every part of the copied tree. Otherwise
+/// a replay would have to compute a reply again from a fuzzy tree, and the result could differ from the original reply.
 /// </summary>
 /// <param name="table">The cache. It is read session by session.</param>
 internal sealed class ReplyCacheSerializer(ReplyCache table)
@@ -25,7 +26,7 @@ internal sealed class ReplyCacheSerializer(ReplyCache table)
     /// <summary>Whether all sessions are written.</summary>
     public bool IsDone => _sessions.Length == _next;
 
-    /// <summary>Begins when the whole tree is copied. The sessions that exist now are written.</summary>
+    /// <summary>Begins to write the sessions that exist now. Call it after the whole tree is copied.</summary>
     public void Begin() => _sessions = table.ToSortedArray();
 
     /// <summary>Writes the next slice. A session is never split.</summary>

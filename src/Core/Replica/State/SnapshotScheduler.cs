@@ -6,8 +6,9 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.State;
 
 /// <summary>
-/// Takes snapshots, one slice per step. A snapshot begins only while the server serves clients, because after a start the state may contain uncommitted transactions.
-/// A snapshot continues across changes of role, because once the server has served clients, it applies only committed transactions.
+/// Decides when a snapshot is due, and takes it, one slice per step. A snapshot begins only in ZAB's broadcast phase, because after a start the state may
+/// contain uncommitted transactions. A snapshot continues across changes of role, because once the server has reached that phase, it applies only
+/// committed transactions.
 /// </summary>
 /// <param name="state">The state to copy.</param>
 /// <param name="every">The number of transactions after which a snapshot is due. If null, the interval grows with the size of the tree, so the snapshot cost per write does not depend on that size.</param>
@@ -34,15 +35,21 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     private const long MaxLogOfInterval = MinReplayCost;
 
     /// <summary>
-    /// After this time in ms, less a random part of up to half, a snapshot is due as soon as replaying the log takes as long as reading
-    /// the tree. Before that time the log may grow <see cref="LongLogFactor"/> times as large. So a restart is fast under ordinary load, and snapshots cost little under full load.
+    /// The time in ms after a snapshot, less a random part of up to half, during which a longer log is tolerated. After this time, a snapshot is due as
+    /// soon as replaying the log takes as long as reading the tree. Before this time, the log may grow <see cref="LongLogFactor"/> times as large. So a
+    /// restart is fast under ordinary load, and snapshots cost little under full load.
     /// </summary>
     private const int LongInterval = 600_000;
 
-    /// <summary>Measured with 10,000,000 nodes: 0.35 µs to read a node, and 1.6 µs to replay a transaction.</summary>
+    /// <summary>
+    /// The approximate ratio of the time to replay a transaction (1.6 µs) to the time to read a node (0.35 µs), measured with 10,000,000 nodes.
+    /// </summary>
     private const int LongLogFactor = 5;
 
-    /// <summary>The first bytes of a snapshot are written without pauses. They take only milliseconds, and small trees have no more.</summary>
+    /// <summary>
+    /// The number of bytes at the start of a snapshot that are written without pauses. Writing them takes only milliseconds, and the snapshot of a small
+    /// tree fits into them.
+    /// </summary>
     private const int UnpacedBytes = 4 * 1024 * 1024;
 
     private IStateReader? _reader;
@@ -56,12 +63,12 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     private bool _isRepeated;
     private int _restores;
 
-    /// <summary>The replay cost at which a snapshot is due at the latest by default.</summary>
+    /// <summary>The replay cost at which a snapshot is due at the latest, unless a fixed number of transactions is configured.</summary>
     private long MaxReplayCost => Math.Max(MinReplayCost, state.ReadingCost);
 
     /// <summary>
-    /// Whether the snapshot may pause. It must be complete within half of the longest interval between snapshots. This limits the disk
-    /// space and the time for a restart under any load.
+    /// Whether the snapshot progresses fast enough, compared to the growth of the log, that it may pause. A snapshot must be complete within half of the
+    /// longest interval between snapshots. This limits the disk space and the time for a restart under any load.
     /// </summary>
     private bool IsAheadOfLog => (double)_copiedBytes / TreeStateReader.SizeOf(state.Tree) > (every is { } count ? 2.0 * _applied / count : 2.0 * state.ReplayCost / MaxReplayCost);
 
@@ -76,13 +83,16 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     /// <summary>Begins a snapshot, unless one is in progress. A snapshot is in progress until its last slice is durable.</summary>
     /// <param name="now">Monotonic ms.</param>
     /// <param name="effects">Receives the first slice.</param>
-    /// <param name="isUrgent">Whether the operator or a full disk waits for it. Then it does not pause, even if it is already in progress.</param>
+    /// <param name="isUrgent">
+    /// Whether an operator has requested the snapshot, or a full disk needs it. An urgent snapshot does not pause, even if it is already in progress.
+    /// </param>
     public void Begin(long now, List<Effect> effects, bool isUrgent = false)
     {
         _isUrgent |= isUrgent;
         if (_slice is null)
         {
-            // After a very long log the snapshot does not pause. Otherwise a server that always restarts before a snapshot with pauses ends would never complete a snapshot.
+            // After a very long log the snapshot does not pause. Otherwise a server that keeps restarting before a paced snapshot can finish would never
+            // complete one.
             _isUrgent = isUrgent || _isRepeated || (state.ReplayCost > 1.5 * MaxReplayCost && every is null);
             (_copiedBytes, _isRepeated, _restores) = (0, false, state.Restores);
             _reader = state.OpenState();

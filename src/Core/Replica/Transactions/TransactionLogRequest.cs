@@ -33,8 +33,9 @@ public abstract record TransactionLogRequest(Epoch Epoch, long Ticket)
     /// <param name="Ticket">Identifies the answer.</param>
     /// <param name="Key">The role in a transaction.</param>
     /// <param name="Barrier">
-    /// Whether a quorum must confirm, after the request, that this leader still led. Then no other leader has written a record that is missing in the answer. Without the barrier this is not known. A state machine that
-    /// forces a record before its next message needs no barrier, because a replaced leader cannot commit that record. A state machine that answers on the basis that no record exists needs the barrier.
+    /// Whether a quorum must confirm, after the request has arrived, that this server is still the leader. Only with this barrier is it certain that no
+    /// other leader has written a record that is missing in the answer. A state machine that force-writes a record before its next message needs no
+    /// barrier, because a replaced leader cannot commit that record. A state machine that bases an answer on the absence of records needs the barrier.
     /// </param>
     public sealed record Read(Epoch Epoch, long Ticket, TransactionRoleKey Key, bool Barrier) : TransactionLogRequest(Epoch, Ticket);
 
@@ -50,7 +51,8 @@ public abstract record TransactionLogRequest(Epoch Epoch, long Ticket)
     public sealed record Prepare(Epoch Epoch, long Ticket, TransactionId Id, ReadOnlyMemory<byte> Payload, int LockWait) : TransactionLogRequest(Epoch, Ticket);
 
     /// <summary>
-    /// Finish the tree's own participant: apply the prepared operations in one transaction, or release their locks. May be repeated. To commit, the record of the decision must be committed.
+    /// Finish the tree's own participant: apply the prepared operations in one transaction, or release their locks. May be repeated. The operations can be
+    /// applied only after the record of the commit decision is committed in the log.
     /// </summary>
     /// <param name="Epoch">The leadership.</param>
     /// <param name="Ticket">Identifies the answer.</param>
@@ -93,14 +95,17 @@ public abstract record TransactionLogEvent
     /// <summary>The answer to <see cref="TransactionLogRequest.Prepare"/>.</summary>
     /// <param name="Ticket">The request's ticket.</param>
     /// <param name="Vote">The vote. A No states the failed operation and its error. After a lock conflict it states this transaction, the transaction that holds the lock, and the path.</param>
-    /// <param name="Redo">With Yes, and with ReadOnly for protocols that treat it as Yes: the redo for the prepared record.</param>
+    /// <param name="Redo">
+    /// The redo data to store in the prepared record. It is set for a Yes vote, and for a ReadOnly vote because some protocols treat that as Yes.
+    /// </param>
     public sealed record Prepared(long Ticket, TransactionVote Vote, ReadOnlyMemory<byte> Redo) : TransactionLogEvent;
 
     /// <summary>This server is the established leader of an epoch. Every record of earlier epochs is either committed and included, or lost for good. State machines continue from these records.</summary>
     /// <param name="Epoch">The epoch. It is greater than the epoch of any earlier leadership on any server.</param>
     /// <param name="Records">All records of the tree.</param>
     /// <param name="PreviousLeaderClock">
-    /// The previous leader's wall clock at the time when this server's monotonic clock was 0, according to the last transactions of that leader; null when none was received.
+    /// The offset of the previous leader's wall clock from this server's monotonic clock, in ms. It is derived from the timestamps of that leader's last
+    /// transactions; null if none was received.
     /// </param>
     public sealed record LeadershipStarted(Epoch Epoch, IReadOnlyList<TransactionRecordSet> Records, long? PreviousLeaderClock) : TransactionLogEvent;
 

@@ -57,7 +57,7 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
             _behindBarrier.Clear();
         }
 
-        // A read may have nothing to wait for.
+        // A read may wait for a zxid that is already applied, so answer such reads now.
         Applied(state.LastApplied);
     }
 

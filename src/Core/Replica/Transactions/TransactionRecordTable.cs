@@ -6,8 +6,8 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Replica.Transactions;
 
 /// <summary>
-/// The records of atomic commit that a tree keeps beside its nodes. They are built from the log, transaction by transaction, and are the same on every server. A copy of this table is exact, so unlike the
-/// tree it never applies a transaction twice.
+/// The records of atomic commit that a tree keeps beside its nodes. They are built from the log, transaction by transaction, and are the same on every
+/// server. Unlike the tree, this table is not fuzzy in a snapshot, so a replay never applies a transaction to it twice.
 /// </summary>
 public sealed class TransactionRecordTable
 {
@@ -23,7 +23,9 @@ public sealed class TransactionRecordTable
     /// <summary>The number of roles that have not finished their transaction, see <see cref="TransactionRecordSet.IsOpen"/>.</summary>
     public int UnfinishedCount { get; private set; }
 
-    /// <summary>The number of commits that a grain or database may not have applied yet. Only these records can complete them.</summary>
+    /// <summary>
+    /// The number of commits that a grain or database may not have applied yet. Such commits can be completed only from the records in this table.
+    /// </summary>
     internal int UnappliedCount { get; private set; }
 
     /// <summary>A time before which all records restored from a snapshot were written, in milliseconds since the Unix epoch. It is the time of the first transaction applied after the restore, and 0 until then.</summary>
@@ -130,7 +132,8 @@ public sealed class TransactionRecordSet
     public bool IsFinished { get; }
 
     /// <summary>
-    /// Whether another role waits for this one, or this one for another: a participant that may have voted Yes and knows no decision, or a coordinator that has not delivered its decision to all participants.
+    /// Whether the role is unfinished. A participant is unfinished if it may have voted Yes and does not know the decision. A coordinator is unfinished if
+    /// it has not delivered its decision to all participants.
     /// </summary>
     public bool IsOpen { get; }
 

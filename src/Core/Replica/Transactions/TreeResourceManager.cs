@@ -10,8 +10,9 @@ using GrainKeeper.Core.Requests.Locks;
 namespace GrainKeeper.Core.Replica.Transactions;
 
 /// <summary>
-/// The tree as the resource manager of a participant, on the leader: validates operations, locks their paths, and applies decided transactions. A lock is held from the vote until
-/// the decision is applied. When the prepared record is in the log, every later leader finds the lock there before it accepts any other request.
+/// Acts as the resource manager when this tree participates in an atomic commit. It runs on the leader, where it validates operations, locks their paths,
+/// and applies decided transactions. A lock is held from the vote until the decision is applied. Once the prepared record is in the log, every later
+/// leader restores the lock from that record before it accepts any other request.
 /// </summary>
 internal sealed class TreeResourceManager
 {
@@ -25,7 +26,8 @@ internal sealed class TreeResourceManager
     private readonly PathLockTable<TransactionId> _locks;
     private readonly Dictionary<TransactionId, PreparedOperations> _parts = [];
 
-    // Refers to preparations by number, not by object: most are finished long before they are due, and their operations may be large.
+    // The deadlines by which preparations must have a prepared record. Entries refer to a preparation by number, not by object, because most preparations
+    // finish long before their deadline, and a reference would keep their possibly large operations in memory.
     private readonly Queue<(long Until, TransactionId Id, long Number)> _tentative = new();
     private readonly List<Effect> _effects;
     private List<WaitingPrepare> _waiting = [];
@@ -147,8 +149,9 @@ internal sealed class TreeResourceManager
     }
 
     /// <summary>
-    /// Why a record of the tree's own participant may not be written; null when it may. A prepared record needs a vote with the same redo and with locks that are still held. The decision
-    /// to commit needs a prepared record with locks that are still held: a transaction that was aborted can no longer be committed.
+    /// Returns why a record of the tree's own participant may not be written; null if it may. A prepared record requires an earlier vote with the same
+    /// redo data, and the locks of that vote must still be held. A commit decision requires a prepared record whose locks are still held, because an
+    /// aborted transaction can no longer be committed.
     /// </summary>
     public string? FindRecordProblem(TransactionId id, TransactionRecord record)
     {

@@ -86,7 +86,9 @@ public sealed record InDoubtTransaction(TransactionId Id, TransactionDescriptor 
 /// <summary>A role in an atomic commit transaction that has unfinished work, according to a tree's records.</summary>
 /// <param name="Key">The role.</param>
 /// <param name="Terms">The participants and the protocol; null when no record contains them.</param>
-/// <param name="Records">The progress, in the notation of timelines and without operations.</param>
+/// <param name="Records">
+/// Descriptions of the role's records, which show its progress. They use the notation of transaction timelines, and omit the operations.
+/// </param>
 /// <param name="Decision">The decision, if the role knows it; null while the transaction is in doubt.</param>
 /// <param name="IsDecidedManually">Whether an administrator has made the decision for this role.</param>
 /// <param name="Since">The time at which it began, in milliseconds since the Unix epoch; 0 when unknown.</param>
