@@ -2,7 +2,7 @@ using System.Text.RegularExpressions;
 
 namespace GrainKeeper.Architecture.Tests;
 
-/// <summary>The rules that <c>tests/BrokenRules/run</c> breaks on purpose must match the code.</summary>
+/// <summary>Checks that the code fragments which <c>tests/BrokenRules/run</c> changes on purpose still match the source code.</summary>
 public sealed class BrokenRuleTests
 {
     [Fact]

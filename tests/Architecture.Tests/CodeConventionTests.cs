@@ -9,7 +9,7 @@ public sealed partial class CodeConventionTests
 {
     private const int MaxLines = 1_000;
 
-    /// <summary>Longer source files, each with the reason why its classes still have a single responsibility.</summary>
+    /// <summary>The source files that may exceed the length limit, each with the reason why its classes still have a single responsibility.</summary>
     private static readonly Dictionary<string, string> LongFiles = [];
 
     [Fact]
@@ -25,7 +25,7 @@ public sealed partial class CodeConventionTests
     [Fact]
     public void Recipes_specify_the_consistency_of_each_read()
     {
-        // The client's default may be eventual, with which a recipe could act on state that is long outdated.
+        // Recipes must not rely on the client's default read consistency. It may be eventual, and a recipe could then act on state that is long outdated.
         var offences = Repository.SourceFiles("src/Client/Library/Recipes")
             .SelectMany(f => File.ReadLines(f).Where(l => Read().IsMatch(l) && !l.Contains("ReadConsistency.", StringComparison.Ordinal)).Select(l => $"{Repository.Relative(f)}: {l.Trim()}"));
         Assert.Empty(offences);
@@ -112,7 +112,9 @@ public sealed partial class CodeConventionTests
     private static IEnumerable<string> AllFiles() =>
         new[] { "src", "tests", "bench", "samples" }.Where(folder => Directory.Exists(Path.Combine(Repository.Root, folder))).SelectMany(Repository.SourceFiles);
 
-    /// <summary>A generic type is different from the non-generic type of the same name.</summary>
+    /// <summary>
+    /// Matches the declaration of a top-level type. The name includes type parameters, so that a generic type differs from a non-generic type of the same name.
+    /// </summary>
     [GeneratedRegex(@"^(?:public|internal) (?:(?:sealed|abstract|static|partial|readonly|ref|unsafe) )*(?:class|record struct|record class|record|struct|interface|enum|delegate \S+) (?<name>\w+(?:<[\w, ]+>)?)", RegexOptions.Multiline)]
     private static partial Regex TopLevelType();
 

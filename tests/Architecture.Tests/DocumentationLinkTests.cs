@@ -46,7 +46,7 @@ public sealed partial class DocumentationLinkTests
     [Fact]
     public void Documentation_lines_have_at_most_120_characters()
     {
-        // Package registries display the pages in src, and a script writes the results.
+        // Exempts the pages in src, which package registries display, and the results page, which a script writes.
         var tooLong = Pages().Where(p => !Repository.Relative(p).StartsWith("src/", StringComparison.Ordinal) && Path.GetFileName(p) != "RESULTS.md")
             .SelectMany(p => Prose(File.ReadAllLines(p)).Where(l => !l.StartsWith('|') && Link().Replace(l, "]").Length > MaxLine).Select(l => $"{Repository.Relative(p)}: {l}"));
         Assert.Empty(tooLong);

@@ -21,7 +21,7 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
     /// <summary>Returns the URL of a server's dashboard.</summary>
     public string AddressOf(int server) => string.Create(CultureInfo.InvariantCulture, $"http://127.0.0.1:{Port(server, 3)}/");
 
-    /// <summary>Returns the address of a server's port for ZooKeeper's clients.</summary>
+    /// <summary>Returns a server's port for ZooKeeper clients.</summary>
     public int ClientPort(int server) => Port(server, 2);
 
     /// <inheritdoc/>

@@ -9,7 +9,7 @@ using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests;
 
-/// <summary>The encoding of remote calls over sockets: every property of every record arrives, also between different versions.</summary>
+/// <summary>Tests the encoding of remote calls over sockets: every property of every record is transmitted, also between different versions.</summary>
 public sealed class CallCodecTests
 {
     private static readonly Dictionary<string, Action<Random>> Records = new()

@@ -28,7 +28,7 @@ public sealed class CallerThreadTests
         await replica.StopAsync();
     }
 
-    /// <summary>Leads, processes and loads, each after the client has waited for the servers.</summary>
+    /// <summary>Runs a leader election, a queue consumer and a bulk load. Each calls the program's code after the client has waited for the servers.</summary>
     /// <returns>The schedulers on which the program's code ran.</returns>
     private static async Task<List<TaskScheduler>> RunAsync(GrainKeeperClient client)
     {

@@ -5,7 +5,9 @@ namespace GrainKeeper.Client.Tests;
 /// <summary>Checks the errors of clients that no server accepts.</summary>
 internal static class ConnectFailure
 {
-    /// <summary>Repeats a failing connection until it reports the reason. On a busy machine the timeout can expire before a server has answered.</summary>
+    /// <summary>
+    /// Repeats a failing connection attempt until its error contains the reason. On a busy machine the timeout can expire before a server has answered.
+    /// </summary>
     internal static async Task HasReasonAsync(GrainKeeperClientOptions options, string reason)
     {
         var reported = string.Empty;

@@ -4,7 +4,7 @@ using GrainKeeper.Client.Connections;
 
 namespace GrainKeeper.Client.Tests;
 
-/// <summary>A server of the first release, which closes every connection that does not start like an Orleans client's.</summary>
+/// <summary>Tests connections to a server of the first release, which closes every connection that does not start like that of an Orleans client.</summary>
 public sealed class ServerDialerTests : IDisposable
 {
     private readonly TcpListener _listener = new(IPAddress.Loopback, 0);

@@ -80,7 +80,8 @@ public sealed class SessionRenewalTests : IAsyncLifetime
             var next = events.MoveNextAsync().AsTask();
             await Eventually.Is(() => _replica.Status.Watches == 1, "the watch");
 
-            // Called after each event was added to the stream, so from here on reading is too late, however slowly the events are delivered.
+            // This second watch is called after each event was added to the stream. When it has counted all events, the
+            // stream has certainly overflowed, however slowly they were delivered.
             var reported = 0;
             var counting = await client.AddWatchAsync("/s", WatchMode.Persistent, _ => Interlocked.Increment(ref reported));
             for (var i = 0; i < 10; i++)

@@ -88,7 +88,7 @@ public sealed class TransportTests
         Assert.Contains("server 1 leads", shown.Output, StringComparison.Ordinal);
     }
 
-    /// <summary>Requests to servers rather than to nodes use the same transport.</summary>
+    /// <summary>Checks the requests that concern servers rather than nodes, which use the same transport.</summary>
     private static async Task AskAsync(ExactlyOnceWriter writer, GrainKeeperClientOptions options, Func<GrainKeeperClientOptions, IServerDialer> dialer)
     {
         EnsembleReport status = null!;

@@ -4,7 +4,7 @@ using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Tests;
 
-/// <summary>Persistent watches that lose their connection repeatedly, but no event.</summary>
+/// <summary>Tests that persistent watches miss no event although their connection is lost repeatedly.</summary>
 public sealed class WatchResumptionTests : IAsyncLifetime
 {
     private static readonly TimeSpan Limit = TimeSpan.FromSeconds(60);
@@ -40,7 +40,8 @@ public sealed class WatchResumptionTests : IAsyncLifetime
                 _replica.BreakAll(port => port != 9);
             }
 
-            // New events may use half of the stream's capacity. While no watch is set, any number of events can be missed.
+            // While the watch is set, new events may fill only half of the stream. While it is not set, any number of
+            // events may occur: the client receives them later.
             await Eventually.Is(() => _replica.Status.Watches == 0 || expected.Count + 3 - streamed.Count <= 20 || reading.IsCompleted, "space in the stream");
             var path = $"/w/{i}";
             var created = await writer.MultiAsync([new TreeOperation.Create(path, new byte[1]), new TreeOperation.SetData(path, new byte[2])]);

@@ -77,7 +77,7 @@ public sealed class WatchWithoutQuorumTests : IAsyncLifetime, IServerDialer
         await client.CreateAsync("/unchanged");
     }
 
-    /// <summary>If the test requests it, breaks after the reply to the first request that restores watches.</summary>
+    /// <summary>A connection that, if the test requests it, breaks after the reply to the first request that restores watches.</summary>
     private sealed class BreakingConnection(WatchWithoutQuorumTests test, IServerConnection inner) : IServerConnection
     {
         public int Server => inner.Server;

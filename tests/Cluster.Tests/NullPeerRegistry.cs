@@ -3,7 +3,7 @@ using GrainKeeper.Silo.Membership;
 
 namespace GrainKeeper.Cluster.Tests;
 
-/// <summary>For tests of hello connections without a silo.</summary>
+/// <summary>A peer registry for tests of hello connections that run without a silo.</summary>
 /// <param name="failingReads">The number of reads of the membership table that fail before the first success.</param>
 internal sealed class NullPeerRegistry(int failingReads = 0, bool hangs = false) : IPeerRegistry
 {

@@ -80,7 +80,7 @@ public sealed class FourLetterWordTests
     {
         var configuration = new ServerConfiguration { Self = new ServerId(1), Servers = [], ClusterId = "", DataDirectory = "", LogDirectory = "", Secret = default, Replica = new ReplicaOptions() };
 
-        // Long enough for a clock that advances in steps.
+        // Waits 20 ms, so that even a clock with a low resolution advances.
         for (var begun = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(begun).TotalMilliseconds < 20;)
         {
             var leader = new LeaderReport(0, 0, 0, -1, -1, -1, Stopwatch.GetTimestamp() / (Stopwatch.Frequency / 1_000));

@@ -35,7 +35,7 @@ public sealed class HandshakeLimiterTests
         PendingHandshake first;
         do
         {
-            // A pause of the machine may also exceed the timeout.
+            // Repeats this if a pause of the machine has let the handshake expire.
             early = new Pipe();
             first = handshakeLimiter.TryBegin(early.Reader)!;
             first.End();

@@ -2,7 +2,7 @@ using Orleans.Serialization.Invocation;
 
 namespace GrainKeeper.Orleans.Tests;
 
-/// <summary>An activation as far as directories and storage see it.</summary>
+/// <summary>A fake activation with only the members that grain directories and storage use.</summary>
 /// <param name="address">Its address.</param>
 internal sealed class Activation(GrainAddress address) : IGrainContext
 {

@@ -8,7 +8,7 @@ internal sealed class ClusterMembership(SiloAddress[] silos) : IClusterMembershi
     private int _refreshes;
 
     /// <summary>
-    /// The silos after two refreshes. The first refresh had already started when it was requested, and returns an older table.
+    /// The silos that the second refresh returns. The first refresh returns the old table, as if it had already been running when it was requested.
     /// </summary>
     public SiloAddress[] Refreshed { get; init; } = silos;
 

@@ -64,7 +64,7 @@ public sealed class GrainDirectoryTests(GrainKeeperFixture grainKeeperFixture)
                 }
                 else
                 {
-                    // Orleans does this when it believes that the other silo is dead. In this test that silo is dead or alive.
+                    // Orleans unregisters another silo's entry when it believes that this silo is dead. In this test the silo may also be alive.
                     await Directory.Unregister(new GrainAddress { GrainId = mine.GrainId, ActivationId = ActivationId.NewId(), SiloAddress = effective!.SiloAddress });
                 }
             }
@@ -78,7 +78,7 @@ public sealed class GrainDirectoryTests(GrainKeeperFixture grainKeeperFixture)
         var entries = Enumerable.Range(0, 2_000).Select(i => Address(1 + (i % 4), $"grain {i}")).ToList();
         await Task.WhenAll(entries.Select(Directory.Register));
 
-        // Orleans reports dead silos to every silo, and the others continue with the same buckets.
+        // Orleans reports dead silos to every silo, so two directories delete the same entries. A live silo changes the same buckets at the same time.
         var others = Enumerable.Range(2_000, 200).Select(i => Address(5, $"grain {i}")).ToList();
         await Task.WhenAll(
             NewDirectory(_silos).UnregisterSilos([Silo(1), Silo(3)]),

@@ -165,7 +165,7 @@ public sealed class MembershipTableTests(GrainKeeperFixture grainKeeperFixture) 
         await Eventually.Is(async () => (await gateways.GetGateways()).Count > 0, "a gateway in the list", 30_000);
         Assert.Equal([$"gwy.tcp://127.0.0.1:30000/{active.SiloAddress.Generation}"], (await gateways.GetGateways()).Select(g => g.ToString()));
 
-        // The rows written after that one have also changed the list, and the change notifications may arrive a moment later.
+        // The rows that were inserted after the active silo also invalidate the cached list, and their notifications may arrive a moment later.
         await Eventually.Is(async () => ReferenceEquals(await gateways.GetGateways(), await gateways.GetGateways()), "a list that is kept while nothing changes");
     }
 

@@ -17,7 +17,9 @@ internal sealed class SiloCluster(GrainKeeperFixture grainKeeperFixture)
     /// <summary>A storage provider with the default options.</summary>
     public const string TransactionStorage = "transactions";
 
-    /// <summary>The same states for wallets. A process can pause before it stores the commit of a transaction that has changed several of them.</summary>
+    /// <summary>
+    /// The storage provider for wallets. In a separate process it can pause before it stores the commit of a transaction that has changed several wallets.
+    /// </summary>
     public const string WalletStorage = "wallets";
 
     private static readonly TimeSpan _processStart = TimeSpan.FromSeconds(120);
@@ -143,7 +145,7 @@ internal sealed class SiloCluster(GrainKeeperFixture grainKeeperFixture)
 
         public async Task WriteStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
         {
-            // Other grains must be informed of the commit, so it has a record.
+            // A commit that other grains must be informed of has a commit record. Only such writes pause.
             if (!pausesCommit || grainState.State is not TransactionalStateRecord<Account> { Metadata.CommitRecords.Count: > 0 })
             {
                 await storage.WriteStateAsync(stateName, grainId, grainState);

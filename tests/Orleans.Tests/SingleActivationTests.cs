@@ -111,7 +111,7 @@ public sealed class SingleActivationTests(GrainKeeperFixture grainKeeperFixture)
             await activation.Storage.WriteStateAsync("state", activation.Address.GrainId, state);
             var other = await RegisterAsync(2, neighbour);
 
-            // By the first silo's directory the second time: that silo then knows that its number of deletions is outdated.
+            // In the second iteration the writer's own directory deletes the neighbour, and so knows that the bucket's number of deletions has changed.
             await (i == 1 ? activation : other).Directory.Unregister(other.Address);
         }
 
@@ -120,7 +120,8 @@ public sealed class SingleActivationTests(GrainKeeperFixture grainKeeperFixture)
     }
 
     /// <summary>
-    /// Activations replace each other, and each one writes until it is refused. A write has the zxid of its transaction, and a registration too: the last registration before each write must be the writer's.
+    /// Activations replace each other, and each one writes until it is refused. Writes and registrations are ordered by
+    /// their zxids. The last registration before each write must be that of the writer.
     /// </summary>
     [Fact]
     public async Task Racing_activations_never_write_after_registration_of_successor()
@@ -166,7 +167,7 @@ public sealed class SingleActivationTests(GrainKeeperFixture grainKeeperFixture)
                     entry = entry is null ? await state.CreateAsync(key, default, registration) : await state.ReplaceAsync(key, entry.Tag, default, registration);
                     if (entry is null)
                     {
-                        // A registered activation is never refused: no other one can have changed the state since it has read it.
+                        // The refused activation must have lost its registration: while it is registered, no other activation can change the state that it has read.
                         Assert.Null(await registration.ChecksAsync(isOutdated: true, CancellationToken.None));
                         Interlocked.Increment(ref refused);
                         break;

@@ -15,7 +15,10 @@ public sealed class SuspendedSiloTests(GrainKeeperFixture grainKeeperFixture) : 
 
     private readonly SiloCluster _cluster = new(grainKeeperFixture);
 
-    /// <summary>For how many seconds a silo's process is suspended at least: until it is declared dead, or also longer than its session. 0: only the activation is suspended, and its silo is only reported as dead.</summary>
+    /// <summary>
+    /// The minimum times in seconds for which a silo's process is suspended. It always stays suspended until it is declared dead, and
+    /// in the longest case beyond its session timeout. With 0, only the activation is suspended, and its silo is only reported as dead.
+    /// </summary>
     public static TheoryData<int> Suspensions => [.. TestDepth.Of(gate: new[] { 0 }, whole: [0, 1, 3 * SessionSeconds])];
 
     public Task InitializeAsync() => Task.CompletedTask;
@@ -98,6 +101,6 @@ public sealed class SuspendedSiloTests(GrainKeeperFixture grainKeeperFixture) : 
     private static SiloAddress AddressOf(string name, IHost seenBy) =>
         seenBy.Services.GetRequiredService<IClusterMembershipService>().CurrentSnapshot.Members.Values.Single(m => m.Name == name).SiloAddress;
 
-    /// <summary>Makes Orleans place the grains that are activated by the following calls.</summary>
+    /// <summary>Makes Orleans place the grains that the following calls activate on the named silo.</summary>
     private static void PlaceOn(string name, IHost seenBy) => RequestContext.Set(IPlacementDirector.PlacementHintKey, AddressOf(name, seenBy));
 }

@@ -36,7 +36,7 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         var teller = grains.GetGrain<ITellerGrain>(0);
         var (silos, transfers, stopped) = (0, 0, false);
 
-        // Each silo is represented by its failure.
+        // Each entry starts a silo, and returns the function that makes this silo fail.
         var pending = new Queue<Task<Func<Task>>>(Enumerable.Range(0, Math.Min(failures, 3)).Select(_ => StartAsync()));
         await Task.WhenAll(pending);
         await Eventually.Is(() => SiloCluster.ActiveSilos(survivor) == 1 + pending.Count, "all silos, as the survivor sees them");
@@ -119,7 +119,10 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         }) == amount;
     }
 
-    /// <summary>A silo that is suspended while it stores a commit. The others ask its successor for the outcome, which knows nothing of it, so they abort.</summary>
+    /// <summary>
+    /// A silo is suspended while it stores a commit. The other participants ask the grain's next activation for the
+    /// outcome. That activation does not know the commit, so they abort.
+    /// </summary>
     [Fact]
     public async Task Resumed_silo_cannot_commit_its_part_of_a_transaction_that_others_have_aborted()
     {
@@ -161,7 +164,9 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         await grain.StoreUnregisteredAsync();
     }
 
-    /// <summary>Does what Orleans' probes do after some ten seconds, or minutes if several silos have failed. Until then no other silo can join.</summary>
+    /// <summary>
+    /// Declares a silo dead at once. Orleans' probes would need tens of seconds, or minutes if several silos have failed, and until then no other silo can join.
+    /// </summary>
     private static async Task DeclareDeadAsync(IClusterMembershipService membership, string silo) =>
         Assert.True(await membership.TryKill(membership.CurrentSnapshot.Members.Values.Single(m => m.Name == silo).SiloAddress));
 

@@ -6,7 +6,10 @@ using Orleans.Transactions.Abstractions;
 
 namespace GrainKeeper.Orleans.Tests;
 
-/// <summary>Calls the storage of a transactional state as Orleans' transactions do. Orleans allows that only to a grain. Its key names the storage provider; <c>default</c> is the default one.</summary>
+/// <summary>
+/// A grain that calls the storage of a transactional state as Orleans' transactions do, because Orleans allows only
+/// grains to do that. The grain's key names the storage provider; <c>default</c> selects the default provider.
+/// </summary>
 public interface ITransactionalStorageGrain : IGrainWithStringKey
 {
     /// <summary>Stores random changes, and compares the stored state with a model after each one.</summary>

@@ -18,7 +18,7 @@ using Orleans.Transactions.TestKit.xUnit;
 namespace GrainKeeper.OrleansKit;
 
 /// <summary>
-/// Runs the tests with which Orleans checks the storage of its transactions, on GrainKeeper's grain storage. They are not a part of this repository:
+/// Runs Orleans' test kit for transaction storage against GrainKeeper's grain storage. The kit is not a part of this repository:
 /// <code>
 /// git clone https://github.com/dotnet/orleans ~/orleans
 /// dotnet test tests/OrleansKit -c Release -p:OrleansSource=$HOME/orleans
@@ -86,7 +86,7 @@ public class Plain() : Cluster(2);
 
 public class Skewed() : Cluster(2, typeof(SkewedClockConfigurator));
 
-/// <summary>The storage fails when a test says so.</summary>
+/// <summary>A cluster whose storage fails when a test injects a fault.</summary>
 public class Controlled() : Cluster(2, typeof(Controlled.Faults))
 {
     private sealed class Faults : ISiloConfigurator
@@ -101,7 +101,7 @@ public class Controlled() : Cluster(2, typeof(Controlled.Faults))
     }
 }
 
-/// <summary>Each twentieth write fails: before or after it was carried out, or with a conflict.</summary>
+/// <summary>A cluster in which one write in twenty fails: before or after it was carried out, or with a conflict.</summary>
 public class Unreliable() : Cluster(2, typeof(Unreliable.Faults))
 {
     private sealed class Faults : ISiloConfigurator
@@ -144,7 +144,7 @@ public class FailingStorageFactory : ITransactionalStateStorageFactory
     }
 }
 
-/// <summary>The kit calls a method that is private in Orleans 10.4.2.</summary>
+/// <summary>Provides a method that the kit calls, but that is private in Orleans 10.4.2.</summary>
 internal static class TransactionalStateExtensions
 {
     public static Task OnSetupState<T>(this TransactionalState<T> state, Action<IGrainContext, string, TransactionQueue<T>> setup, CancellationToken token)
@@ -163,7 +163,7 @@ public interface IStorageGrain : IGrainWithGuidKey
     Task CallAsync(Guid call);
 }
 
-/// <summary>Calls its storage for a test, in the context of its activation. Test and silos share a process.</summary>
+/// <summary>Runs a test's storage calls in the context of a grain activation. The test can pass delegates, because it shares a process with the silos.</summary>
 public class StorageGrain(INamedTransactionalStateStorageFactory factory) : Grain, IStorageGrain
 {
     private static readonly ConcurrentDictionary<Guid, Func<ITransactionalStateStorage<Number>, Task>> Calls = new();

@@ -32,7 +32,7 @@ public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixt
             await client.CreateAsync("/served");
         }
 
-        // Without the watchdog, this number of notifications would exceed the timeout.
+        // The watchdog's short interval causes frequent notifications. Without it, this many would not arrive before the timeout.
         await ReceiveTextAsync(systemd, "WATCHDOG=1", times: 30);
 
         await ensemble[1].StopAsync(Signals.Terminate, TimeSpan.FromSeconds(90));
@@ -182,7 +182,7 @@ public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixt
         Assert.False(Directory.Exists(ensemble.DataOf(1)));
     }
 
-    /// <summary>Starts a server that differs from the other one only in its address, and waits until it leads.</summary>
+    /// <summary>Starts a server that differs from the fixture's server only in its address, and waits until it leads.</summary>
     private async Task<ChildProcess> StartNeighbourAsync(string address)
     {
         var ensemble = other.Ensemble;

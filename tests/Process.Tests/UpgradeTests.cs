@@ -39,7 +39,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         var transactions = 0;
         foreach (var next in earlier is null ? [ServerProgram.Executable] : new[] { ServerProgram.Executable, earlier })
         {
-            // A follower is upgraded first, so that each release leads the other one.
+            // Followers are restarted first, so that a leader of each release has a follower of the other release.
             foreach (var server in ensemble.Ids.OrderBy(n => n == ensemble.Leader()).Skip(earlier is null ? 2 : 0).ToArray())
             {
                 await ensemble[server].StopAsync(Signals.Terminate, Timeout);
@@ -95,7 +95,10 @@ public sealed class UpgradeTests(ITestOutputHelper output)
             async () => (await other.GetChildrenAsync("/")).Names.Count(c => c.StartsWith('t')) == Protocols.Length, "the other tree has applied its part of all transactions");
     }
 
-    /// <summary>Deletes a subtree with one request, if server and leader know it. All servers must follow it.</summary>
+    /// <summary>
+    /// Deletes a subtree with one request if both the server and the leader support that operation, and otherwise
+    /// expects a refusal. All servers must be able to apply the deletion.
+    /// </summary>
     private static async Task DeleteSubtreeAsync(Ensemble ensemble, int server, bool isKnown)
     {
         await using var client = await GrainKeeperClient.ConnectAsync(ensemble.ClientOf(server));

@@ -6,7 +6,10 @@ using GrainKeeper.Process.Tests.Harness;
 
 namespace GrainKeeper.Process.Tests;
 
-/// <summary>A witness executes the native program of a release, or its own program again, with settings of the runtime that need less memory.</summary>
+/// <summary>
+/// Tests the process of a witness. It replaces itself with the native program of a release, or executes its own program
+/// again, with runtime settings that need less memory.
+/// </summary>
 public sealed class WitnessProcessTests
 {
     [Fact]
@@ -40,7 +43,7 @@ public sealed class WitnessProcessTests
         var folder = Directory.CreateDirectory(Path.Combine(ensemble.Root, "program")).FullName;
         foreach (var file in Directory.GetFiles(AppContext.BaseDirectory))
         {
-            // The runtime looks for files beside the target of a link to its program.
+            // The program is copied instead of linked, because the runtime would follow a link and look for files beside its target.
             var copy = Path.Combine(folder, Path.GetFileName(file));
             _ = Path.GetFileName(file) is "GrainKeeper.Silo" or "GrainKeeper.Silo.dll" ? new FileInfo(file).CopyTo(copy) : File.CreateSymbolicLink(copy, file);
         }

@@ -3,7 +3,8 @@ namespace GrainKeeper.RealClients.Tests;
 /// <summary>The ensemble of three servers that all real clients share, started as described in the README.</summary>
 public sealed class Ensemble : IAsyncLifetime, IDisposable
 {
-    // Most of these clients abandon operations that a change of leaders interrupts. Failed servers are detected immediately by their closed connections, so a long silence only means that the machine is busy.
+    // A long timeout avoids leader changes, after which most of these clients abandon their interrupted operations. It does not delay
+    // failover: failed servers are detected immediately by their closed connections, so a long silence only means that the machine is busy.
     private const string Patient = "syncTimeout=8000";
 
     /// <summary>ZooKeeper's JAAS file, for servers and for Java clients.</summary>

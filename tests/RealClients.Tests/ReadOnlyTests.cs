@@ -47,7 +47,7 @@ public sealed class ReadOnlyTests
         await client.SyncAsync();
     }
 
-    /// <summary>The time during which servers 2 and 3 are suspended: to server 1 they appear failed, but they can resume immediately.</summary>
+    /// <summary>Suspends servers 2 and 3 until it is disposed. To server 1 they appear to have failed, but they can resume immediately.</summary>
     private sealed class LostQuorum : IDisposable
     {
         private readonly DevEnsemble _servers;

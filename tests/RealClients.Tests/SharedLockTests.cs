@@ -32,7 +32,7 @@ public sealed class SharedLockTests(Ensemble ensemble, CuratorPrograms programs)
             // Queues the next request before the release. Otherwise Curator would get all turns while this process is delayed.
             next = StandInQueueAsync();
 
-            // Fails with NodeExists if the other client is inside.
+            // Fails with NodeExists if the other client is in its critical section too.
             await client.CreateAsync(inside, mode: CreateMode.Ephemeral);
             afterCurator += (await client.GetDataAsync(lastHolder)).Data.Span.SequenceEqual("curator"u8) ? 1 : 0;
             await client.SetDataAsync(lastHolder, "ours"u8.ToArray());

@@ -9,7 +9,7 @@ using GrainKeeper.Storage.Tests.Fakes;
 
 namespace GrainKeeper.Storage.Tests;
 
-/// <summary>Tests the file in which a replaced ensemble keeps what only it has.</summary>
+/// <summary>Tests the file that preserves the transactions which exist only in a replaced ensemble.</summary>
 public sealed class AloneFileTests : IDisposable
 {
     private readonly TemporaryDirectory _directory = new();
@@ -34,7 +34,7 @@ public sealed class AloneFileTests : IDisposable
         Assert.Equal(("0x100000002", "2023-11-14T22:13:20.0000000Z", "0x5", "create", "müde \"\n"), (Text(0, "zxid"), Text(0, "time"), Text(0, "session"), Text(0, "operation"), Text(0, "data")));
         Assert.Equal([0, 255], lines[1].GetProperty("base64").GetBytesFromBase64());
 
-        // A later file does not replace it.
+        // A second write creates a new file instead of replacing the first one.
         var (second, _) = await AloneFile.WriteAsync(storage, _directory.Path, "root", StorageHarness.Z(1, 2), StorageHarness.Z(1, 3), () => throw new InvalidOperationException("nothing was purged"));
         Assert.Equal("alone-root-2.jsonl", Path.GetFileName(second));
 

@@ -17,7 +17,7 @@ public sealed class CorruptionTests
     {
         var files = WriteLog([4, 8, 12], spares: true);
 
-        // Everything up to the third batch was durable when that batch was written. No later record proves the third batch itself.
+        // The third batch proves that the first two were durable. No later record proves this for the third batch itself.
         var sound = files.ReadAll(FirstSegment);
         var provenEnd = LogFormat.HeaderSize + (8 * LogFormat.RecordSize(40));
         var recordsEnd = LogFormat.HeaderSize + (12 * LogFormat.RecordSize(40));

@@ -23,7 +23,7 @@ public sealed class CrashPointTests(ITestOutputHelper output)
             new(string.Join(' ', state.Applied.Select(p => string.Create(CultureInfo.InvariantCulture, $"{p.Key:x}={p.Value.TrimEnd('x')}"))), last, accepted, current);
     }
 
-    /// <summary>A run of the script: the states that a crash may leave, without those that are no longer allowed.</summary>
+    /// <summary>A run of the script. It tracks the states that a crash may leave on disk, and discards those that a confirmed write has ruled out.</summary>
     private sealed class ScriptRun
     {
         private readonly List<StoredState> _possible = [];

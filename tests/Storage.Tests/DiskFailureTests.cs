@@ -137,17 +137,20 @@ public sealed class DiskFailureTests
         Assert.Equal(502, recordingStorageListener.Durable);
     }
 
-    /// <summary>Whether the server must continue after a failure of this call: a snapshot that has no name yet is not essential.</summary>
+    /// <summary>Whether the server must continue after a failure of this call. A snapshot is not essential while it is still a temporary file.</summary>
     private static bool MustSurvive(string call) =>
         call.EndsWith(" snapshot.tmp", StringComparison.Ordinal) && !call.Contains(" rename ", StringComparison.Ordinal) && !call.Contains(" delete ", StringComparison.Ordinal);
 
-    /// <summary>Whether the server may continue. Preallocated space belongs to the log once the log has taken it, still with its old name.</summary>
+    /// <summary>
+    /// Whether the server may continue after a failure of this call. It may also stop: a preallocated file keeps its
+    /// temporary name at first when the log begins to use it.
+    /// </summary>
     private static bool MaySurvive(string call) => MustSurvive(call) || call.EndsWith(" spare.tmp", StringComparison.Ordinal) || call.EndsWith(" ballast.tmp", StringComparison.Ordinal)
         || (call.EndsWith(" acceptedEpoch.tmp", StringComparison.Ordinal) && !call.Contains(" rename ", StringComparison.Ordinal));
 
     /// <summary>
-    /// Whether the call is the deletion of preallocated space at the end of closing: everything is durable and marked by then, and the next start deletes the remaining file. The number of calls before it
-    /// depends on how often the log was idle.
+    /// Whether the call is the deletion of preallocated space, the last step of closing. By then everything is durable and marked as
+    /// such, and the next start deletes the remaining file. The number of calls before this one depends on how often the log was idle.
     /// </summary>
     private static bool IsFinalCleanup(string call, SimFileSystem files) =>
         (call.EndsWith(" delete spare.tmp", StringComparison.Ordinal) || call.EndsWith(" delete ballast.tmp", StringComparison.Ordinal)) && files.Trace[^1] == call;

@@ -201,7 +201,7 @@ public sealed class ReplicaStorageTests : IDisposable
     {
         await using (var storage = ReplicaStorage.Open(Options, new FakeState(), _recordingStorageListener))
         {
-            // Later a file that is prepared in the background could survive the deletion.
+            // Waits for the preallocation, because a file that is created in the background could otherwise survive the deletion.
             await Eventually.Is(() => storage.Metrics.PreallocatedBytes > 0, "the prepared segment");
             Directory.Delete(Options.Directory, recursive: true);
             if (!isDirectoryDeleted)

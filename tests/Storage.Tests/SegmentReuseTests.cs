@@ -9,7 +9,7 @@ using static GrainKeeper.Storage.Tests.Fakes.StorageHarness;
 
 namespace GrainKeeper.Storage.Tests;
 
-/// <summary>Tests the log in the files of purged segments. <see cref="CrashPointTests"/> has the crashes.</summary>
+/// <summary>Tests a log that reuses the files of purged segments. <see cref="CrashPointTests"/> covers crashes.</summary>
 public sealed class SegmentReuseTests
 {
     /// <summary>Four records of this size fill a segment.</summary>
@@ -76,7 +76,9 @@ public sealed class SegmentReuseTests
         Assert.Contains(storage.Logger.Lines, l => l.Level == LogLevel.Warning && l.Text.Contains("torn end", StringComparison.Ordinal));
     }
 
-    /// <summary>The numbers 0.0, 1.0, 0.0 in a client's data look like a record of this epoch. Among millions of them, the checksum of one can match by chance.</summary>
+    /// <summary>
+    /// The doubles 0.0, 1.0, 0.0 in a client's data look like a record of epoch 0x3ff00000. Among millions of such sequences, one checksum can match by chance.
+    /// </summary>
     [Fact]
     public void Old_data_with_a_matching_checksum_but_an_epoch_that_was_never_accepted_is_no_proof_of_damage()
     {

@@ -8,7 +8,7 @@ using Microsoft.Extensions.Options;
 
 namespace GrainKeeper.Client.Tests.Hosting;
 
-/// <summary>Client settings as people write them into configuration.</summary>
+/// <summary>Tests how client settings are read from configuration.</summary>
 public sealed class ClientSettingsTests
 {
     [Fact]

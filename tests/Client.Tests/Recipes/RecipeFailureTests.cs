@@ -64,7 +64,7 @@ public sealed class RecipeFailureTests : RecipeTest
 
         await client.DisposeAsync();
 
-        // A token runs its callbacks newest first, so the released lock would be lost before the other one.
+        // A cancellation token runs its newest callback first. If the released lock were still registered, it would be reported as lost before the held one.
         await Eventually.Is(() => held.Lost.IsCancellationRequested, "the loss of the lock");
         Assert.False(released.Lost.IsCancellationRequested);
     }

@@ -1,6 +1,6 @@
 namespace GrainKeeper.Client.Tests.Recipes;
 
-/// <summary>Clients of one replica, closed with the test.</summary>
+/// <summary>The base class of tests that connect clients to one replica. The clients are closed at the end of each test.</summary>
 public abstract class RecipeTest : IAsyncLifetime
 {
     private readonly System.Collections.Concurrent.ConcurrentBag<GrainKeeperClient> _clients = [];

@@ -8,16 +8,16 @@ using Xunit.Abstractions;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>Programs that die or are suspended in a transaction over two databases. Two instances of the worker finish it.</summary>
+/// <summary>Tests programs that die or are suspended during a transaction over two databases. Two instances of the recovery worker finish the transaction.</summary>
 [Collection(nameof(ShopDatabases))]
 public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, ITestOutputHelper output) : IClassFixture<ShopWorkers>
 {
-    // Together they take little longer than one, because each waits for the end of a session.
+    // The number of programs that run concurrently. Together they take little longer than one, because each case mostly waits for a session to expire.
     private const int AtOnce = 14;
 
     private const string SessionVariable = "GRAINKEEPER_SESSION_SECONDS";
 
-    /// <summary>Seconds from the end of a program's session until its locks have ended; checked in a long run.</summary>
+    /// <summary>The maximum time in seconds from the end of a program's session until its database locks are released. Checked only in a long run.</summary>
     private const int MaxDelay = 5;
 
     /// <summary>In a long run, how many programs are killed between the preparation and the decision, and how many between the decision and the first commit.</summary>
@@ -25,7 +25,7 @@ public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, IT
 
     private static readonly int SessionSeconds = int.TryParse(Environment.GetEnvironmentVariable(SessionVariable), CultureInfo.InvariantCulture, out var seconds) ? seconds : 4;
 
-    /// <summary>In the gate one program is killed before the decision, and another one is suspended after it.</summary>
+    /// <summary>The cases to run. In a regular check one program is killed before the decision, and another one is suspended after it.</summary>
     private static readonly (string Way, string Step, bool IsSuspended)[] _cases = TestDepth.IsLong
         ?
         [
@@ -105,8 +105,8 @@ public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, IT
 
     private async Task AssertAgreementAsync(string way, string step, int order) => Assert.Equal((way, step, IsCommitted(step), IsCommitted(step)), (way, step, (await shop.FindAsync(order)).Ordered, (await shop.FindAsync(order)).Taken));
 
-    /// <summary>Watches a program that is alive.</summary>
-    /// <returns>A task that returns how many seconds after the end of its session its last prepared transaction has gone; 0 if it has gone before.</returns>
+    /// <summary>Starts to measure how long a program's locks outlast its session. The program must still be running.</summary>
+    /// <returns>A task with the seconds from the end of the session until the program's last prepared transaction was finished; 0 if that happened earlier.</returns>
     private async Task<Task<double>> WatchLocksAsync(int order, int process)
     {
         // The record of a transaction that has finished may have been deleted.
@@ -141,7 +141,7 @@ public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, IT
     }
 }
 
-/// <summary>A server with two trees, and two instances of a program with the worker.</summary>
+/// <summary>A server with two trees, and two instances of a program that runs the recovery worker.</summary>
 public sealed class ShopWorkers(ShopDatabases shop) : IAsyncLifetime
 {
     private readonly List<IHost> _workers = [];

@@ -246,7 +246,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             return true;
         }
 
-        // The scope may abort, because its coordinator looks for the preparations again after the failure.
+        // The scope may abort, because its coordinator looks for the prepared transactions again after the failure.
         async Task<bool> OrderInScopeAsync()
         {
             try
@@ -501,14 +501,14 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         NpgsqlRecoverableDatabase[] databases = [new(shop.Orders), new(shop.Stock)];
         if (!isCommitted)
         {
-            // The session of the program still exists.
+            // The worker must not finish anything yet, because the program's session still exists.
             await Task.WhenAll(databases.Select(d => recovery.RecoverAsync(d, [], default)));
             Assert.Equal(step == "both prepared" ? 2 : step == "one prepared" ? 1 : 0, await shop.CountPreparedAsync());
         }
 
         await program.DisposeAsync();
 
-        // While the other database is unavailable, the record names it.
+        // Recovers only the first database. The record must still list the second one as unfinished.
         await RecoverAsync(recovery, databases[..1], async () => (await client.EnlistedTransactions.ReadAsync(id, default))!.Unfinished.Select(d => d.Name).SequenceEqual([resources[1].Name]));
         await RecoverAsync(recovery, databases, async () => await shop.CountPreparedAsync() == 0 && (await client.EnlistedTransactions.ReadAsync(id, default))?.IsFinished != false);
         Assert.Equal((isCommitted, isCommitted), await shop.FindAsync(_order));
@@ -551,7 +551,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         Assert.Equal(["off", "error"], (await PreparedTransactionCommands.QueryAsync(connection, ["SELECT current_setting('synchronous_commit'), current_setting('client_min_messages')"], default))[0][0]);
     }
 
-    /// <summary>In a long run the locks must end 5 s after the program's session.</summary>
+    /// <summary>In a long run the locks must be released within 5 s after the end of the program's session.</summary>
     [Fact]
     public async Task Worker_finishes_after_a_failover_although_all_connections_of_the_pool_wait_for_the_locks()
     {
@@ -610,7 +610,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
     {
         await shop.CreateRoleAsync("guarded", "first");
 
-        // The first one is refused, and then only connections of the data source remain.
+        // The database refuses the first password. The worker then uses connections of the data source, each of which asks for the next password.
         var passwords = new Queue<string>(["expired", "first", "second"]);
         var builder = new NpgsqlDataSourceBuilder(shop.TextOfPrimary("guarded"));
         builder.UsePasswordProvider(_ => passwords.Dequeue(), (_, _) => ValueTask.FromResult(passwords.Dequeue()));
@@ -639,7 +639,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             await Assert.ThrowsAsync<PostgresException>(() => database.ListAsync("none", default));
         }
 
-        // Npgsql keeps the first one for ever, and the others only for the attempts of the data source.
+        // The worker asks once for its own connections, whose password Npgsql keeps forever. Each attempt then asks once more, for a connection of the data source.
         Assert.Equal(1 + Attempts, count);
     }
 
@@ -694,13 +694,13 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             scope.Complete();
         }
 
-        // Npgsql commits with a connection that lacks the certificates, if the program's one is still open.
+        // If the program's connection is still open, Npgsql commits on another connection, which lacks the certificates. The worker has to finish the transaction.
         await using var database = new NpgsqlRecoverableDatabase(source);
         await RecoverAsync(new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance), [database], async () => (await database.ListAsync(string.Empty, default)).Branches.Count == 0);
         await ShopDatabases.RunAsync(source, "INSERT INTO orders VALUES (1)");
     }
 
-    /// <summary>A host without power does not even refuse connections. In the gate the worker has more time.</summary>
+    /// <summary>A host without power does not even refuse connections. In a regular check the test allows the worker more time.</summary>
     [Fact]
     public async Task Worker_soon_uses_the_next_host_if_one_does_not_answer()
     {
@@ -712,7 +712,9 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await database.ListAsync("none", default).WaitAsync(TimeSpan.FromSeconds(TestDepth.Of(gate: 12, whole: 5)));
     }
 
-    /// <summary>With several hosts only the second attempt has the time that the program permits.</summary>
+    /// <summary>
+    /// With several hosts, the worker's first attempt has a short timeout per host. Only its second attempt uses the program's connection timeout.
+    /// </summary>
     [Fact]
     public async Task Worker_connects_although_the_server_needs_longer_than_its_limit_for_each_host()
     {
@@ -808,7 +810,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
 
     private async Task AssertNothingRemainsAsync(GrainKeeperClient client)
     {
-        // Npgsql finishes the connections of a scope after its end.
+        // Npgsql completes the prepared transactions of a scope only after the scope has ended.
         await Eventually.Is(async () => await shop.CountPreparedAsync() == 0, "the end of the prepared transactions");
 
         // The record of a committed scope remains a few seconds longer.
@@ -821,7 +823,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         async () => await shop.CountPreparedAsync() == 0 && !await client.EnlistedTransactions.ListAsync().AnyAsync());
 }
 
-/// <summary>A connection after whose preparation something fails.</summary>
+/// <summary>Wraps a connection, and calls a function that injects a failure after the connection has been prepared.</summary>
 internal sealed class FailingResource(ITransactionResource connection, Func<Task> prepared) : ITransactionResource
 {
     public string Name => connection.Name;
@@ -840,7 +842,7 @@ internal sealed class FailingResource(ITransactionResource connection, Func<Task
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => connection.RollbackAsync(branch, cancellationToken);
 }
 
-/// <summary>Something that fails when the connections of a scope have been prepared.</summary>
+/// <summary>An enlistment that calls a function to inject a failure after the connections of a scope have been prepared.</summary>
 internal sealed class FailingEnlistment(Func<Task> prepared) : IEnlistmentNotification
 {
     public void Prepare(PreparingEnlistment preparingEnlistment)

@@ -4,7 +4,7 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>The past of a transaction, as <c>gk tx show</c> reads it from the log.</summary>
+/// <summary>Tests the history of a transaction, as <c>gk tx show</c> reads it from the log.</summary>
 public sealed class EnlistedTransactionHistoryTests
 {
     [Theory]

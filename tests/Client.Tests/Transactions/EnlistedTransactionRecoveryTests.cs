@@ -6,7 +6,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>The worker with databases that fail.</summary>
+/// <summary>Tests the recovery worker with databases that fail.</summary>
 public sealed class EnlistedTransactionRecoveryTests : RecipeTest
 {
     private static readonly EnlistedTransactionRecord _record = new() { Program = "shop", Databases = [new EnlistedDatabase("db1:5432/orders", "1/2") { Xids = ["700"] }] };
@@ -110,7 +110,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
             await Eventually.Is(async () => (await program.EnlistedTransactions.ReadAsync(id, default))!.IsFinished, "the end in the database");
         }
 
-        // Each run of a program that starts every few minutes has a worker of its own.
+        // Simulates a program that is started every few minutes: each run has a new worker.
         var client = await ConnectAsync();
         Replica.Ahead = TimeSpan.FromMinutes(59);
         var recent = await client.EnlistedTransactions.CreateAsync(_record);

@@ -2,7 +2,10 @@ using Npgsql;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>A PostgreSQL server with two databases: each order takes one piece from the stock. In a long run it has a synchronous standby.</summary>
+/// <summary>
+/// A PostgreSQL server with two databases, for orders and for the stock. Each order takes one item from the stock. In a
+/// long run the server has a synchronous standby.
+/// </summary>
 public sealed class ShopDatabases : IAsyncLifetime
 {
     private static readonly string[] _settings = ["max_prepared_transactions=50", "shared_buffers=2MB"];
@@ -56,7 +59,7 @@ public sealed class ShopDatabases : IAsyncLifetime
         Connect();
     }
 
-    /// <summary>Kills the server, and promotes its standby. Without one it starts the server again.</summary>
+    /// <summary>Kills the server and promotes its standby. If there is no standby, restarts the server.</summary>
     internal async Task FailAsync()
     {
         _server.Kill();
@@ -77,7 +80,10 @@ public sealed class ShopDatabases : IAsyncLifetime
         Stock.Clear();
     }
 
-    /// <summary>Names the synchronous standby of both databases, and returns when commits wait for it, or no longer wait: PostgreSQL applies the setting some time after it has reloaded its configuration.</summary>
+    /// <summary>
+    /// Sets the name of the synchronous standby for both databases; an empty name removes it. Returns when commits behave
+    /// accordingly, because PostgreSQL applies the setting only some time after it has reloaded its configuration.
+    /// </summary>
     internal async Task SetStandbyAsync(string name)
     {
         await RunAsync(Stock, $"ALTER SYSTEM SET synchronous_standby_names = '{name}'");
@@ -88,7 +94,7 @@ public sealed class ShopDatabases : IAsyncLifetime
     /// <summary>Returns a new order number.</summary>
     internal int NextOrder() => Interlocked.Increment(ref _lastOrder);
 
-    /// <summary>Returns whether an order exists, and whether its piece was taken.</summary>
+    /// <summary>Returns whether an order exists, and whether its item was taken from the stock.</summary>
     internal async Task<(bool Ordered, bool Taken)> FindAsync(int order) =>
         (await CountAsync(Orders, $"SELECT count(*) FROM orders WHERE id = {order}") > 0, await CountAsync(Stock, $"SELECT count(*) FROM taken WHERE id = {order}") > 0);
 

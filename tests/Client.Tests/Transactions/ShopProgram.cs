@@ -7,10 +7,13 @@ using Npgsql;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>A program that orders one piece, and pauses at a step. Tests start it as a process of its own, to kill or suspend it there. While its session exists, so does the node <see cref="NodeOf"/>.</summary>
+/// <summary>
+/// A program that orders one item, and pauses at a given step. Tests start it as a separate process, so that they can
+/// kill or suspend it at that step. The node <see cref="NodeOf"/> exists as long as the program's session does.
+/// </summary>
 internal static class ShopProgram
 {
-    /// <summary>The steps of an order, in this sequence. From <see cref="Decided"/> on it is committed.</summary>
+    /// <summary>The steps of an order, in sequence. From <see cref="Decided"/> on, the order is committed.</summary>
     public static readonly string[] Steps = ["begun", "worked", "prepared 1", "prepared 2", Decided, "committed 1", "committed 2"];
 
     public const string Decided = "decided";

@@ -45,7 +45,7 @@ public sealed class StandbyConnectionTests(ShopDatabases shop) : RecipeTest
     {
         var other = Guid.NewGuid() + "/1";
 
-        // The role does not wait for the standby.
+        // Commits on this connection do not wait for the standby.
         await using var connection = new NpgsqlConnection(shop.Stock.ConnectionString + ";Options=-c synchronous_commit=local");
         await using var enlisted = await shop.Stock.OpenConnectionAsync();
         var scope = await NpgsqlScopeResource.CreateAsync(connection, [], default);

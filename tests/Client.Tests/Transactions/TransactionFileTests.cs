@@ -9,7 +9,7 @@ using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>The file of <c>gk tx run</c>.</summary>
+/// <summary>Tests the input file of <c>gk tx run</c>.</summary>
 public sealed class TransactionFileTests
 {
     private const string Whole = """

@@ -4,7 +4,7 @@ using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>The merged list if some servers host parties and others only have logs.</summary>
+/// <summary>Tests how the servers' lists of transactions are merged when some servers host parties and others only have logs.</summary>
 public sealed class TransactionListMergerTests
 {
     private static readonly Dictionary<int, string> None = [];

@@ -101,7 +101,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
         Assert.Matches($@"{committed} +committing .*coordinator shop on web-1, process 7: Committed; db1:5432/orders: Finished; db2:5432/st ock: Unfinished +db2:5432/st ock, for \d+ s", output);
         Assert.Equal("no transactions in doubt\n", (await AnsweredAsync("tx", "list", "--in-doubt")).Output);
 
-        // By the id that the program received, by the name of a prepared transaction, and after the record was removed.
+        // Shows transactions by the id that the program received, by the name of a prepared transaction, and after their record was removed.
         string[] past = ["begins in db1:5432/orders", "continues in db2:5432/st ock", "decides commit: all databases have prepared", "has finished, and holds no locks"];
         await ShowsAsync(transaction, [$"{committed} committed\n  db2:5432/st ock has not finished, and may hold locks", .. past]);
         await ShowsAsync(aborted + "/2", $"{aborted} aborted\n", "begins in db1:5432/orders, db2:5432/st ock", "can no longer commit: it has given up, or its session has ended");
@@ -153,7 +153,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
     private Task<(int Code, string Output, string Error)> GkAsync(string[] args, string input = "") => Gk.RunAsync(_silo, args, input);
 }
 
-/// <summary>Lists for callers who may not read the records of programs' transactions.</summary>
+/// <summary>Tests <c>gk tx list</c> for callers that may not read the records of programs' transactions.</summary>
 public sealed class TxListPermissionTests
 {
     [Fact]

@@ -28,7 +28,7 @@ public sealed class UncertainTransactionTests : RecipeTest
         var connections = Replica.Dialled.Count;
         Assert.Equal(new TransactionOutcome.Committed("root:7:1"), await transaction.CommitAsync([], _ => throw new TransactionRefusedException("no participant 'account.bob' is known on server 2"), default));
 
-        // The first attempt might still lock the record, which would stop the program's own session.
+        // The client has opened another connection: the first attempt might still lock the record, and waiting for that lock would block the program's own session.
         Assert.Equal(connections + 1, Replica.Dialled.Count);
         Assert.Equal(["prepare", "commit"], resource.Calls);
     }
@@ -75,7 +75,7 @@ public sealed class UncertainTransactionTests : RecipeTest
         Replica.LoseQuorum();
         await transaction.DisposeAsync();
 
-        // The other transaction tries to read its outcome until its longer timeout has expired.
+        // Lets the first transaction's timeout pass: the second transaction tries to read its outcome until its own, longer timeout has expired.
         Assert.IsType<TransactionOutcome.InDoubt>(await longer.CommitAsync([], _ => throw new TimeoutException("no answer"), default));
         Replica.RegainQuorum();
         await Eventually.Is(async () => (await client.EnlistedTransactions.ReadAsync(id, default))?.State == EnlistedTransactionState.Aborted, "the end of the transaction");
@@ -96,7 +96,7 @@ public sealed class UncertainTransactionTests : RecipeTest
         var client = await ConnectAsync(LoopbackReplica.Options() with { MaxFrame = 4_096 });
         var coordinator = new EnlistedTransactionCoordinator(client, null, TimeSpan.FromSeconds(60));
 
-        // The decision is too large to be sent, and the record gets another form.
+        // The long xid makes the decision too large to be sent. The record is then overwritten with an unknown format, so that the outcome cannot be read.
         var resource = new FakeResource { Xid = new string('7', 8_192) };
         coordinator.Enlist(resource);
         var id = await coordinator.GetIdAsync();

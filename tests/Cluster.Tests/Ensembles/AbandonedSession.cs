@@ -38,7 +38,7 @@ internal static class AbandonedSession
         return session;
     }
 
-    /// <summary>Does the same through the port for ZooKeeper's clients.</summary>
+    /// <summary>Creates a session with an ephemeral node through the port for ZooKeeper clients.</summary>
     public static async Task MakeAsync(int port, string path, int timeout)
     {
         using var client = new TcpClient();

@@ -50,7 +50,7 @@ public sealed class CorruptDataTests
         var files = TreeOf(cluster, 1, "orders@*");
         Assert.Empty(Directory.GetFiles(files, "damaged-*"));
 
-        // An empty directory must not give it the vote of a new server.
+        // With an empty directory, server 1 must not vote as if it were a new server.
         Directory.Move(files, Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "moved"));
         Directory.CreateDirectory(files);
         await Eventually.Is(
@@ -65,7 +65,7 @@ public sealed class CorruptDataTests
         Assert.Empty(back.DamagedTrees);
         Assert.Equal(["first", "second", "zookeeper"], await cluster.ChildrenAsync(1, "/", "orders"));
 
-        // Server 1 is a full member again: with it alone the other server continues, and a third server that returns finds both.
+        // Server 1 is a full member again: it forms a quorum with server 2. When server 3 returns, it receives the write that it has missed.
         await cluster.KillAsync(3);
         await cluster.WaitForLeaderAsync("orders");
         await WriteAsync(cluster, "/third", 1);
@@ -83,7 +83,7 @@ public sealed class CorruptDataTests
             return WithAdministrator(configuration);
         });
 
-        // New servers refuse the foreign files. Without these they are still new, and elect a leader.
+        // The new servers refuse a directory that contains a foreign file. After that file is deleted, they still count as new servers and elect a leader.
         await Eventually.Is(
             async () => (await cluster.StatusAsync()).All(s => s.Damage?.Contains("holds foreign", StringComparison.Ordinal) == true), () => cluster.Describe(), Ensemble.TimeoutMilliseconds);
         cluster.Ids.ToList().ForEach(id => File.Delete(Path.Combine(TreeOf(cluster, id, "root"), "foreign")));
@@ -127,7 +127,8 @@ public sealed class CorruptDataTests
         await CommitAsync(accounts[0]);
         var log = Assert.Single(Directory.GetFiles(Path.Combine(bank.Cluster.ConfigurationOf(1).DataDirectory, "trees", ".acceptor"), "acceptor-*"));
 
-        // Damage counts as data loss only if intact data follows it. A majority may have decided without this acceptor.
+        // Waits for enough records, because damage counts as data loss only if intact data follows it. The acceptor may
+        // not have written them yet, because a majority can decide without it.
         await Eventually.Is(() => new FileInfo(log).Length > 200, "records of the acceptor", Ensemble.TimeoutMilliseconds);
         await bank.Cluster.KillAsync(1);
         Damage(log, 25);

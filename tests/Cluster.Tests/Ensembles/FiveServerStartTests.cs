@@ -12,7 +12,7 @@ public sealed class FiveServerStartTests
     [InlineData(3)]
     public async Task Five_servers_start_one_after_another_and_the_third_leads(int algorithm)
     {
-        // With election algorithm 0, a vote that is answered later than this is ignored, and its server's supporters temporarily vote for another server.
+        // Election algorithm 0 ignores a server that answers a poll later than this timeout. Servers that had voted for it then temporarily vote for another one.
         await using var cluster = new MiniCluster(5, c => c with { ElectionAlgorithm = algorithm, Election = c.Election with { PollTimeout = 3_000 } }, withGrains: true);
         await cluster.StartAsync(1);
         await VoteAsync(cluster, 1);

@@ -36,7 +36,7 @@ public sealed class LeaderBalancePolicyTests
         await Eventually.Is(
             async () =>
             {
-                // Two equal results are required, because a leader may move while the other trees are checked.
+                // Two consecutive results must be equal, because the leader of one tree may move while the other trees are checked.
                 var before = leaders;
                 leaders = await LeadersAsync(cluster);
                 return Spread(leaders) <= 1 && leaders.SequenceEqual(before);

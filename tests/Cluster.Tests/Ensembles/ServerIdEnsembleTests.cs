@@ -15,7 +15,7 @@ public sealed class ServerIdEnsembleTests
             await client.CreateAsync("/by-0");
         }
 
-        // Only server 0 has the complete history then.
+        // After server 256 is killed, server 0 is the only running server with the complete history.
         await cluster.KillAsync(256);
         await cluster.StartAsync(257);
         Assert.Equal(0, await cluster.WaitForLeaderAsync());

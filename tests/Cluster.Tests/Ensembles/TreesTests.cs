@@ -24,7 +24,7 @@ public sealed class TreesTests
         await using var cluster = await Ensemble.StartAsync(3, WithAdministrator);
         var first = await cluster.WaitForLeaderAsync();
 
-        // The root tree gets a new leader, while the election epochs of a new tree start at the beginning.
+        // Forces a second election in the root tree, so that its election epoch is ahead of the epoch with which a new tree starts.
         await cluster.KillAsync(first);
         var second = await cluster.WaitForLeaderAsync();
         await cluster.StartAsync(first);
@@ -178,7 +178,7 @@ public sealed class TreesTests
         });
         await entered.Task;
 
-        // Each grain resets the tree when it is deactivated. The busy replica still locks the directory.
+        // Each grain of a tree resets the tree when it is deactivated, so resets can overlap. They must wait, because the busy replica still locks the directory.
         Task[] resets = [tree.ResetAsync(), tree.ResetAsync()];
         var hasEndedEarly = Array.Exists(resets, r => r.IsCompleted);
         var startedEarly = tree.StartReplica();

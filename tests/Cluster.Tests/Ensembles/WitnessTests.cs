@@ -84,7 +84,7 @@ public sealed class WitnessTests
             await client.CreateAsync("/first");
         }
 
-        // It has acknowledged the write. If it loses the tree's files while it runs, it must not vote, although server 1 needs its vote.
+        // The witness has acknowledged the write. If it loses the tree's files while it runs, it must not vote, although server 1 needs its vote.
         foreach (var file in Directory.GetFiles(TreeOf(cluster, "orders")))
         {
             File.Delete(file);
@@ -127,7 +127,7 @@ public sealed class WitnessTests
             await Eventually.Is(async () => (await cluster[Added].StatusAsync()).Role == ServerRole.Following, () => cluster.Describe(), Ensemble.TimeoutMilliseconds);
         }
 
-        // Its vote replaces that of a lost server.
+        // After server 2 is killed, server 1 forms a quorum with the witness.
         await cluster.KillAsync(2);
         Assert.Equal(1, await cluster.WaitForLeaderAsync());
         await using (var client = await cluster.ConnectAsync(1))

@@ -171,7 +171,8 @@ public sealed class InlineExecutionTests
         giving.Start();
         giving.Join();
 
-        // The loop still sleeps, so another thread can take its place. The next input of another thread wakes the loop, which handles all queued inputs.
+        // The deferred posts have not woken the loop, so this thread can still handle an input inline. The next
+        // ordinary post wakes the loop, which handles all queued inputs.
         Assert.True(loop.TryRunInline(6));
         Assert.Equal(rounds, loop.Rounds);
         await Task.Run(() => loop.Post(7));
@@ -194,7 +195,7 @@ public sealed class InlineExecutionTests
         Assert.Equal([8, 9, 10], loop.Handled[begun..].Select(h => h.Input));
     }
 
-    /// <summary>Starts the loop and waits until another thread can take its place.</summary>
+    /// <summary>Starts the loop and waits until it sleeps, so that inputs can be handled inline.</summary>
     private static async Task StartAndWaitUntilIdleAsync(RecordingEventLoop loop)
     {
         loop.Start();

@@ -38,7 +38,7 @@ internal sealed class RecordingEventLoop : CoreEventLoop<int>
 
     /// <summary>Handles an input on the calling thread if the loop sleeps.</summary>
     /// <param name="input">The input.</param>
-    /// <param name="whileBusy">Called while this thread has the loop's place.</param>
+    /// <param name="whileBusy">Called while the calling thread is handling the input in place of the loop.</param>
     /// <param name="wait">The time until the core's next deadline in milliseconds.</param>
     /// <param name="failure">The exception to throw.</param>
     public bool TryRunInline(int input, Action? whileBusy = null, int? wait = null, Exception? failure = null)

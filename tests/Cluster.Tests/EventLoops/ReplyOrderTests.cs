@@ -34,7 +34,7 @@ public sealed class ReplyOrderTests
         FrameSink[] sinks = [new(), new()];
         IReplicaConnection[] clients = [await OpenAsync(connections, sinks[0]), await OpenAsync(connections, sinks[1])];
 
-        // While the loop is awake, it answers the reads itself. Then the test tries again.
+        // If the event loop happens to be awake, it answers the reads instead of this thread. The test then tries again.
         for (var (together, xid) = (false, 1); !together; xid++)
         {
             Assert.True(xid < 10_000, "the responses to both reads were never deferred together");

@@ -29,7 +29,7 @@ public sealed class SerialExecutorTests
                 log.Add(number);
                 Interlocked.Decrement(ref active);
 
-                // Last, because the method continues at once if what it awaits is already done.
+                // This call must be last: if the awaited task has already completed, ContinueAsync continues synchronously and would count as an overlap.
                 executor.Observe(ContinueAsync(number));
             });
         }

@@ -7,7 +7,9 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.EventLoops;
 
-/// <summary>Tests the detection of code that blocks the thread pool's threads, on which the server runs. Runs alone, because it blocks them too.</summary>
+/// <summary>
+/// Tests the detection of code that blocks the thread-pool threads on which the server runs. These tests run alone, because they block such threads themselves.
+/// </summary>
 [Collection(ProcessMetricsCollection.Name)]
 public sealed class ThreadPoolStarvationGuardTests : IDisposable
 {

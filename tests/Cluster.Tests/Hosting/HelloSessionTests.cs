@@ -106,7 +106,7 @@ public sealed class HelloSessionTests
         var (session, peer, sent) = StartSession(peers);
         await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version }, CancellationToken.None);
 
-        // The peer must not be silent until the retry.
+        // The peer keeps sending pings, so that its connection does not time out before the read of the membership table is retried.
         await Eventually.Is(
             async () =>
             {

@@ -6,7 +6,7 @@ namespace GrainKeeper.Cluster.Tests.Hosting;
 /// <summary>Tests the incarnation numbers that distinguish the starts of a server for its peers, Orleans, ballots and session ids.</summary>
 public sealed class IncarnationNumberTests : IDisposable
 {
-    // The correct time; one hour earlier; the same time again; long before any release; far in the future; corrected again.
+    // The clock at successive starts: correct; one hour earlier; the same time again; long before any release; far in the future; corrected again.
     private static readonly DateTimeOffset[] Clocks =
     [
         new(2026, 5, 1, 12, 0, 0, TimeSpan.Zero), new(2026, 5, 1, 11, 0, 0, TimeSpan.Zero), new(2026, 5, 1, 11, 0, 0, TimeSpan.Zero), new(1970, 1, 1, 0, 0, 1, TimeSpan.Zero),

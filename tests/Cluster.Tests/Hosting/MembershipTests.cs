@@ -51,7 +51,8 @@ public sealed class MembershipTests
         var token = cluster[1].Liveness.DownToken(peer);
         var hanging = cluster[1].GetPlacementProbe(3).Wait(CancellationToken.None).WaitAsync(token);
 
-        // Orleans itself rejects calls that have not been sent when a server dies. Only the token ends calls that have already arrived there.
+        // When a server dies, Orleans rejects the calls to it that have not been sent yet. Calls that have already
+        // arrived there end only through the cancellation token.
         await Eventually.Is(async () => await cluster[1].GetPlacementProbe(3).Waiting() == 1, "the arrival of the call");
         var watch = Stopwatch.StartNew();
         var killing = cluster.KillAsync(3);

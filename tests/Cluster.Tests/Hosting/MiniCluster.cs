@@ -12,8 +12,8 @@ using Orleans.Hosting;
 namespace GrainKeeper.Cluster.Tests.Hosting;
 
 /// <summary>
-/// An ensemble in the test process. It consists of real silos with the product's hosting, membership and handshakes, and, unless a test needs only the membership, replicas with their own data on disk.
-/// The servers communicate over loopback connections, which tests can interrupt.
+/// An ensemble in the test process. It consists of real silos with the product's hosting, membership and handshakes. Unless a test needs only the
+/// membership, each silo also has replicas with their own data on disk. The servers communicate over loopback connections, which tests can interrupt.
 /// </summary>
 internal sealed class MiniCluster : IAsyncDisposable
 {
@@ -104,7 +104,7 @@ internal sealed class MiniCluster : IAsyncDisposable
         Network.Revive(id);
     }
 
-    /// <summary>Shuts a server down like an operator.</summary>
+    /// <summary>Shuts a server down gracefully, as an operator would.</summary>
     public async Task StopAsync(int id)
     {
         await _running[id].StopAsync();

@@ -15,7 +15,9 @@ using Orleans.Runtime;
 
 namespace GrainKeeper.Cluster.Tests.Migration;
 
-/// <summary>A server that was down during a decision, and learns it from the others while it starts.</summary>
+/// <summary>
+/// Tests a server that was down when the ensemble made a decision about a migration, and learns the decision from the other servers while it starts.
+/// </summary>
 public sealed class LateDecisionTests
 {
     [Fact]
@@ -53,7 +55,7 @@ public sealed class LateDecisionTests
         await Eventually.Is(async () => await replica.GetStatus() is { Phase: ServerPhase.Broadcast, Leader: 1 }, () => cluster[1].Log.ToString());
     }
 
-    /// <summary>Sends the record as soon as the server is reachable.</summary>
+    /// <summary>Simulates a peer that sends the migration record as soon as the server is reachable.</summary>
     private sealed class Peer(IServiceProvider services, MigrationRecord record) : ILifecycleParticipant<ISiloLifecycle>
     {
         public void Participate(ISiloLifecycle observer) =>

@@ -13,7 +13,7 @@ using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Migration;
 
-/// <summary>The commands <c>gk migrate</c>, as far as they need no real ZooKeeper.</summary>
+/// <summary>Tests those <c>gk migrate</c> commands that need no real ZooKeeper.</summary>
 public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : IClassFixture<MigrateCommandTests.Servers>
 {
     private const int SessionTimeout = 2_000;
@@ -71,7 +71,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     [Fact]
     public async Task Way_back_is_prepared_although_clients_die_all_the_time_and_a_repetition_disconnects_nobody()
     {
-        // The command begins while a session has no connection, and others lose theirs until it has ended.
+        // At least one session has no connection when the command begins. Further clients disconnect while it runs.
         await Eventually.Is(
             async () =>
             {
@@ -196,7 +196,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         var zxid = 0;
         Task<MigrationProgress> ReadAsync() => Task.FromResult(Progress(new MigrationStatus { Server = 1, Votes = true, State = MigrationState.Connecting, LastZxid = ++zxid }));
 
-        // On a busy machine the first wait can end before there was a second state.
+        // On a busy machine the wait can time out before it has read the progress twice. It is then repeated with a longer timeout.
         for (var timeout = TimeSpan.FromMilliseconds(300); zxid < 2; timeout *= 2)
         {
             zxid = 0;
@@ -284,7 +284,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         }
         catch (IOException)
         {
-            // The server disconnects all clients when it changes their passwords.
+            // The server disconnects all clients when it changes the passwords of their sessions.
         }
     }
 

@@ -5,7 +5,7 @@ using GrainKeeper.Storage.ZooKeeper;
 
 namespace GrainKeeper.Cluster.Tests.Migration;
 
-/// <summary>A copy of ClickHouse Keeper, read like a client.</summary>
+/// <summary>Tests copying the nodes of a ClickHouse Keeper through its client protocol.</summary>
 public sealed class MigrateCopyTests : IDisposable
 {
     private const string Blocks = "/clickhouse/block_numbers/all";

@@ -28,14 +28,14 @@ public sealed class MigrationRequestTests
             return status.Refusal;
         }
 
-        // On a busy machine, the server may have no answer from ZooKeeper within its limit.
+        // Retries the request, because on a busy machine the server's query to ZooKeeper may time out.
         Task AcceptAsync(MigrationRequest request) => Eventually.Is(async () => (await AskAsync(request)).Length == 0, "the request to be accepted");
 
-        // Without a quorum, this server's tree may be empty although the ensemble has nodes.
+        // The request must be refused: without a quorum, this server's tree may be empty although the ensemble has nodes.
         var follow = new MigrationRequest { Action = MigrationAction.Follow, Source = [zooKeeper.Address], Replace = true };
         Assert.Contains("does not serve at server 1", await AskAsync(follow), StringComparison.Ordinal);
 
-        // If ZooKeeper's leader waits for servers that have joined, they must not leave.
+        // Servers that have joined ZooKeeper's ensemble must not leave while it commits nothing, because its leader may be waiting for them.
         var cancel = new MigrationRequest { Action = MigrationAction.Cancel };
         await manager.ExchangeAsync(new MigrationRecord
         {
@@ -45,7 +45,7 @@ public sealed class MigrationRequestTests
         Assert.Contains("ZooKeeper commits no transactions", await AskAsync(cancel), StringComparison.Ordinal);
         Assert.Contains("ZooKeeper commits no transactions", await AskAsync(follow), StringComparison.Ordinal);
 
-        // A server without a leader can still be read.
+        // A ZooKeeper server without a leader can still answer reads, so a successful read does not prove that ZooKeeper commits.
         (zooKeeper.IsCommitting, zooKeeper.SyncError) = (true, ErrorCode.NotReadOnly);
         Assert.Contains("ZooKeeper commits no transactions", await AskAsync(cancel), StringComparison.Ordinal);
         Assert.Equal(MigrationState.Joined, store.Record?.State);
@@ -56,11 +56,11 @@ public sealed class MigrationRequestTests
         await AcceptAsync(follow);
         Assert.Equal("correct", store.Record.Password);
 
-        // The other two may still have joined, and commit the end of ZooKeeper's ensemble.
+        // The other two servers may still be members of ZooKeeper's ensemble, and may commit the transaction that ends it.
         Assert.Contains("a majority of the new servers must run", await AskAsync(cancel), StringComparison.Ordinal);
         Assert.Equal(MigrationState.Following, store.Record.State);
 
-        // Another move would replace everything that was written after this one.
+        // A second migration from the same ZooKeeper would replace everything that was written since the first one completed.
         await manager.ExchangeAsync((store.Record with { Number = 9, State = MigrationState.Completed, ElectionAddresses = ["127.0.0.1:2"] }).Encode());
         var renamed = follow with { Source = [zooKeeper.Address.Replace("127.0.0.1", "localhost", StringComparison.Ordinal)] };
         Assert.Contains("this ensemble has replaced ZooKeeper, whose servers run again with their old data", await AskAsync(renamed), StringComparison.Ordinal);
@@ -110,7 +110,7 @@ public sealed class MigrationRequestTests
         await Task.WhenAll(cluster.Running.Select(s => s.Services.GetRequiredService<MigrationManager>().ExchangeAsync(record.Encode())));
         await cluster.StartAsync(4);
 
-        // It has no id in ZooKeeper's ensemble.
+        // Server 4 must not accept this record, because it has no id in ZooKeeper's ensemble.
         var following = record with { Number = 2, Copy = 0xdef, State = MigrationState.Following, SourceIds = new() { [1] = 254, [2] = 253, [3] = 252 } };
         Assert.NotEqual(following.Encode(), await cluster[4].Services.GetRequiredService<MigrationManager>().ExchangeAsync(following.Encode()));
         await Eventually.Is(async () => (await cluster[4].StatusAsync()).Phase == ServerPhase.Broadcast, () => $"{cluster[1].Log}\n--- 4\n{cluster[4].Log}");

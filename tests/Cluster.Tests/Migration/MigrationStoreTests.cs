@@ -59,7 +59,7 @@ public sealed class MigrationStoreTests : IDisposable
         Assert.True(new MigrationStore(Data).Record?.HasEnded);
         Assert.Equal("copy", Read(new MigrationStore(Data)));
 
-        // Also where it is unknown whether the replica takes part in elections.
+        // The copy also stays the root tree if the stored record lacks HasEnded, which states that the replica takes part in elections again.
         File.WriteAllBytes(Path.Combine(Data, "migration"), (completed with { Number = 4 }).Encode());
         Assert.Equal("copy", Read(new MigrationStore(Data)));
     }

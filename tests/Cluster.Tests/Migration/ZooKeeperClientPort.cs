@@ -7,7 +7,7 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 
 namespace GrainKeeper.Cluster.Tests.Migration;
 
-/// <summary>The client port of a ZooKeeper server that only has a server list.</summary>
+/// <summary>A fake client port of a ZooKeeper server whose only data is its server list.</summary>
 internal sealed class ZooKeeperClientPort : IDisposable
 {
     private readonly TcpListener _listener = new(IPAddress.Loopback, 0);

@@ -43,7 +43,7 @@ public sealed class ZooKeeperConnectorTests : IDisposable
         await stream.DisposeAsync();
         Assert.Equal($"{_quorum.LocalEndpoint}", address);
 
-        // It was another program.
+        // Simulates that another program has answered at this address: the connector must then read the addresses from ZooKeeper again.
         connector.ForgetServers();
         await Assert.ThrowsAsync<IOException>(() => connector.ConnectAsync(CancellationToken.None));
     }

@@ -179,7 +179,7 @@ public sealed class PeerLinkTests
     {
         await using var rig = new PeerLinkHarness();
 
-        // Servers that order the incarnations of their peers by clock time behave in the same way.
+        // The receiver rejects incarnations below the known one, like a server that orders the incarnations of its peers by clock time.
         rig.Wire = batch => batch.SenderIncarnation < known ? Task.FromResult(new PeerBatchAck(PeerBatchOutcome.Reset, 70, "a newer link is known")) : rig.Deliver(batch);
         rig.Send(0, 10);
         await rig.ReceiveAsync(10);

@@ -55,7 +55,7 @@ public sealed class PeerTransportTests
         Send(one, 2, 3);
         await receivedByTwo.ExpectReceivedAsync(1, 2, 3);
 
-        // A second pause would check the backlog again and again.
+        // Reading has paused before message 2. It must not pause again before message 3, which would show as many further checks of the backlog.
         Assert.InRange(receivedAt[2] - receivedAt[1], 450, long.MaxValue);
         Assert.InRange(Volatile.Read(ref checks) - checksBefore, 0, 2);
     }

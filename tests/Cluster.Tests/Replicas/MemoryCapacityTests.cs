@@ -73,7 +73,7 @@ public sealed class MemoryCapacityTests
         Assert.Equal((5_900, 6_400), ReadCapacity(0));
         _reading = _reading with { Live = 6_600 * Megabyte, Collection = 2 };
 
-        // Until then ephemeral data may use a sixteenth of the reserve, once.
+        // Until the second collection, ephemeral data may use a sixteenth of the reserve. This allowance is granted only once.
         Assert.Equal((-600, 62), ReadCapacity(1_000));
         _memory.AddTreeBytes(40 * Megabyte);
         Assert.Equal((-640, 22), ReadCapacity(2_000));

@@ -83,7 +83,7 @@ public sealed class ReplicaMetricsTests
             _core = new ReplicaCore(new ServerId(1), _alone, options, new RecoveredHistory(last.Epoch, last.Epoch, last, Zxid.Zero, [.. log]), state, 1L << 20, seed: 1);
         }
 
-        /// <summary>What the host has posted.</summary>
+        /// <summary>The inputs that the host has posted.</summary>
         public List<ReplicaInput> Inputs { get; } = [];
 
         public void Lead()

@@ -13,7 +13,10 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.Replicas;
 
-/// <summary>Tests a replica that loads its data from disk again. It uses the services of a running server, but has its own directory, and the test is its election.</summary>
+/// <summary>
+/// Tests a replica that loads its data from disk again. The replica uses the services of a running server, but has its
+/// own directory. The test class takes the place of the replica's election.
+/// </summary>
 [Collection(nameof(SingleServerCollection))]
 public sealed class ReplicaReloadTests : IAsyncLifetime, IDisposable, IReplicaElection
 {

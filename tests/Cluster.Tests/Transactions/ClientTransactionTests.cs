@@ -116,7 +116,10 @@ public sealed class ClientTransactionTests : IAsyncLifetime
         Assert.Equal(ExitCode.Failed, (await GkAsync(["tx", "show", "root:1:999999"])).Code);
     }
 
-    /// <summary>Decides a transaction manually. Its coordinator is in another tree than the participants' records, and the host of that tree's leader stops before the decision.</summary>
+    /// <summary>
+    /// Decides a transaction manually. Its coordinator is in another tree than the participants' records. The
+    /// transaction host on the leader of the coordinator's tree stops before the decision.
+    /// </summary>
     private async Task ResolveByHandAsync(GrainKeeperClient client)
     {
         await client.AddAuthAsync("digest", Encoding.ASCII.GetBytes(Administrator));

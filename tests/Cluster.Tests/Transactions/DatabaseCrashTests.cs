@@ -147,7 +147,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
                 return (transaction, watch);
             }
 
-            // On a loaded machine a timeout may have expired before.
+            // On a loaded machine a timeout may have aborted the transaction before it reached the commit. The test then tries again.
             output.WriteLine($"{outcome}\n{string.Join('\n', watch.Seen)}");
             Assert.True(outcome is TransactionOutcome.Aborted && attempt < 5, $"{outcome}\n{string.Join('\n', watch.Seen)}");
             await bank.SettleAsync(transaction.Id);
@@ -164,7 +164,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
                 return outcome;
             }
 
-            // On a loaded machine a timeout may have expired before.
+            // On a loaded machine a timeout may have ended the transaction before it reached the step. The test then tries again.
             Assert.True(attempt < 5, $"{step} is not reached: {outcome}\n{bank.Trees.Cluster.Describe()}");
         }
     }

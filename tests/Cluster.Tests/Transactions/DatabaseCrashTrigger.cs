@@ -26,7 +26,9 @@ internal sealed class DatabaseCrashTrigger(TransactionId id, TransactionStep? fa
     /// <summary>Completes when the databases have been killed.</summary>
     public Task Dead => _dead.Task;
 
-    /// <summary>Delays the request to one participant's resource until another participant has voted, or for a limited time.</summary>
+    /// <summary>
+    /// Orders the votes: delays the request to the resource of participant <c>Last</c> until participant <c>First</c> has voted, but only for a limited time.
+    /// </summary>
     public (string Last, string First)? Order { get; init; }
 
     /// <summary>The steps observed so far.</summary>

@@ -98,7 +98,10 @@ public sealed class DeadLeaderTests
         Assert.Empty(output);
     }
 
-    /// <summary>Repeats a command until the server answers. If the machine pauses, it may not answer in time. The command fails in any case, because other servers are dead.</summary>
+    /// <summary>
+    /// Repeats a command until the server answers, because it may not answer in time if the machine pauses. The command
+    /// always exits with an error, because other servers are dead.
+    /// </summary>
     private static async Task<string> GkSoonAsync(TreeBankCluster bank, Func<string, string, bool> isAnswer, string[] args)
     {
         var (code, output, error) = (0, "", "");

@@ -71,7 +71,8 @@ public sealed class DeletedTreeTests
             () => bank.Cluster.Running.All(s => s.Services.GetRequiredService<TreeHosts>() is { Use.TreesInUse.Count: 0 } trees && trees.Find(TreeBankCluster.Right) is null), () => bank.Cluster.Describe(), Ensemble.TimeoutMilliseconds);
     }
 
-    // A tree that does not run on a server, perhaps because it has not started yet, is not reported as deleted. Neither is any tree while no server can confirm the deletion.
+    // A tree must not be reported as deleted only because it does not run on a server: it may not have started yet. No
+    // tree is reported as deleted while no server can confirm the deletion.
     private static async Task AssertExistingTreesAsync(TreeBankCluster bank)
     {
         var leader = await bank.Cluster.WaitForLeaderAsync();
@@ -82,7 +83,7 @@ public sealed class DeletedTreeTests
             {
                 Assert.False(await existence.IsDeletedAsync(TreeBankCluster.Left));
 
-                // No tree is reported as deleted until the leader answers in time.
+                // Repeats the query, because no tree is reported as deleted if the leader does not answer in time.
                 bool[] gone = [];
                 await Eventually.Is(
                     async () => (gone = await Task.WhenAll(new[] { TreeBankCluster.Right, "never", "never", TreeBankCluster.Left, TreeName.Root }.Select(existence.IsDeletedAsync))).Any(g => g), "something is gone");
@@ -101,7 +102,7 @@ public sealed class DeletedTreeTests
         Assert.False(await bank.Cluster[leader].Services.GetRequiredService<TransactionHosts>().Existence.IsDeletedAsync("never"));
     }
 
-    // The server's own list of trees stays unchanged: it would start a missing tree a second time.
+    // Uses a separate list of trees. If a tree were removed from the server's own list, the server would start that tree a second time.
     private static TreeExistenceChecker CheckerWithOnlyRoot(IServiceProvider services)
     {
         var (options, running) = (services.GetRequiredService<GrainKeeperServerOptions>(), services.GetRequiredService<TreeHosts>());

@@ -5,7 +5,10 @@ using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
-/// <summary>The test calls a participant's grain in place of the leader. The leader therefore has no records, and answers each claim that the grain's transaction has finished.</summary>
+/// <summary>
+/// Tests outdated replies to a participant grain's claims. The test calls the grain in place of the leader. The leader
+/// therefore has no records, and replies to each claim that the grain's transaction has finished.
+/// </summary>
 [Collection(nameof(SingleServerCollection))]
 public sealed class StaleClaimTests(SingleServerBank fixture)
 {

@@ -158,7 +158,7 @@ internal sealed class TreeBankCluster : IAsyncDisposable
         var old = await Cluster.WaitForLeaderAsync(tree);
         var part = Cluster[old].Services.GetRequiredService<TreeHosts>().Find(tree)!;
 
-        // Without its election the old leader does not vote and cannot be elected again.
+        // The old leader's election is stopped, so that this server does not vote and cannot be elected again.
         await part.Election!.StopAsync();
         await part.Replica!.ShutDownAsync();
         var others = Cluster.Running.Where(s => s.Id != old).ToArray();

@@ -20,7 +20,8 @@ public sealed class TreeTransactionCrashTests
     {
         await using var bank = await TreeBankCluster.OpenAsync();
 
-        // First the coordinator's silo crashes, which leads one of the trees or none; then the silo of one tree, which leads nothing else in the transaction; then both.
+        // First the coordinator's silo crashes; it may also lead one of the two trees. Then the leader of one tree
+        // crashes, which has no other role in the transaction. Finally both silos crash.
         await CrashEverywhereAsync(bank, protocol, [.. Enumerable.Range(1, coordinator).Select(s => (s, 0))], ofCoordinator: true, ofParticipant: false);
         await CrashEverywhereAsync(bank, protocol, [.. Enumerable.Range(1, participant).Select(s => (0, s))], ofCoordinator: false, ofParticipant: true);
         await CrashEverywhereAsync(

@@ -129,7 +129,7 @@ public sealed class TreeTransactionTests
         Assert.Equal(100, Assert.Single(await bank.BalancesAsync(TreeBankCluster.Right, [account])));
     }
 
-    // Every server reports the transaction from its own copy of the tree, the leader from the state machine. Only the administrator sees the paths.
+    // Every server reports the transaction: the leader from the state machine, the others from their own copy of the tree. Only the administrator sees the paths.
     private static async Task IsInDoubtAsync(TreeBankCluster bank, string id, string account)
     {
         InDoubtSummary[][] lists = [];

@@ -26,7 +26,7 @@ public sealed class TreesAndDatabaseTests : IAsyncLifetime
         await _database.DisposeAsync();
     }
 
-    /// <summary>The left account pays one to the right account and one to the vault, or no money is transferred.</summary>
+    /// <summary>Either all changes of a transfer are applied (1 from the left account to the right one, and 1 added to the vault), or none is.</summary>
     [Fact]
     public async Task Two_trees_and_a_database_commit_or_abort_together_despite_crashes()
     {

@@ -16,7 +16,8 @@ public sealed class VaultBankFixture : IAsyncLifetime
     private const int Balance = 1_000;
     private const string Till = "/till";
 
-    // Only the databases crash, so no message between servers is lost, and none has to be resent soon. 3PC's bound on messages and writes can therefore be as long as a busy machine needs.
+    // Only the databases crash, so no message between servers is lost, and none has to be resent soon. The time that
+    // 3PC allows for messages and writes can therefore be as long as a busy machine needs.
     private static readonly CommitOptions Waits = TreeBankCluster.ShortWaits with
     {
         VoteTimeout = 20_000, LockWait = 3_000, ResourcePatience = 3_000, ResendInterval = 2_000, MaxResendInterval = 2_000, InquiryInterval = 2_000, AcceptorPatience = 3_000, BundleWait = 200, RoundTrip = 20_000,

@@ -11,7 +11,7 @@ internal sealed class ComparedServer(string name, int port)
 
     public int Port => port;
 
-    /// <summary>The zxid from which zxids of the seed are counted.</summary>
+    /// <summary>The base zxid of the current seed's run. Zxids are compared relative to it.</summary>
     public long FirstZxid { get; private set; }
 
     public void Begin(long firstZxid)
@@ -22,7 +22,7 @@ internal sealed class ComparedServer(string name, int port)
 
     public void Learn(long session, string label) => _sessions[session] = label;
 
-    /// <summary>Returns a zxid relative to the first of the seed. Older zxids differ between the servers and are not compared.</summary>
+    /// <summary>Returns a zxid relative to <see cref="FirstZxid"/>. Older zxids differ between the servers and are not compared.</summary>
     public string Zxid(long zxid) => zxid is 0 or -1 ? zxid.ToString(CultureInfo.InvariantCulture)
         : zxid < FirstZxid ? "old"
         : "+" + (zxid - FirstZxid).ToString(CultureInfo.InvariantCulture);

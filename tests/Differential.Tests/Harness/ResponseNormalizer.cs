@@ -30,7 +30,7 @@ internal static class ResponseNormalizer
             }
             else if (request.Type == Operation.MultiRead)
             {
-                // ZooKeeper writes the end of a list without its start.
+                // After an error of a multiRead, ZooKeeper writes the end of the result list without its start. These bytes are not compared.
                 reader.Rest();
             }
 
@@ -135,7 +135,10 @@ internal static class ResponseNormalizer
     private static void Unordered(StringBuilder text, RecordReader reader) =>
         text.Append(" names=").AppendJoin(',', reader.Texts().Select(Show).Order(StringComparer.Ordinal));
 
-    /// <summary>Sorts identities: ZooKeeper stores a client's identities in a hash set, and so are those for which "auth" stands in an ACL.</summary>
+    /// <summary>
+    /// Sorts identities, because ZooKeeper stores a client's identities in a hash set. Their order also determines that
+    /// of the entries which replace "auth" in an ACL.
+    /// </summary>
     private static void Identities(StringBuilder text, RecordReader reader, Func<RecordReader, string> read)
     {
         var entries = new List<string>();

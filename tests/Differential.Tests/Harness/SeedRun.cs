@@ -6,9 +6,9 @@ using GrainKeeper.Differential.Tests.Workload;
 namespace GrainKeeper.Differential.Tests.Harness;
 
 /// <summary>
-/// One seed: clients take turns, and send the same requests to both servers. A client sends a few requests at once, and waits for the answers before the next client's turn.
-/// The frames that each client receives, events included, and their order are therefore determined: a client that has seen a change receives its events before the answer
-/// to any later request.
+/// The run of one seed: clients take turns, and send the same requests to both servers. A client sends a few requests at once, and
+/// waits for the answers before the next client's turn. A client that has seen a change receives the events of that change before the
+/// answer to any later request. The frames that each client receives, including events, and their order are therefore deterministic.
 /// </summary>
 internal sealed class SeedRun : IDisposable
 {

@@ -69,7 +69,10 @@ internal sealed class Paths(Random random, string root)
     /// <summary>Returns a path to delete or to check. Other operations must not use /zookeeper, because GrainKeeper has one more node below it, which their answers would show.</summary>
     public string AnyOrSystem() => random.Next(50) == 0 ? "/zookeeper" : Any();
 
-    /// <summary>Returns a path that an answer may contain. ZooKeeper encodes surrogates as invalid UTF-8, and also finds the root under an empty path.</summary>
+    /// <summary>
+    /// Returns a path that can safely appear in an answer. Excludes surrogates, which ZooKeeper encodes as invalid
+    /// UTF-8, and the empty path, which ZooKeeper resolves to the root.
+    /// </summary>
     public string AnyToRead() => Any() is { Length: > 0 } path && !path.Any(char.IsSurrogate) ? path : root;
 
     private string Sequential() => $"{root}/{Pick(Names)}{random.Next(12).ToString("D10", CultureInfo.InvariantCulture)}";

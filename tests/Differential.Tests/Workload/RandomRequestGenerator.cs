@@ -40,7 +40,7 @@ internal sealed class RandomRequestGenerator(Random random, Paths paths)
     /// </summary>
     public WireRequest MakeLast() => random.Next(3) == 0 ? Broken() : SetAcl();
 
-    /// <summary>Returns a request that must be sent alone. ZooKeeper answers it before earlier requests, or drops those.</summary>
+    /// <summary>Returns a request that must be sent alone, because ZooKeeper answers it before earlier requests, or drops the earlier requests.</summary>
     public WireRequest MakeAlone() => random.Next(3) == 0 ? Unknown() : Auth();
 
     public static WireRequest Ping() => new(-2, Operation.Ping, [], "ping");
@@ -63,7 +63,7 @@ internal sealed class RandomRequestGenerator(Random random, Paths paths)
     }
 
     /// <summary>Returns the request with which a reconnected client restores its watches.</summary>
-    /// <param name="seen">The number of the seed's transactions that it has seen.</param>
+    /// <param name="seen">The number of this seed's transactions that the client has seen.</param>
     public WireRequest SetWatches(int seen)
     {
         var both = random.Next(2) == 0;
@@ -164,7 +164,7 @@ internal sealed class RandomRequestGenerator(Random random, Paths paths)
     /// <summary>Does not use checkWatches, which in ZooKeeper 3.8 succeeds if any client has a watch on the path.</summary>
     private WireRequest RemoveWatches()
     {
-        // Kinds 4 and 5, and the effect of 1 and 2 on persistent watches, are newer than 3.8.
+        // Avoids watcher types 4 and 5, and types 1 and 2 for persistent watches: their behaviour was added after ZooKeeper 3.8.
         var path = paths.Good();
         var kind = random.Next(12) == 0 ? random.Next(2) == 0 ? random.Next(-3, 1) : random.Next(6, 9)
             : paths.ModeOf(path) == Paths.WatchMode.Standard ? random.Next(1, 4) : 3;

@@ -71,7 +71,7 @@ public sealed class SnapshotTests
         Assert.Equal(1, (await client.GetDataAsync("/queue/n0000000001")).Body[4]);
         Assert.Equal(ErrorCode.Ok, (await client.GetDataAsync("/kept/alive")).Header.Error);
 
-        // An earlier state of transactions could lack a decision that databases have already carried out.
+        // The restore keeps the current records of transactions, because older records could lack a decision that databases have already carried out.
         Assert.Equal("new", Encoding.UTF8.GetString((await client.GetDataAsync(Records)).Body[4..7]));
         Assert.Equal(ErrorCode.Ok, (await client.GetDataAsync(Records + "/decided")).Header.Error);
         Assert.Equal(ErrorCode.NoNode, (await client.GetDataAsync(Records + "/removed")).Header.Error);

@@ -79,7 +79,7 @@ public sealed class BatchedOutputTests : IAsyncLifetime
         Assert.Equal(messages[3], await _pairs[3].ReceiveAsync(10));
         foreach (var gone in _pairs.Take(2))
         {
-            // As with any pipe, one of the next flushes reports it.
+            // As with any pipe, one of the next flushes reports that the connection has ended.
             var output = gone.Connection.Transport.Output;
             while (!(await output.WriteAsync(messages[0], gone.Timeout)).IsCompleted)
             {

@@ -100,7 +100,7 @@ public sealed class PollerTests
             sockets.Add(await ConnectedSockets.OpenAsync());
         }
 
-        // One input has received so much before that its buffer is too large for a batch.
+        // One input first receives so much data that its buffer grows too large for a batch.
         var inputs = sockets.Select(s => new SocketInput(s.Own, polled: true)).ToArray();
         var growing = ReadAsync(inputs[5], 30_000);
         await sockets[5].Peer.SendAsync(new byte[30_000]);

@@ -5,8 +5,8 @@ using System.Net.Sockets;
 namespace GrainKeeper.Process.Tests.Harness;
 
 /// <summary>
-/// Finds the server that has opened a connection, using the system's connection tables. Concurrent callers share one read of the tables: servers that cannot connect in time retry continuously, and would
-/// never succeed if each connection required a separate read.
+/// Finds the server that has opened a connection, using the system's connection tables. Concurrent callers share one read of the tables. With
+/// a separate read for each connection, the servers' connection attempts would time out, and their continuous retries would never succeed.
 /// </summary>
 /// <param name="running">Returns the running servers and their processes.</param>
 internal sealed class ConnectionOwners(Func<IEnumerable<(int Server, int Process)>> running)

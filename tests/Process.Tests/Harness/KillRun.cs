@@ -16,7 +16,10 @@ internal sealed class KillRun(int seed, int pause, ITestOutputHelper output)
     /// <summary>The maximum number of planned kills per ensemble, so that its nodes can still be compared at the end.</summary>
     public const int MaxKills = 40;
 
-    /// <summary>The maximum number of additional kills if too few calls were in flight. This happens in a series, because the clients pause between their writes.</summary>
+    /// <summary>
+    /// The maximum number of additional kills if the planned ones have interrupted too few calls. This happens in a
+    /// long series, because the clients pause between their writes.
+    /// </summary>
     private const int More = 40;
 
     private const int WriterCount = 6;
@@ -125,7 +128,7 @@ internal sealed class KillRun(int seed, int pause, ITestOutputHelper output)
             ensemble.Start(victims[0]);
         }
 
-        // Otherwise the next server may be killed before this one serves.
+        // Only every third round waits for all servers. In the other rounds, the next server may be killed before the restarted one serves.
         if (round % 3 == 1)
         {
             await ensemble.AllServeAsync();

@@ -9,7 +9,10 @@ internal sealed class HistoryChecker(History history)
 {
     private const int OperationsShown = 25;
 
-    /// <summary>Kills and partitions leave many operations without an answer, each of which doubles the possible orders. 16 of them in 112 operations have taken five million steps.</summary>
+    /// <summary>
+    /// The maximum number of search steps per node. Kills and partitions leave many operations without an answer, and each of these
+    /// doubles the number of possible orders. A history of 112 operations, 16 of them without an answer, has taken five million steps.
+    /// </summary>
     private const int Budget = 20_000_000;
 
     /// <summary>Returns the violations that were found.</summary>
@@ -62,7 +65,7 @@ internal sealed class HistoryChecker(History history)
         .. operations.Where(o => o.Invoked <= time).Select(o => o.Returned > time ? o with { Returned = null, Error = null, FailedStep = -1, Steps = [o.Steps[0] with { ReturnedVersion = null, ReturnedValue = null }] } : o),
     ];
 
-    /// <summary>Finds values that a session's reads have returned although no operation called before had written them.</summary>
+    /// <summary>Finds values that a session's read has returned although no write of that value had been called by then.</summary>
     private IEnumerable<string> InventedValues()
     {
         foreach (var reads in history.SessionReads.GroupBy(r => r.Path, StringComparer.Ordinal))

@@ -37,7 +37,7 @@ internal sealed class LockClient(GrainKeeperClient client, int number, Random ra
             {
                 Doing = e.Message;
 
-                // There was no server, or the queue entry was lost with the session. The client queues again.
+                // No server was available, or the client lost its queue entry together with its session. The client queues again.
                 await Task.Delay(50, CancellationToken.None);
             }
         }

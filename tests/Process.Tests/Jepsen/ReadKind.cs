@@ -6,7 +6,7 @@ internal enum ReadKind
     /// <summary>Alternates between linearizable and fenced reads.</summary>
     Confirmed,
 
-    /// <summary>Uses the consistency level of this name, for which a quorum confirms the leader.</summary>
+    /// <summary>Reads with <c>ReadConsistency.Linearizable</c>, for which a quorum confirms the leader.</summary>
     Linearizable,
 
     /// <summary>Reads after a write of the same session, and therefore sees everything that was committed before that write.</summary>

@@ -109,7 +109,7 @@ internal sealed class RegisterClient(GrainKeeperClient client, int number, Rando
         }
         catch (NoNodeException) when (client.SessionId != session)
         {
-            // Another session has read this, possibly on a server with an older state.
+            // The session was replaced during the read, so the answer may come from a server with an older state. It is not checked.
             return null;
         }
     }

@@ -34,7 +34,7 @@ internal sealed class Move : IAsyncDisposable
     /// <summary>The connect string of clients that can move.</summary>
     public string Hosts => $"{ZooKeeper.Hosts},{Ours.Hosts}";
 
-    /// <summary>The same for clients whose connections to ZooKeeper a firewall can close.</summary>
+    /// <summary>Like <see cref="Hosts"/>, but the connections to ZooKeeper pass through a firewall that the test can close.</summary>
     public string FilteredHosts => $"{string.Join(',', _firewall.Select(f => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{f.Port}")))},{Ours.Hosts}";
 
     /// <summary>Starts both ensembles.</summary>
@@ -54,7 +54,10 @@ internal sealed class Move : IAsyncDisposable
         }
     }
 
-    /// <summary>Runs a command of <c>gk</c>, which must succeed; while servers are killed, after any number of attempts, of which the first is interrupted.</summary>
+    /// <summary>
+    /// Runs a <c>gk</c> command, which must succeed. If <see cref="IsDisturbed"/> is set, the first attempt is
+    /// interrupted at a random time, and the command is then repeated until it succeeds.
+    /// </summary>
     /// <returns>Its output.</returns>
     public async Task<string> GkAsync(params string[] args)
     {
@@ -82,7 +85,7 @@ internal sealed class Move : IAsyncDisposable
         return Gk.RunAsync(["--server", Ours.Gateways, "--auth", Administrator, .. args, .. auth], token: token);
     }
 
-    /// <summary>Copies ZooKeeper, and follows it.</summary>
+    /// <summary>Makes the new servers copy ZooKeeper's data and follow its changes.</summary>
     public async Task FollowAsync()
     {
         Assert.Contains("following 127.0.0.1 at 0x", await GkAsync(["migrate", "follow", ZooKeeper.Hosts, "--replace", "--yes", .. _followOptions]), StringComparison.Ordinal);
@@ -97,7 +100,8 @@ internal sealed class Move : IAsyncDisposable
     {
         Array.ForEach(_firewall, f => f.IsClosed = true);
 
-        // After the second start without a write, some of the new servers keep the last transaction, and others are at the start of the epoch.
+        // Restarts ZooKeeper twice without a write. Some of the new servers then still have the zxid of the last
+        // transaction, and others that of the start of the epoch.
         for (var start = 0; start < 2; start++)
         {
             ZooKeeper.Dispose();
@@ -115,7 +119,7 @@ internal sealed class Move : IAsyncDisposable
     {
         ZooKeeper.Dispose();
 
-        // A server that is being restarted could escape from being killed.
+        // Waits for all servers, because one that is being restarted could survive when the ensemble is killed below.
         await Task.WhenAll(Enumerable.Range(1, Ours.Servers).Select(Ours.WaitUntilServingAsync));
         await GkAsync("migrate", "back");
         Ours.Dispose();
@@ -125,7 +129,7 @@ internal sealed class Move : IAsyncDisposable
             var target = _directory.Below($"export{++_exports}");
             var data = Path.Combine(Ours.Directory, server.ToString(CultureInfo.InvariantCulture));
 
-            // The killed server may still have the directory for a moment.
+            // Retries, because the killed server may still lock its directory for a moment.
             var report = JsonDocument.Parse(await GkAsync(StepTimeout, ["migrate", "back", "--from", data, "--to", target, "-o", "json"])).RootElement;
             Assert.Empty(report.GetProperty("warnings").EnumerateArray());
             exports.Add((Convert.ToInt64(report.GetProperty("zxid").GetString(), 16), target));

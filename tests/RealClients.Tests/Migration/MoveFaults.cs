@@ -1,6 +1,9 @@
 namespace GrainKeeper.RealClients.Tests.Migration;
 
-/// <summary>Kills one server of each ensemble after the other at random moments, and starts it again. <c>dev</c> restarts those of this product.</summary>
+/// <summary>
+/// Kills servers of both ensembles at random moments, one at a time in each ensemble. This class restarts ZooKeeper's
+/// servers, and <c>dev</c> restarts GrainKeeper's.
+/// </summary>
 internal sealed class MoveFaults : IDisposable
 {
     /// <summary>The time in ms that a killed server has to return to its ensemble.</summary>
@@ -36,7 +39,7 @@ internal sealed class MoveFaults : IDisposable
             }
             catch (InvalidOperationException)
             {
-                // It is restarting.
+                // The server has no process, because it is being restarted.
             }
         }
     }
@@ -53,7 +56,7 @@ internal sealed class MoveFaults : IDisposable
             }
             catch (Exception e) when (e is TimeoutException or OperationCanceledException)
             {
-                // The new servers have replaced it.
+                // The ZooKeeper server does not serve again, because the new servers have replaced its ensemble.
                 return;
             }
         }

@@ -12,7 +12,8 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
     private readonly TemporaryDirectory _directory = new();
 
     /// <summary>
-    /// The number of moves to this product, each followed by one back; the number of nodes of 1,000 bytes, which are written all the time; and whether ZooKeeper allows its <c>reconfig</c>. If not, its servers use TLS and SASL.
+    /// Each case has three values: the number of moves to GrainKeeper, each followed by a move back; the number of nodes of 1,000 bytes, which
+    /// are written continuously; and whether ZooKeeper allows <c>reconfig</c>. Without <c>reconfig</c>, ZooKeeper's servers use TLS and SASL.
     /// </summary>
     public static TheoryData<int, int, bool> Moves => TestDepth.IsLong ? new() { { Requested ?? 20, 0, true }, { 3, 1_000_000, true }, { 1, 0, false } } : new() { { 1, 0, true } };
 
@@ -41,7 +42,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
             await FollowAsync(move);
         }
 
-        // Before they follow, the new servers would accept these clients.
+        // The clients start only now, because the new servers would accept their sessions before they follow ZooKeeper.
         var hosts = withReconfig ? move.Hosts : move.FilteredHosts;
         using var clients = await MovingClients.StartAsync(hosts);
         await ReadCopyAsync(move);
@@ -66,7 +67,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
             output.WriteLine($"move {number}: longest pause {pause} ms");
             if (TestDepth.IsLong && withReconfig && number == 1)
             {
-                // An old server that wakes up does not take clients back.
+                // A ZooKeeper server that is restarted after the move must not serve clients again.
                 move.ZooKeeper.Kill(1);
                 await Assert.ThrowsAsync<TimeoutException>(() => move.ZooKeeper.StartAsync(1));
             }
@@ -119,7 +120,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
         Assert.Equal(withReconfig ? 1 : 3, check.Split("warning").Length - 1);
     }
 
-    /// <summary>Copies ZooKeeper like a client, as for services that have no such files.</summary>
+    /// <summary>Copies ZooKeeper's nodes through the client protocol, as is necessary for services that do not have ZooKeeper's data files.</summary>
     private async Task CopyAsync(Move move)
     {
         var copied = JsonDocument.Parse(await move.GkAsync("migrate", "copy", move.ZooKeeper.Hosts, _directory.Below("copy"), "-o", "json")).RootElement;

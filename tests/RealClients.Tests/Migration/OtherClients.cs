@@ -1,6 +1,6 @@
 namespace GrainKeeper.RealClients.Tests.Migration;
 
-/// <summary>Clients of Curator and Patroni that hold locks while their ensemble is replaced, and one that writes as fast as requested.</summary>
+/// <summary>Clients of Curator and Patroni that hold locks while their ensemble is replaced, and a client that writes at a given rate.</summary>
 internal sealed class OtherClients : IDisposable
 {
     private static readonly TimeSpan StepTimeout = TimeSpan.FromSeconds(120);

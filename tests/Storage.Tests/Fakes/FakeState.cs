@@ -25,7 +25,7 @@ internal sealed class FakeState : IRecoveryTarget
     /// <summary>The number of transactions replayed without a copy of their payload.</summary>
     public int ReplayedWithoutCopy { get; private set; }
 
-    /// <summary>The payloads that were announced, each with the number of transactions that were replayed before.</summary>
+    /// <summary>The payloads passed to <see cref="Prefetch"/>, each with the number of transactions that had been replayed by then.</summary>
     public List<(string Payload, int Replayed)> Prefetched { get; } = [];
 
     public bool Prefetch(ReadOnlySpan<byte> payload)

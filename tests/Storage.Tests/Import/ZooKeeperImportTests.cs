@@ -248,7 +248,7 @@ public sealed class ZooKeeperImportTests : IDisposable
                 Assert.Equal(new Zxid(1), source.Last);
                 if (last.AsSpan(0, cut).IndexOfAnyExcept((byte)0) < 0)
                 {
-                    // The first bytes of the checksum are zero, so the record cannot be distinguished from preallocated space.
+                    // The truncated record contains only zeros (the first bytes of its checksum), so it cannot be distinguished from preallocated space.
                     Assert.Empty(source.Warnings);
                 }
                 else

@@ -13,7 +13,7 @@ namespace GrainKeeper.Testing.InProcess;
 /// <param name="client">The client.</param>
 /// <param name="number">The writer's number, which makes its nodes unique.</param>
 /// <param name="underWay">The number of writes in flight.</param>
-/// <param name="pause">The pause in milliseconds after each batch of that many answers; 0 for none.</param>
+/// <param name="pause">The pause in milliseconds after each batch of <paramref name="underWay"/> writes has been answered; 0 for none.</param>
 public sealed class ExactlyOnceWriter(GrainKeeperClient client, int number, int underWay, int pause = 0) : IAsyncDisposable
 {
     private readonly ConcurrentQueue<Task> _calls = new();
@@ -21,7 +21,7 @@ public sealed class ExactlyOnceWriter(GrainKeeperClient client, int number, int 
     private Task _running = Task.CompletedTask;
     private int _made;
 
-    /// <summary>The node that it writes, and below which it creates others.</summary>
+    /// <summary>The node whose data the writer sets, and below which it creates the sequential nodes.</summary>
     public string Parent { get; } = string.Create(CultureInfo.InvariantCulture, $"/once-{number}");
 
     /// <summary>The client that writes.</summary>
@@ -36,7 +36,7 @@ public sealed class ExactlyOnceWriter(GrainKeeperClient client, int number, int 
     /// <summary>The longest time without any answer.</summary>
     public TimeSpan LongestWait { get; private set; }
 
-    /// <summary>The end of that time.</summary>
+    /// <summary>The time (UTC) at which <see cref="LongestWait"/> ended.</summary>
     public DateTime LongestWaitOver { get; private set; }
 
     /// <summary>Whether a call or check has failed.</summary>

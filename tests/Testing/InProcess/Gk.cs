@@ -3,10 +3,10 @@ using GrainKeeper.Console.Commands;
 
 namespace GrainKeeper.Testing.InProcess;
 
-/// <summary>Runs command lines like <c>gk</c>, not interactively unless a test requests it.</summary>
+/// <summary>Runs <c>gk</c> command lines in the test process. They are not interactive unless a test requests it.</summary>
 public static class Gk
 {
-    // Disables the remarks about slow operations, because a busy machine would cause them.
+    // Disables the messages that explain why a command has no session yet, because a busy machine would cause them.
     private static readonly TimeSpan _never = TimeSpan.MaxValue;
 
     /// <summary>Runs a command line.</summary>
@@ -27,7 +27,9 @@ public static class Gk
         return (code, Encoding.UTF8.GetString(output.ToArray()), error.ToString());
     }
 
-    /// <summary>Runs a command line, and interrupts it after it has written a remark and the test has done its checks.</summary>
+    /// <summary>
+    /// Runs a command line until it writes <paramref name="remark"/> to its error output. Then calls <paramref name="check"/>, and interrupts the command.
+    /// </summary>
     /// <returns>The exit code.</returns>
     public static async Task<int> InterruptAsync(string[] args, string remark, Func<Task> check)
     {
@@ -51,8 +53,8 @@ public static class Gk
         return (code, Encoding.UTF8.GetString(output.ToArray()), error.ToString());
     }
 
-    /// <summary>Runs a command line interactively, with early remarks about slow operations.</summary>
-    /// <returns>The remarks.</returns>
+    /// <summary>Runs a command line interactively. The command reports at once that it has to wait, instead of after the usual delay.</summary>
+    /// <returns>The error output, which contains these reports.</returns>
     public static async Task<string> RemarksAsync(params string[] args)
     {
         await using var error = new StringWriter { NewLine = "\n" };

@@ -66,7 +66,8 @@ public sealed class TestSilo : IAsyncDisposable
     };
 
     /// <summary>
-    /// Starts a server on free ports. Optionally its gateway port closes all connections other than those of Orleans clients, as in the first release, or its empty data directory is filled before.
+    /// Starts a server on free ports. With <paramref name="orleansClientsOnly"/>, its gateway port closes all connections other than those
+    /// of Orleans clients, as in the first release. <paramref name="fill"/> can write files into the empty data directory before the start.
     /// </summary>
     public static async Task<TestSilo> StartNewAsync(bool ttlNodes = true, bool withClientPort = false, ClientTlsOptions? tls = null, bool orleansClientsOnly = false, Func<string, Task>? fill = null)
     {
@@ -91,7 +92,7 @@ public sealed class TestSilo : IAsyncDisposable
         _host = ServerHost.Build(_configuration, new ServerHostOptions { LogLevel = LogLevel.Warning, ConfigureServices = _orleansClientsOnly ? CloseAllButOrleansClients : null });
         await _host.StartAsync();
 
-        // An earlier client could write a message about the wait, where a test expects no output or another one.
+        // Waits until the server serves. A client that connected earlier could print that it is waiting, which would break tests that check its output.
         var replicas = _host.Services.GetRequiredService<IReplicaConnections>();
         await Eventually.Is(async () => await replicas.InspectAsync("root", ReplicaReportParts.None, 0, CancellationToken.None) is { Status: var status } && (isStandby ? status.Phase == ZabPhase.Broadcast : status.Serving), "the server to serve");
     }

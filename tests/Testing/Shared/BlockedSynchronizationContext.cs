@@ -1,6 +1,6 @@
 namespace GrainKeeper.Testing.Shared;
 
-/// <summary>A thread on which code continues after each await, like a user interface thread, but which is blocked by a wait.</summary>
+/// <summary>Simulates a user interface thread that is blocked by a wait: code that has to continue on this thread after an await never runs.</summary>
 public sealed class BlockedSynchronizationContext : SynchronizationContext
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
@@ -10,7 +10,7 @@ public sealed class BlockedSynchronizationContext : SynchronizationContext
     {
     }
 
-    /// <summary>Runs code on this thread that blocks until its tasks complete.</summary>
+    /// <summary>Runs blocking code on a new thread with this context, and asserts that no continuation was posted to the context.</summary>
     /// <exception cref="TimeoutException">The code waits for work that only its own thread could do.</exception>
     public static async Task RunAsync(Action wait)
     {

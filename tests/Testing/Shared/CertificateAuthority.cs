@@ -59,7 +59,7 @@ public sealed class CertificateAuthority : IDisposable
         return bare.CopyWithPrivateKey(key);
     }
 
-    /// <summary>Makes a certificate with its key, as a server reads them from a file; an intermediate authority adds its own certificate.</summary>
+    /// <summary>Issues a certificate with its key in PEM format, as a server reads them from a file. An intermediate authority adds its own certificate.</summary>
     /// <inheritdoc cref="Issue"/>
     public string IssuePem(string subject, IPAddress? address = null, bool isExpired = false)
     {

@@ -37,7 +37,7 @@ public sealed class ChildProcess : IDisposable
         }
     }
 
-    /// <summary>These lines as one text.</summary>
+    /// <summary><see cref="Lines"/> as one text.</summary>
     public string Output => string.Join('\n', Lines);
 
     /// <summary>Its command and its last lines, to explain a failure.</summary>
@@ -106,7 +106,7 @@ public sealed class ChildProcess : IDisposable
     public void EndInput() => _process.StandardInput.Close();
 
     /// <summary>Waits for a line, which may have been written before.</summary>
-    /// <param name="from">The number of lines to skip; the result contains the number after the line that was found.</param>
+    /// <param name="from">The number of lines to skip. Pass the <c>Next</c> of an earlier result to continue after the line that was found.</param>
     /// <param name="matches">Selects the line.</param>
     /// <param name="timeout">The timeout.</param>
     /// <exception cref="TimeoutException">The line was not written in time, or the process ended without it.</exception>
@@ -183,7 +183,7 @@ public sealed class ChildProcess : IDisposable
 
         _disposed = true;
 
-        // A process that waits for a disk ends later, which is no failure of the test.
+        // A process that is waiting for a disk may not end in time. This does not fail the test.
         TryKill();
         _process.Dispose();
         _changed.Dispose();

@@ -6,7 +6,7 @@ namespace GrainKeeper.Testing.Shared;
 /// <summary>A PostgreSQL or Redis server in a directory of its own, which changes nothing else on the system.</summary>
 public sealed class ExternalStoreProcess : IDisposable
 {
-    // Child processes of a killed PostgreSQL may run a moment longer, and it does not start again before they have ended.
+    // Child processes of a killed PostgreSQL server may run a moment longer. Until they have ended, a restart fails with this message.
     private const string StillThere = "pre-existing shared memory block";
 
     private readonly TemporaryDirectory _directory;

@@ -6,7 +6,7 @@ using System.Text;
 
 namespace GrainKeeper.Testing.Shared;
 
-/// <summary>Answers the clients of a service that speaks ZooKeeper's protocol, from a fixed tree. Refuses all changes.</summary>
+/// <summary>A fake server that speaks ZooKeeper's client protocol. It answers reads from a fixed tree, and refuses all changes.</summary>
 public sealed class FakeZooKeeper : IDisposable
 {
     private const int NoNode = -101;

@@ -5,9 +5,9 @@ using System.Net.Sockets;
 namespace GrainKeeper.Testing.Shared;
 
 /// <summary>
-/// Ports for servers of tests. They are below the range from which the system assigns ports to outgoing connections, so that a restarted server can bind its port again. Each test process has its own blocks of ports,
-/// because other processes could otherwise take the port of a server that has not started yet or is restarting. Other tests of the same process could do so too, so a process returns each port only once as long as
-/// blocks are available.
+/// Allocates ports for the servers of tests. The ports are below the range that the system assigns to outgoing connections, so that a
+/// restarted server can bind its port again. A port is unbound while its server has not started yet or is restarting, and no other test must
+/// take it then. Each test process therefore claims its own blocks of ports, and returns each port only once as long as blocks are available.
 /// </summary>
 public static class LoopbackPorts
 {
@@ -16,7 +16,7 @@ public static class LoopbackPorts
     private const int BlockSize = 500;
     private static readonly Lock Gate = new();
 
-    // The files remain locked until the process ends, for whatever reason.
+    // One locked file per claimed block. The locks are held until the process ends, however it ends.
     private static readonly List<FileStream> Claims = [];
     private static int _first;
     private static int _next;
@@ -68,7 +68,7 @@ public static class LoopbackPorts
             }
             catch (IOException)
             {
-                // A test process owns this block, possibly this one.
+                // This process or another test process already owns the block.
             }
         }
 

@@ -31,7 +31,8 @@ public sealed class PortForward : IAsyncDisposable
     public int BytesPerSecond { get; set; }
 
     /// <summary>
-    /// Whether large packets to the client are lost without a notification, so that all data after such a packet waits forever. Connections that have agreed on small packets are not affected.
+    /// Whether large packets to the client are silently dropped, as on a path with a small MTU. No data after such a
+    /// packet ever arrives. Connections that have negotiated small packets are not affected.
     /// </summary>
     public bool IsNarrow { get; set; }
 

@@ -3,7 +3,9 @@ using System.Text;
 
 namespace GrainKeeper.Testing.Shared;
 
-/// <summary>A server of Debian's package <c>zookeeper</c> (3.8), or of the version that <c>GRAINKEEPER_ZOOKEEPER</c> selects: a class path.</summary>
+/// <summary>
+/// A real ZooKeeper server, from Debian's package <c>zookeeper</c> (3.8). To run another version, set <c>GRAINKEEPER_ZOOKEEPER</c> to its class path.
+/// </summary>
 public sealed class RealZooKeeper : IDisposable
 {
     private const string Jars = "/usr/share/java";
@@ -40,7 +42,7 @@ public sealed class RealZooKeeper : IDisposable
         var clientPort = port ?? LoopbackPorts.Take();
         Directory.CreateDirectory(directory);
 
-        // A server that has run may have changed its configuration.
+        // An existing configuration file is kept, because the server may have changed it in an earlier run.
         var configuration = Path.Combine(directory, "zoo.cfg");
         if (!File.Exists(configuration))
         {
@@ -54,11 +56,11 @@ public sealed class RealZooKeeper : IDisposable
             log4j.appender.CONSOLE.layout.ConversionPattern=%d{ISO8601} - %-5p [%t:%C{1}] - %m%n
             """, token);
         var process = ChildProcess.Start("java", [
-            // It runs for seconds and is at most killed. The system then still writes its data, so it needs no flushes.
+            // The server runs only for seconds. It needs no flushes: even if its process is killed, the operating system still writes its data.
             $"-Xmx{heap}m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.forceSync=no", $"-Dzookeeper.log.dir={directory}", $"-Dlog4j.configuration=file:{directory}/log4j.properties",
             .. properties.Select(p => "-D" + p),
 
-            // Debian's zookeeper.jar does not refer to the last two, which TLS needs.
+            // TLS needs the last two jars, and Debian's zookeeper.jar does not refer to them.
             "-cp", string.Join(':', directory, ClassPath, $"{Jars}/slf4j-log4j12.jar", $"{Jars}/log4j-1.2.jar", $"{Jars}/snappy-java.jar", $"{Jars}/netty-codec.jar", $"{Jars}/netty-resolver.jar"),
             "org.apache.zookeeper.server.quorum.QuorumPeerMain", configuration,
         ]);

@@ -1,6 +1,6 @@
 namespace GrainKeeper.Testing.Shared;
 
-/// <summary>The extent of a test: limited to the time of a regular check, or complete, as requested by <c>./check --long</c> before a release.</summary>
+/// <summary>Selects how much work a test does. A regular check does a limited amount. A long run (<c>./check --long</c>, before a release) does all of it.</summary>
 public static class TestDepth
 {
     /// <summary>Whether this is a long run.</summary>

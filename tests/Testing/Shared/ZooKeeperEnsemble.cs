@@ -65,7 +65,7 @@ public sealed class ZooKeeperEnsemble : IDisposable
             Path.Combine(_directory, Text(server)), ["zookeeper.DigestAuthenticationProvider.superDigest=" + SuperDigest, .. _properties], ["initLimit=10", "syncLimit=5", .. members, .. _settings], Port(server), _heap, token);
     }
 
-    /// <summary>Replaces the data of all servers, which must be stopped, and their configuration by the original one.</summary>
+    /// <summary>Replaces the data of all servers, and resets their configuration to the original one. The servers must be stopped.</summary>
     /// <param name="version2">A directory with the new files.</param>
     public void Replace(string version2)
     {

@@ -92,7 +92,7 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         await rig.Database.UndoAsync(aborted, incarnation: 0, other.Undo);
         Assert.Equal(5, await server.BalanceAsync(rig.Identity));
 
-        // The database writes its log with a delay, but in order.
+        // PostgreSQL writes its log with a delay, but in order. Once this marker appears, all earlier warnings have appeared too.
         await server.RunAsync("DO $$ BEGIN RAISE LOG 'all is logged'; END $$");
         await Eventually.Is(() => server.Store.Output[before..].Contains("all is logged", StringComparison.Ordinal), () => server.Store.Output[before..]);
         Assert.DoesNotContain("WARNING", server.Store.Output[before..], StringComparison.Ordinal);

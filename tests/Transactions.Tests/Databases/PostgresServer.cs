@@ -68,6 +68,6 @@ public sealed class PostgresServer : IAsyncLifetime
 
     internal async Task<string> PreparedAsync(string prefix) => await AskAsync<string>($"SELECT coalesce(string_agg(gid, ' ' ORDER BY gid), '') FROM pg_prepared_xacts WHERE starts_with(gid, '{prefix}')");
 
-    /// <summary>Returns the number of locks between sessions that are held for participants.</summary>
+    /// <summary>Returns the number of advisory locks in the server, which are held for participants.</summary>
     internal Task<long> LocksAsync() => AskAsync<long>("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'");
 }

@@ -39,7 +39,7 @@ public sealed class PostgresStandbyTests
         Assert.Equal(TransactionStatus.Committed, answer.Status);
         await pair.Primary.RunAsync($"SELECT pg_cancel_backend({await pair.WaitsAsync("COMMIT PREPARED")})");
 
-        // The commit is repeated, or it was treated as finished and forgotten.
+        // Waits until the participant has repeated the commit, or has wrongly treated it as finished and forgotten it.
         await Eventually.Is(() => Volatile.Read(ref attempts) >= 3 || rig.Rig.LogOf("db").Entries.Count == 0, () => "nothing follows");
         await using var promoted = await pair.FailOverAsync();
         rig.Rig.Replace("db");
@@ -48,7 +48,7 @@ public sealed class PostgresStandbyTests
         await Eventually.Is(
             async () =>
             {
-                // In this order: a transaction that is no longer prepared has changed its balance.
+                // Reads the prepared transactions before the balance: once a transaction is no longer prepared, its change of the balance is visible.
                 prepared = await AskAsync<string>(promoted, "SELECT coalesce(string_agg(gid, ' '), '') FROM pg_prepared_xacts");
                 balance = await AskAsync<int>(promoted, $"SELECT balance FROM account WHERE name = '{rig.Identity}'");
                 return prepared.Length == 0;
@@ -87,25 +87,25 @@ public sealed class PostgresStandbyTests
         await pair.Primary.OpenAccountAsync(rig.Identity + "-2");
         pair.LoseStandby();
 
-        // The vote: a user cancels the statement, and PostgreSQL reports success.
+        // A user cancels PREPARE TRANSACTION while it waits for the standby. PostgreSQL reports success, but the participant must vote No.
         var preparing = PrepareAsync(rig, 2, 7, "-2");
         await pair.Primary.RunAsync($"SELECT pg_cancel_backend({await pair.WaitsAsync("PREPARE TRANSACTION")})");
         var refused = await preparing;
         Assert.Equal((VoteKind.No, PostgresErrors.NotReplicated), (refused.Vote.Kind, refused.Vote.Reason));
 
-        // The commit: the participant's own timeout does not interrupt the wait, which hides the commit from readers.
+        // The participant's own timeout must not interrupt the commit's wait for the standby, because readers do not see the commit while it waits.
         var commit = PreparedTransactionId.Decode(committed.Redo);
         await Assert.ThrowsAsync<DatabaseUnavailableException>(() => rig.Database.FinishAsync(commit, commit: true));
         var waiting = await pair.WaitsAsync("COMMIT PREPARED");
         Assert.Equal(100, await pair.Primary.BalanceAsync(rig.Identity));
 
-        // An administrator's termination of the session does not complete it either; the balance shows what a failover would undo.
+        // An administrator terminates the waiting session. The new balance becomes visible, but a failover would undo it, so the commit still counts as unfinished.
         await pair.Primary.RunAsync($"SELECT pg_terminate_backend({waiting})");
         await Eventually.Is(async () => await pair.Primary.BalanceAsync(rig.Identity) == 105, () => "it is not committed");
         var away = await Assert.ThrowsAsync<DatabaseUnavailableException>(() => rig.Database.FinishAsync(commit, commit: true));
         Assert.Contains("synchronous standby", away.Message, StringComparison.Ordinal);
 
-        // The claim of a new leader.
+        // A new leader's claim of the database does not complete either until the standby returns.
         rig.Rig.Replace("db");
         await Eventually.Is(() => rig.Database.Leadership?.Problem == PostgresErrors.NotReplicated, () => rig.Database.Leadership?.Problem ?? "it is claimed");
         Assert.False(rig.Database.Leadership!.Claimed.IsCompleted);

@@ -30,7 +30,7 @@ internal sealed class FakeResource(int balance) : IParticipantResource
 
     public ConcurrentQueue<string> Calls { get; } = [];
 
-    /// <summary>Delays a Yes vote, by the incarnation of the host that called.</summary>
+    /// <summary>Returns a task that delays a Yes vote. Its argument is the incarnation of the calling host.</summary>
     public Func<long, Task>? Answers { get; set; }
 
     /// <summary>The number of calls that fail before one succeeds.</summary>

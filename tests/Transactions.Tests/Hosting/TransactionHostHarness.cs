@@ -13,8 +13,8 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace GrainKeeper.Transactions.Tests.Hosting;
 
 /// <summary>
-/// Trees "home", "a", "b", "c" with a host of parties each, an account in each of the last three, and three acceptors. Messages are serialized. Any host can crash and be replaced by one that leads
-/// the same log.
+/// Four trees ("home", "a", "b", "c") with one transaction host each, an account in each of the last three, and three
+/// acceptors. Messages are serialized. Any host can crash and be replaced by a new one that continues from the same log.
 /// </summary>
 internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParticipantResourceResolver, IAsyncDisposable
 {
@@ -171,7 +171,8 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
                 open.AddRange((await _hosts[name].ListAsync(1000)).Where(s => !s.Finished).Select(s => $"{s.Transaction} {s.Party} {s.State}"));
                 if (Account(name).Holder is { } holder)
                 {
-                    // A participant's grain claims regularly, because a host may have crashed between its call and the record of the answer.
+                    // Simulates a participant's grain, which sends a claim regularly: a host may have crashed after it
+                    // called the grain and before it recorded the answer.
                     var holdings = await _hosts[name].Participants.ClaimAsync(new ParticipantId("account." + name), _activation, fresh: false, [holder]);
                     if (holdings.FinishedTransactions.Length > 0)
                     {

@@ -123,7 +123,8 @@ public sealed class TransactionHostTests
         var request = TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30));
         var (known, fresh, old) = (await rig.AllotAsync(), await rig.AllotAsync(), await rig.AllotAsync());
 
-        // The leader that allocates an id knows for certain which transactions have not started, and which it remembers.
+        // The expiry time (until: 0) does not matter here: the leader that allocated an id knows whether its
+        // transaction has not started yet, or is still remembered.
         Assert.Equal(TransactionStatus.Committed, (await rig.Home.Submissions.SubmitAsync(known, request, 20_000, until: 0)).Status);
         Assert.Equal(TransactionStatus.Committed, (await rig.Home.Submissions.SubmitAsync(known, request, 20_000, until: 0)).Status);
 
@@ -219,7 +220,7 @@ public sealed class TransactionHostTests
     [InlineData(nameof(LogFault.Refused), false)]
     public async Task Unknown_log_outcome_of_commit_decision_is_resolved_from_log(string trouble, bool commits)
     {
-        // Long enough for the records that are confirmed.
+        // A write that never completes must time out soon, but the timeout must still be long enough for the writes that succeed.
         var timeout = trouble.EndsWith("Silent", StringComparison.Ordinal) ? 4_000 : TransactionHostHarness.LongTimeouts.LogPatience;
         await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { LogPatience = timeout });
         var hit = 0;
