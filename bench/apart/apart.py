@@ -142,7 +142,7 @@ def connect(hosts, **options):
     from kazoo.client import KazooClient
     client = KazooClient(hosts=hosts, timeout=10, connection_retry={'max_tries': -1, 'delay': 0.05, 'max_delay': 0.5}, **options)
     client.start(TIMEOUT)
-    atexit.unregister(client.handler.stop)  # After a failure it would wait forever for a watch that waits for the servers.
+    atexit.unregister(client.handler.stop)  # After a failure, this exit handler would wait forever for a watch that waits for the servers.
     return client
 
 

@@ -61,7 +61,7 @@ def _operations():
     titles = {'multi': 'multi of 4', 'ls': 'ls of 100 nodes'}
     for goals, ops in ((_WRITES, ('create', 'set', 'multi', 'ephemeral', 'seq')), (_READS, ('get', 'exists', 'ls'))):
         for (clients, pipeline), (goal, note) in goals.items():
-            # The less usual operations are measured where they differ most.
+            # The less usual operations are measured only with 16x1 and 16x32 (clients x pipeline), where they differ most.
             for op in ops if (clients, pipeline) in ((16, 1), (16, 32)) else [op for op in ops if op in ('create', 'set', 'get')]:
                 yield Operation(f'{op}-{clients}x{pipeline}', f'{titles.get(op, op)} {clients}x{pipeline}', op, clients, pipeline, goal, note)
     yield Operation('mixed-16x32', '90 % get, 10 % set 16x32', 'mixed:90', 16, 32, 0.65, 'Reads and writes')

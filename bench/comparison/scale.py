@@ -27,7 +27,7 @@ class ManySessionsBlock(Block):
     def run(self, setting, recorder):
         sessions = setting.scale(50_000, 300)
         per_process = resource.getrlimit(resource.RLIMIT_NOFILE)[1] - SPARE_FILES
-        # Many systems limit a process to 20,000 open files. Two servers then cannot hold all connections, so three must survive.
+        # Many systems limit a process to 20,000 open files. Two servers then cannot hold all connections, so four are started, of which three survive.
         with Ensemble(setting, recorder.side, 3 if sessions <= 2 * per_process else 4) as ensemble:
             recorder.version = ensemble.version
             recorder.measure('reconnect', lambda: self._measure(setting, ensemble, sessions, generators=-(-sessions // per_process)))

@@ -286,7 +286,7 @@ static void answer(struct connection *connection, const char *request) {
   int operation = get32(request + 4), error;
   const char *body = request + 8;
   bool write = writes(operation);
-  struct buffer *out = write ? &aside : &connection->out; // A write may notify its own client first.
+  struct buffer *out = write ? &aside : &connection->out; // A write may send a watch event to its own client, which must precede the reply.
   aside.length = 0;
   reserve(out, 256);
   size_t start = out->length;

@@ -546,7 +546,7 @@ static void measure_reconnection(void) {
     back = now();
     if (is_behind || time - scanned < 10000000) continue;
     scanned = time;
-    // Only a few at a time, so that replies are not read late.
+    // Reconnects only a few sessions at a time, so that the replies for the others are not read late.
     static int turn;
     for (int checked = 0, before = attempts; checked < clients && attempts - before < CONCURRENT_CONNECTS; checked++, turn = (turn + 1) % clients) {
       struct session *session = &sessions[turn];

@@ -9,8 +9,8 @@ using Microsoft.Extensions.Options;
 namespace GrainKeeper.Samples.ElectedService;
 
 /// <summary>
-/// Runs in every instance, and works in the leader: it writes a greeting into a node. The node contains the fencing token of its last writer, and each write checks the version that was read. A leader
-/// that was replaced without noticing it can therefore not overwrite the node.
+/// Runs in every instance, but works only in the elected leader, where it writes a greeting into a node. The node contains the fencing token of its last
+/// writer, and each write checks the version that was read. So a leader that is unaware of its replacement cannot overwrite its successor's greeting.
 /// </summary>
 internal sealed class Greeter(GrainKeeperClient client, LeaderElection election, Instance instance, IOptionsMonitor<GreetingSettings> settings, ILogger<Greeter> logger)
     : BackgroundService

@@ -3,8 +3,8 @@ using System.Globalization;
 namespace GrainKeeper.Samples.LockingWorker;
 
 /// <summary>
-/// A resource that several processes change, and that cannot synchronize them itself: a file with a number. It also stores the largest fencing token that it has seen, and rejects smaller ones: their holders have
-/// lost the lock without noticing it.
+/// A file with a number. It is an example of a resource that several processes change, and that has no locking of its own. The file also stores the largest
+/// fencing token so far. A smaller token is rejected, because its holder has lost the lock without noticing it.
 /// </summary>
 /// <param name="file">The file; created if it is missing.</param>
 internal sealed class Stock(string file)

@@ -38,7 +38,7 @@ internal sealed class OrderService(IGrainKeeperClient client, Shop shop, ILogger
         }
     }
 
-    /// <summary>Takes the money in one database and a piece from the stock in the other, or neither.</summary>
+    /// <summary>Records the payment in one database and takes a piece from the stock in the other. Either both happen or neither does.</summary>
     private async Task<TransactionOutcome> OrderAsync(int item, CancellationToken cancellationToken)
     {
         await using var orders = shop.OpenOrders();

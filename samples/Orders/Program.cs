@@ -30,7 +30,7 @@ await shop.CreateAsync();
 using var stop = new CancellationTokenSource(TimeSpan.FromSeconds(int.Parse(last, CultureInfo.InvariantCulture)));
 var killed = (await Task.WhenAll(Enumerable.Range(0, 3).Select(_ => KeepInstanceAsync(stop.Token)))).Sum();
 
-// This instance takes no orders, but its worker finishes what the others have left.
+// This instance takes no orders, but its recovery worker finishes the transactions that the killed instances have left.
 using var host = Build(takesOrders: false);
 await host.StartAsync();
 for (var waiting = Stopwatch.StartNew(); await shop.CountUnfinishedAsync() is > 0 and var unfinished; await Task.Delay(200))

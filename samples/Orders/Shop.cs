@@ -47,7 +47,7 @@ internal sealed class Shop(string server)
 
     public string Stock { get; } = new NpgsqlConnectionStringBuilder(server) { Database = "sample_stock" }.ConnectionString;
 
-    /// <param name="retries">Whether to repeat queries, for example while the database restarts. EF Core then permits no transactions of the program.</param>
+    /// <param name="retries">Whether to repeat failed queries, for example while the database restarts. With retries, EF Core does not permit user-initiated transactions.</param>
     public OrdersContext OpenOrders(bool retries = false) => new(new DbContextOptionsBuilder<OrdersContext>().UseNpgsql(Orders, o => Configure(o, retries)).Options);
 
     /// <inheritdoc cref="OpenOrders"/>
@@ -66,7 +66,7 @@ internal sealed class Shop(string server)
         }
     }
 
-    /// <summary>Returns whether pieces were ordered, and exactly these have left the stock.</summary>
+    /// <summary>Checks that at least one piece was ordered, and that the orders and payments match exactly what was taken from the stock.</summary>
     public async Task<(bool Agree, string Result)> CompareAsync()
     {
         await using var orders = OpenOrders(retries: true);

@@ -46,14 +46,14 @@ internal sealed class Bank(ConnectString servers, string? credentials) : IAsyncD
 
             var transaction = await (await ClientAsync("root")).Transactions.BeginAsync(new TransactionSettings { Protocol = CommitProtocol.PaxosCommit });
 
-            // With the ticket, another process can continue if this one fails: see Transactions.Continue. A real bank stores it.
+            // If this process fails, another one can continue with the transaction's ticket: see Transactions.Continue. A real bank would store the ticket.
             transaction
                 .Tree(from.Tree, new TreeOperation.SetData(from.Path, Bytes(source.Balance - amount), source.Version))
                 .Tree(to.Tree, new TreeOperation.SetData(to.Path, Bytes(target.Balance + amount), target.Version));
             var outcome = await transaction.CommitAsync();
             if (outcome is TransactionOutcome.InDoubt)
             {
-                // No outcome within the timeout. The transaction runs once under its id, so it can be submitted again.
+                // There was no outcome within the timeout. A transaction runs at most once under its id, so it is safe to submit it again.
                 outcome = await transaction.CommitAsync();
             }
 
@@ -64,7 +64,8 @@ internal sealed class Bank(ConnectString servers, string? credentials) : IAsyncD
                 case TransactionOutcome.InDoubt doubt:
                     return $"{outcome.Id}: in doubt, {doubt.Reason}; ask later: gk tx show {outcome.Id}";
                 default:
-                    // A concurrent transfer was first, or a server failed before all participants had voted: nothing has changed. Trees also apply a decision only a moment after it is reported.
+                    // The transaction was aborted, and nothing has changed: a concurrent transfer came first, or a server failed before all participants had
+                    // voted. The balances that were read may also have been stale, because trees apply a decision shortly after it is reported.
                     await Task.Delay(Pause * tries);
                     break;
             }

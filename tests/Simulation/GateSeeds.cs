@@ -1,6 +1,9 @@
 namespace GrainKeeper.Simulation;
 
-/// <summary>The number of seeds, starting with 1, that the quality gate runs. <c>tests/BrokenRules/run</c> shows that they detect every deliberately broken rule; keep the numbers at twice the highest seed that it needs.</summary>
+/// <summary>
+/// The number of seeds, starting with 1, that the quality gate runs. <c>tests/BrokenRules/run</c> shows that these seeds detect every deliberately broken rule.
+/// Keep each number at twice the highest seed that this script needs to detect a broken rule.
+/// </summary>
 public static class GateSeeds
 {
     /// <summary>Complete ensembles with clients.</summary>

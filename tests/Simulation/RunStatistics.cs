@@ -48,7 +48,9 @@ public sealed class RunStatistics
     /// <summary>The number of times that a leader has received committed transactions from the witness.</summary>
     public long TakenFromWitness { get; set; }
 
-    /// <summary>The number of runs in which the others could not serve while a site was away, because the witness had dropped what they lacked.</summary>
+    /// <summary>
+    /// The number of runs in which the remaining servers could not serve while a site was down, because the witness had dropped transactions that they lacked.
+    /// </summary>
     public long StoppedWithoutSite { get; set; }
 
     /// <summary>The number of appends and truncations interrupted by a crash.</summary>

@@ -151,7 +151,10 @@ public sealed class Simulation
         }
     }
 
-    /// <summary>The witness is needed only while a site is away. The other servers must serve as soon as all other faults have ended.</summary>
+    /// <summary>
+    /// Stops a site, and checks that the remaining servers serve once all other faults have ended. This tests the witness, which is
+    /// needed only while a site is down.
+    /// </summary>
     private void ServeWithoutSite()
     {
         var site = _faults.StopSite();
@@ -287,7 +290,7 @@ public sealed class Simulation
     {
         if (_judges.Transactions.Begun > 0)
         {
-            // The clients' answers alone do not show what transactions have written.
+            // The linearizability check is skipped, because the clients' histories do not contain the writes of atomic-commit transactions.
             return;
         }
 

@@ -106,7 +106,7 @@ public sealed record SimulationProfile
     /// <summary>The maximum delay between a server's election and its replica; 0 connects them in one step.</summary>
     public long JoinDelay { get; init; }
 
-    /// <summary>The probability that a server's replica receives another leader than the elected one: ZAB must be safe for any result of an election.</summary>
+    /// <summary>The probability that a server's replica is given a different leader than the elected one. ZAB must be safe for any result of an election.</summary>
     public double FalseElections { get; init; }
 
     /// <summary>The mean time between faults; 0 for none.</summary>
@@ -139,7 +139,7 @@ public sealed record SimulationProfile
     /// <summary>The additional delay of messages from and to the witness.</summary>
     public long WitnessDelay { get; init; }
 
-    /// <summary>Whether clients request another timeout each time they connect.</summary>
+    /// <summary>Whether clients request a different session timeout each time they connect.</summary>
     public bool ChangingTimeouts { get; init; }
 
     /// <summary>Whether some of the clients' reads are linearizable.</summary>

@@ -140,7 +140,10 @@ internal sealed class LabServer : VirtualServer
         RecordState();
     }
 
-    /// <summary>Runs the transitions of a start immediately, and those that follow a decision as a separate event, so that a scenario can wait for the decision.</summary>
+    /// <summary>
+    /// Runs the action immediately when the replica has just been loaded. All other actions, such as those that follow the result of an election, run as a
+    /// separate event, so that a scenario can wait for that result.
+    /// </summary>
     protected override void Join(QuorumPeerInput quorumPeerInput, Action action)
     {
         if (quorumPeerInput is QuorumPeerInput.Loaded)
@@ -163,7 +166,7 @@ internal sealed class LabServer : VirtualServer
         var status = Replica.Status;
         if (Election.State != ReplicaRole.Looking && status.Role == ReplicaRole.Looking)
         {
-            // The election has finished, but the replica learns of it only later at this same moment.
+            // The election has finished, but the replica is notified by a later event at the same virtual time. The state in between is not recorded.
             return;
         }
 
@@ -283,7 +286,9 @@ internal sealed class LabConnection(ConnectionId id, Action<ReadOnlyMemory<byte>
     public void CloseByServer(string reason) => closed(reason);
 }
 
-/// <summary>Counts the messages that a server has received, to show which servers made up a quorum. The cores decide; this only serves the trace.</summary>
+/// <summary>
+/// Counts the messages that a server has received, so that the trace can show which servers made up a quorum. The counts have no effect on the cores.
+/// </summary>
 internal sealed class QuorumCounts(ServerId self, QuorumConfiguration configuration)
 {
     private readonly SortedDictionary<ServerId, (Vote Vote, long Round)> _votes = [];

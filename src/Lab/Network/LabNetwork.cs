@@ -4,8 +4,8 @@ using GrainKeeper.Lab.World;
 namespace GrainKeeper.Lab.Network;
 
 /// <summary>
-/// Delivers messages between all processes of a scenario, after a few milliseconds that depend on the seed, and records them in the trace. It loses messages that a scenario drops, that
-/// cross a partition, or that have no running receiver.
+/// Delivers messages between all processes of a scenario, and records them in the trace. A message takes a few milliseconds, depending on the seed. A message
+/// is lost if the scenario drops it, if it crosses a partition, or if its receiver is not running.
 /// </summary>
 internal sealed class LabNetwork(EventLoop loop, SimRandom random, TraceRecorder trace) : VirtualNetwork(loop, spacing: 1)
 {
@@ -170,7 +170,7 @@ internal sealed class DropRule(string from, string to, string word, int count)
 {
     private int _left = count;
 
-    /// <summary>Whether all messages were dropped.</summary>
+    /// <summary>Whether the rule has dropped its full number of messages.</summary>
     internal bool IsUsedUp => _left == 0;
 
     /// <summary>Whether to drop this message.</summary>

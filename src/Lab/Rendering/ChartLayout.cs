@@ -53,7 +53,7 @@ internal sealed class ChartLayout
     /// <summary>Returns the approximate width of a text.</summary>
     internal static double WidthOf(string text, double size) => text.Sum(LetterWidth) * size;
 
-    /// <summary>Breaks a text into lines of a width; if there are too many, the last one ends with ….</summary>
+    /// <summary>Breaks a text into at most <paramref name="max"/> lines of the given width. If the text does not fit, the last line ends with an ellipsis.</summary>
     internal static IReadOnlyList<string> Break(string text, double width, double size, int max)
     {
         var lines = new List<string>();
@@ -92,7 +92,7 @@ internal sealed class ChartLayout
         return line;
     }
 
-    // Widths of a wide sans-serif font, so that others fit, too.
+    // These are the widths of a wide sans-serif font, so that the text also fits in other fonts.
     private static double LetterWidth(char letter) => letter switch
     {
         >= '\u2e80' => 1.0,

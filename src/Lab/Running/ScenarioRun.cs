@@ -229,7 +229,7 @@ internal sealed class ScenarioRun
     }
 }
 
-/// <summary>The planned crashes of processes at their own actions.</summary>
+/// <summary>The crashes that a scenario has planned. Each crash occurs immediately before or after a given action of a process.</summary>
 internal sealed class CrashSchedule
 {
     private readonly List<PlannedCrash> _plans = [];

@@ -5,10 +5,10 @@ namespace GrainKeeper.Lab.Scenarios;
 /// <summary>Parses the arguments of <c>expect</c> and <c>await</c>.</summary>
 internal static class ExpectationParser
 {
-    /// <summary>The expected states of a server.</summary>
+    /// <summary>The states of a server that a scenario can expect.</summary>
     internal static readonly string[] ServerStates = ["looking", "following", "leading", "observing", "down"];
 
-    /// <summary>The expected states of a party of a transaction.</summary>
+    /// <summary>The states of a transaction's party that a scenario can expect.</summary>
     internal static readonly string[] PartyStates = ["initial", "preparing", "in-doubt", "committed", "aborted", "down"];
 
     private static readonly string[] CallerWords = ["committed", "aborted", "in-doubt", "nothing"];

@@ -83,7 +83,7 @@ internal abstract record ScenarioCommand
     /// <summary>Crashes processes.</summary>
     internal sealed record Crash(IReadOnlyList<string> Names) : ScenarioCommand;
 
-    /// <summary>Crashes a process at one of its own actions.</summary>
+    /// <summary>Crashes a process immediately before or after it performs the given action.</summary>
     internal sealed record CrashAt(string Name, bool Before, string Action) : ScenarioCommand;
 
     /// <summary>Advances the time.</summary>
@@ -116,7 +116,7 @@ internal abstract record ScenarioCommand
     /// <summary>Checks an expectation.</summary>
     internal sealed record Expect(Expectation Expectation) : ScenarioCommand;
 
-    /// <summary>Shows further events, or only counts them.</summary>
+    /// <summary>Determines whether the following events are shown, or only counted.</summary>
     internal sealed record Show(bool Shown) : ScenarioCommand;
 }
 

@@ -62,7 +62,7 @@ public enum NoteKind
     Alarm,
 }
 
-/// <summary>The meaning of a state.</summary>
+/// <summary>The category of a process's state, which determines how a chart displays the state.</summary>
 public enum StateMood
 {
     /// <summary>No operation is in progress.</summary>

@@ -122,7 +122,7 @@ internal sealed class TraceLayout
 
     private void AddNote(ScenarioEvent.Noted noted)
     {
-        // Does not merge across a message, which may be the cause of the later event.
+        // The search for a row with the same action stops at a message, because that message may be the cause of the later action.
         for (var i = _section.Rows.Count - 1; i >= 0 && noted.At - _section.Rows[i].At <= RowInterval && _section.Rows[i] is TraceRow.Note or TraceRow.States; i--)
         {
             if (_section.Rows[i] is TraceRow.Note row && row.Text == noted.Text && !row.Who.Contains(noted.Who))

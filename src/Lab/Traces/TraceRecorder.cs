@@ -19,7 +19,7 @@ internal sealed class TraceRecorder(EventLoop loop)
 
     internal void Hide() => Hidden = true;
 
-    /// <summary>Shows all further events, and first the current states.</summary>
+    /// <summary>Stops hiding events. First records the current states of the processes, so that the trace shows them.</summary>
     internal void Show()
     {
         if (Hidden)

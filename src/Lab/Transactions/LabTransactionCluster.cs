@@ -31,7 +31,7 @@ internal sealed class LabTransactionCluster
 
         for (var i = 1; i <= acceptors; i++)
         {
-            // A recovery leader runs beside each acceptor.
+            // The process of each acceptor also hosts a leader of Paxos Commit, for recovery.
             _places[TransactionRole.Leader(i)] = Add(AcceptorName(i), TransactionRole.Acceptor(i));
         }
 

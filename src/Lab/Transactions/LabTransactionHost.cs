@@ -244,7 +244,7 @@ internal sealed class LabResource(LabContext context, LabTransactionCluster clus
 
     protected override void Finished(TransactionId id, bool apply, bool freed)
     {
-        // A restart applies the commits in the log again, in any order.
+        // After a restart, the commits in the log are applied again, in any order. So only the first application of a transaction sets the value.
         Value = apply && _applied.Add(id) ? NameOf(id) : Value;
         if (apply || freed)
         {

@@ -19,7 +19,7 @@ public sealed class DiskImage
         get => _currentEpoch;
         set
         {
-            // The leader's whole history is on the disk at this point.
+            // The current epoch is written only after the leader's whole history is on the disk. So a damaged disk is complete again at this point.
             _currentEpoch = value;
             Lost = null;
         }
@@ -99,7 +99,7 @@ public sealed class DiskImage
         Empty();
     }
 
-    /// <summary>Deletes log and snapshots. If the history is lost, this removes an incomplete copy from a leader.</summary>
+    /// <summary>Deletes the log and the snapshots. After disk damage, this removes an incomplete copy of a leader's history.</summary>
     public void Empty()
     {
         _log.Clear();
@@ -156,7 +156,7 @@ public sealed class DiskImage
     }
 
     /// <summary>Adds a completed snapshot of the replica's own state, and purges the log up to the oldest retained snapshot.</summary>
-    /// <returns>Whether the snapshot was useful.</returns>
+    /// <returns>Whether the snapshot was added. It is not added if it is outside the log, or not newer than the last snapshot.</returns>
     public bool AddSnapshot(SnapshotFile snapshot, int keep)
     {
         if (snapshot.Zxid < LogStart || snapshot.Zxid > Last || snapshot.Zxid <= LastSnapshot)
@@ -194,7 +194,7 @@ public sealed class DiskImage
     }
 }
 
-/// <summary>Executes ZAB's disk effects on an image, in order. An incomplete snapshot of a leader is kept beside the image.</summary>
+/// <summary>Executes ZAB's disk effects on an image, in order. A snapshot from a leader becomes part of the image only when it is complete.</summary>
 public sealed class DiskImageWriter
 {
     private List<ReadOnlyMemory<byte>>? _installing;
@@ -279,7 +279,9 @@ public static class DiskImageRecovery
         }
     }
 
-    /// <summary>Returns the history that the core needs. If the history is lost, deletes an incomplete copy from a leader.</summary>
+    /// <summary>
+    /// Returns the history that the core needs. If the disk was damaged and is not complete again, first deletes the incomplete copy of a leader's history.
+    /// </summary>
     public static RecoveredHistory Begin(DiskImage image, int recent)
     {
         if (image.Lost is not null)

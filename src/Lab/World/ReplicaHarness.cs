@@ -8,8 +8,8 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Lab.World;
 
 /// <summary>
-/// Executes the effects of a replica without a silo: in the simulator, in the laboratory and in tests of the cores. This class dispatches all effects. Subclasses implement those that they
-/// need; the others have no consequence.
+/// Executes the effects of a replica without a silo: in the simulator, in the laboratory and in tests of the cores. This class passes each effect to a method.
+/// Subclasses override the methods that they need; the other effects are ignored.
 /// </summary>
 public abstract class ReplicaHarness
 {

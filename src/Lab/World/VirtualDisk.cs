@@ -20,7 +20,9 @@ public class VirtualDisk(EventLoop loop, SimRandom random)
     /// <summary>Whether the queue is empty.</summary>
     public bool Idle => _queue.Count == 0;
 
-    /// <summary>Connects the disk to a new core, which receives the durable tokens. Discards an incomplete snapshot that an earlier core has received.</summary>
+    /// <summary>
+    /// Connects the disk to a new core, which is notified of the tokens of durable writes. Discards an incomplete snapshot that an earlier core has received.
+    /// </summary>
     public void Open(Action<long> persisted)
     {
         _writer.Forget();
@@ -66,7 +68,7 @@ public class VirtualDisk(EventLoop loop, SimRandom random)
     /// <summary>Whether a flush succeeds.</summary>
     protected virtual bool Succeeds() => true;
 
-    /// <summary>Makes a part of the unflushed effects durable in a crash.</summary>
+    /// <summary>Called in a crash with the unflushed effects. A subclass can make some of them durable; by default all are lost.</summary>
     protected virtual void LeaveBehind(IReadOnlyList<ZabEffect> queue)
     {
     }

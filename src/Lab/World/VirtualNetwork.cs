@@ -1,7 +1,8 @@
 namespace GrainKeeper.Lab.World;
 
 /// <summary>
-/// Delivers messages between processes in virtual time, over a link for each direction that can be cut. The simulator and the laboratory add further losses, delays and their detection.
+/// Delivers messages between processes in virtual time. Each direction between two processes is a separate link, which can be cut. The subclasses in the
+/// simulator and the laboratory add further losses and delays, and report losses to the servers.
 /// </summary>
 /// <param name="loop">Virtual time.</param>
 /// <param name="spacing">The minimum interval between the arrivals of two messages on a link.</param>

@@ -70,7 +70,10 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     /// <summary>The delay of the answer when the server asks the others for the leader.</summary>
     protected virtual long AnswerDelay => EventLoop.Millisecond;
 
-    /// <summary>Runs an action in the process, after its current step, and later if the process is paused. Does nothing if it is down.</summary>
+    /// <summary>
+    /// Runs an action in the process after its current step. If the process is paused, the action waits until it continues. Does
+    /// nothing if the process is down.
+    /// </summary>
     public void Deliver(Action action)
     {
         if (Running)
@@ -206,7 +209,9 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     {
     }
 
-    /// <summary>Passes an event between election and replica, after the work that a host does for it.</summary>
+    /// <summary>
+    /// Runs the action that passes an event between the election and the replica. A subclass can delay the action, to model the time that a real host needs.
+    /// </summary>
     protected virtual void Join(QuorumPeerInput quorumPeerInput, Action action) => action();
 
     /// <summary>Notifies the replica that a peer is lost.</summary>
@@ -232,7 +237,7 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
         _working = false;
     }
 
-    /// <summary>Returns a function that passes inputs to the current core, and ignores them once it was replaced.</summary>
+    /// <summary>Returns a function that passes inputs to the current core. After that core was replaced, the function ignores them.</summary>
     protected Action<ZabInput> ForThisCore()
     {
         var core = Core;

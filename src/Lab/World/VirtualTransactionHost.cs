@@ -4,8 +4,9 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Lab.World;
 
 /// <summary>
-/// A process in virtual time that hosts parties of transactions and their log: a coordinator, a participant with its resource, or an acceptor and the leader beside it. It contains no protocol logic and
-/// dispatches all effects of the state machines. The simulator adds faults and checks, the laboratory a trace.
+/// A process in virtual time that hosts parties of transactions and their log. It hosts a coordinator, a participant with its resource, or an acceptor
+/// together with a leader of Paxos Commit. It contains no protocol logic, and only dispatches the effects of the state machines. The simulator adds faults
+/// and checks; the laboratory adds a trace.
 /// </summary>
 /// <param name="name">Its name, which is also the coordinator tree of the transactions that it starts.</param>
 /// <param name="loop">Virtual time.</param>
@@ -124,7 +125,9 @@ public abstract class VirtualTransactionHost(string name, EventLoop loop, SimRan
     {
     }
 
-    /// <summary>Recreates a party from its log, because it does not know the log's content.</summary>
+    /// <summary>
+    /// Recreates a party's state machine from the log. This is necessary when the state machine does not know whether one of its writes is durable.
+    /// </summary>
     protected virtual void Restart(TransactionStateMachine machine)
     {
         var key = new TransactionRoleKey(machine.Id, machine.Self);
@@ -222,7 +225,7 @@ public abstract class VirtualTransactionHost(string name, EventLoop loop, SimRan
                 Forget(key);
                 break;
             default:
-                // A silo passes this to its metrics, its log and the users' displays.
+                // The other effects need no action here. A silo uses them only for metrics, logging and displays.
                 break;
         }
     }

@@ -203,7 +203,7 @@ public sealed class PaxosCommitTests
         Assert.Equal(["acceptor 1 ← Done (Abort)", "acceptor 2 ← Done (Abort)", "acceptor 3 ← Done (Abort)"], l.Wait());
     }
 
-    /// <summary>A new tree with the same name may have received the request in the meantime, and may have voted Yes.</summary>
+    /// <summary>The leader cannot simply abort: a new tree with the same name may have received the request in the meantime, and may have voted Yes.</summary>
     [Fact]
     public void Leader_starts_a_ballot_immediately_when_a_participant_was_removed()
     {

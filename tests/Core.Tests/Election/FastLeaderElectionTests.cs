@@ -207,7 +207,8 @@ public sealed class FastLeaderElectionTests
         Assert.Null(new ElectionProbe(3, Three).StartLooking(zxid: 100, isAfterLoad: true).Receive(2, VoteFor(1, 4, 2), 7, ReplicaRole.Following).Elected);
         Assert.Null(new ElectionProbe(3, Five).StartLooking(zxid: 100, isAfterLoad: true).Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
 
-        // The server may have abandoned this very leader, which the others may have lost too.
+        // Unless the server has just loaded its data, the leader's notification alone is not enough. The server may have just abandoned this leader, and
+        // the others may have lost it too.
         Assert.Null(new ElectionProbe(3, Three).StartLooking(zxid: 100).Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
         Assert.Null(new ElectionProbe(3, Three).StartLooking(isAfterLoad: true).StartLooking().Receive(2, VoteFor(2, 4, 2), 7, ReplicaRole.Leading).Elected);
     }

@@ -7,8 +7,8 @@ namespace GrainKeeper.Core.Tests.Election;
 /// <summary>Tests for bugs that ZooKeeper's election once had. The comment on each test names the mutations of the code that made it fail.</summary>
 public sealed class KnownBugTests
 {
-    // Mutations: the votes of servers with a leader compared as a whole, including round and zxid; and the round of the notification that completed
-    // the quorum adopted instead of the leader's own. This test failed with both, and the random runs with the first.
+    // Two mutations were tried. The first compared the whole votes of servers that have a leader, including round and zxid. The second adopted the round of the
+    // notification that completed the quorum, instead of the leader's round. This test failed with both; the random runs failed with the first.
     [Fact]
     public void ZOOKEEPER_1732_a_server_rejoins_an_ensemble_whose_members_joined_it_in_different_rounds()
     {
@@ -22,7 +22,7 @@ public sealed class KnownBugTests
         Assert.Equal((ReplicaRole.Following, 2L), (probe.Election.State, probe.Election.Round));
     }
 
-    // Mutation: the next round counted from the adopted one. This test failed.
+    // Mutation: the next round was counted from the adopted round. This test failed.
     [Fact]
     public void ZOOKEEPER_1732_election_round_is_not_reused_after_joining_a_leader_of_a_lower_round()
     {
@@ -33,7 +33,7 @@ public sealed class KnownBugTests
         Assert.Equal(4, probe.StartLooking().Election.Round);
     }
 
-    // Mutations: the established epoch not added to any vote, and added only to the leader's vote. This test failed with both.
+    // Two mutations: the established epoch was added to no vote, or only to the leader's vote. This test failed with both.
     [Fact]
     public void ZOOKEEPER_1805_synchronized_servers_report_equal_votes_and_a_late_server_can_join()
     {
@@ -51,7 +51,7 @@ public sealed class KnownBugTests
         Assert.Equal((new ServerId(3), new Epoch(4)), (network[4].VotedLeader, network[4].Election!.CurrentVote.PeerEpoch));
     }
 
-    // Mutation: notifications accepted whatever their values. This test failed.
+    // Mutation: notifications were accepted without a check of their values. This test failed.
     [Fact]
     public void ZOOKEEPER_3769_malformed_notifications_do_not_block_the_next_election()
     {

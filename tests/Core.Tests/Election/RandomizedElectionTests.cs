@@ -41,7 +41,7 @@ public sealed class RandomizedElectionTests
     {
         for (var seed = 1; seed <= seeds; seed++)
         {
-            // Without crashes: a restarted server has lost its rounds, and ZAB's epochs keep the order in that case.
+            // These runs have no crashes, because a restarted server forgets its round numbers. After a crash, ZAB's epochs order the leaders instead.
             var network = new ElectionNetwork(algorithm, ElectionNetwork.Ensemble(3 + (seed % 3)), seed, NetworkFaults.Severe);
             var random = new Random(seed);
             Disturb(network, random, network.Configuration, crashes: false);

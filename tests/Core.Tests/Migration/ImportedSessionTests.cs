@@ -8,7 +8,7 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Migration;
 
-/// <summary>Sessions that ZooKeeper has created.</summary>
+/// <summary>Tests sessions that ZooKeeper has created, and that were imported in a migration.</summary>
 public sealed class ImportedSessionTests
 {
     private const long Imported = 0x100001e7694000e;

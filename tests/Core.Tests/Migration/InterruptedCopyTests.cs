@@ -6,7 +6,10 @@ using GrainKeeper.Testing.Shared;
 
 namespace GrainKeeper.Core.Tests.Migration;
 
-/// <summary>A copy of ZooKeeper's state, and connections after it. A copy that fails or is unnecessary costs ZooKeeper's leader another one.</summary>
+/// <summary>
+/// Tests the copy of ZooKeeper's state, and the connections that follow it. Failed and unnecessary copies must be avoided, because each one makes ZooKeeper's
+/// leader send its whole state again.
+/// </summary>
 public sealed class InterruptedCopyTests
 {
     private const long Epoch = 5L << 32;
@@ -29,7 +32,7 @@ public sealed class InterruptedCopyTests
         Assert.Contains(Answer(new ZabMessage.AckNewLeader(new Zxid(Epoch + 3))), e => e is LeaderProxyEffect.Disconnect);
         Assert.Equal((FollowerInfo, Epoch + 3), Connect(5, new Zxid(Epoch + 3)));
 
-        // ZooKeeper's log no longer reaches back so far.
+        // ZooKeeper's log no longer contains the missing transactions, so its leader starts to send a snapshot.
         Assert.Contains(Receive(15, Epoch + 9_000, []), e => e is LeaderProxyEffect.Disconnect);
         Assert.Equal((ObserverInfo, -1), Connect(5, new Zxid(Epoch + 3)));
     }
@@ -41,7 +44,7 @@ public sealed class InterruptedCopyTests
         Receive(5, Epoch + 8, []);
         Assert.Equal(new Zxid(Epoch + 8), _proxy.Status.SourceZxid);
 
-        // The next leader does not have what the last one had proposed.
+        // The next leader does not have the transactions that the previous leader had proposed.
         Step(new LeaderProxyInput.Disconnected("it broke"));
         Connect(6, new Zxid(Epoch + 3));
         Receive(13, Epoch + 3, []);
@@ -118,7 +121,7 @@ public sealed class InterruptedCopyTests
     }
 
     /// <summary>Connects to ZooKeeper's leader, and reports the end of the replica's log to it.</summary>
-    /// <returns>The type of the first packet to the leader, and the end of the log that it gets.</returns>
+    /// <returns>The type of the first packet to the leader, and the last zxid that the proxy reports to the leader.</returns>
     private (int Type, long Last) Connect(int epoch, Zxid last)
     {
         Assert.Contains(Step(new LeaderProxyInput.ReplicaLooking()), e => e is LeaderProxyEffect.Connect);

@@ -4,7 +4,10 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Migration;
 
-/// <summary>The epoch with which a replica leaves ZooKeeper. A history that gets a higher one than others wins the election although they are longer.</summary>
+/// <summary>
+/// Tests the epoch that a replica gets when it stops following ZooKeeper. If one replica got a higher epoch than the others, it would win the election
+/// even if their histories are longer.
+/// </summary>
 public sealed class LastEpochTests
 {
     private const int Source = 3_000_000;

@@ -51,7 +51,7 @@ public sealed class MalformedSourceTests
             random.NextBytes(bytes);
             if (bytes.Length > 32)
             {
-                // A known type leads further.
+                // Sets a known transaction type, so that the translator also parses the bytes after the header.
                 (bytes[28], bytes[29], bytes[30], bytes[31]) = (0, 0, 0, (byte)random.Next(1, 22));
             }
 

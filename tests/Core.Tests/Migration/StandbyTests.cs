@@ -8,7 +8,7 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Migration;
 
-/// <summary>Clients of servers that follow a leader outside of their ensemble.</summary>
+/// <summary>Tests the clients of servers that follow a leader outside of their ensemble.</summary>
 public sealed class StandbyTests
 {
     [Fact]
@@ -20,7 +20,8 @@ public sealed class StandbyTests
         var accepting = new TestClient(ensemble[1]).Connect(readOnly: true);
         var reader = new TestClient(ensemble[1]).Connect(password: StandbySession.Password.ToArray(), readOnly: true);
 
-        // A reply would tell the client that its session has expired. Read-only clients must wait for the first copy.
+        // The server closes the connections without a reply, because a reply would mean that the session has expired. Read-only clients are refused
+        // until the first copy is complete.
         const string Reason = "this server follows another ensemble, and serves no clients yet; try another server";
         Assert.Equal((Reason, Reason, Reason, null), (plain.CloseReason, attaching.CloseReason, accepting.CloseReason, reader.CloseReason));
         Assert.Empty(plain.ConnectResponse.Concat(attaching.ConnectResponse).Concat(accepting.ConnectResponse));

@@ -106,7 +106,8 @@ public sealed class ClientOutputLimitTests
         ensemble[1].ConfirmsWrites = true;
         ensemble.Run();
 
-        // The first client's write was committed alone. The limit for all is 32 MiB, and the last client's replies are small.
+        // The first client's write was committed before the others, so that client is not affected. The replies of the next clients share a limit of 32 MiB,
+        // which closes two connections. The last client's replies are small.
         Assert.Equal([(17, false), (17, false), (17, false), (8, true), (2, true), (17, false)], clients.Select(c => (c.Received.Count, c.CloseReason is not null)));
     }
 

@@ -25,7 +25,7 @@ public sealed class ConsistentCutTests
             within += new RandomTwoTreeRun(seed).Run();
         }
 
-        // Otherwise no transaction was ever half complete when the trees were observed.
+        // The test is meaningful only if some observations happened while a transaction was half complete.
         Assert.InRange(within, 30, int.MaxValue);
     }
 
@@ -153,7 +153,7 @@ public sealed class ConsistentCutTests
             }
         }
 
-        /// <summary>Writes to the second tree what it has written to the first.</summary>
+        /// <summary>Repeatedly writes a number to the first tree and, after the reply, the same number to the second tree.</summary>
         private IEnumerable<int> Write()
         {
             for (var i = 1; ; i++)

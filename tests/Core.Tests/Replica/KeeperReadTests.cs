@@ -6,7 +6,7 @@ using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Replica;
 
-/// <summary>ClickHouse Keeper's features, and the reads that it has added to ZooKeeper's protocol.</summary>
+/// <summary>Tests ClickHouse Keeper's feature flags, and the reads that it has added to ZooKeeper's protocol.</summary>
 public class KeeperReadTests
 {
     private readonly TestEnsemble _ensemble = new(3);
@@ -58,7 +58,8 @@ public class KeeperReadTests
         Assert.Equal(["keeper", "zookeeper"], _client.Children("/"));
         Assert.StartsWith("the tree has a node /keeper", _ensemble.Follower.Core.Status.KeeperFeaturesObstacle);
 
-        // Another program has copied all nodes of ClickHouse Keeper, and ClickHouse believes that this is one.
+        // Such nodes exist if a program has copied all nodes of a ClickHouse Keeper. ClickHouse then assumes that this server is a ClickHouse Keeper, so the
+        // reply must have Keeper's format.
         Assert.Equal(["GetData -101"], _client.Ask(OpCode.MultiRead, Frames.Multi((OpCode.GetData, Frames.PathWatch("/missing")))).Results);
 
         Assert.Equal(ErrorCode.Ok, _client.Error(OpCode.RemoveRecursive, Frames.PathLimit("/keeper", 2)));
@@ -125,7 +126,7 @@ public class KeeperReadTests
         Assert.Equal(["FilteredListWithStatsAndData 17", "FilteredListWithStatsAndData 17"], client.Ask(OpCode.MultiRead, Frames.Multi(list, list)).Results);
         Assert.Equal(ErrorCode.MarshallingError, client.Error(OpCode.MultiRead, Frames.Multi(list, list, list)));
 
-        // The trees have grown, and shrink again.
+        // The memory for replies first decreases because the trees have grown, and then increases again.
         server.Step(new ReplicaInput.ReplyMemoryChanged(30_000_000));
         Assert.Equal(17, client.Ask(list.Item1, list.Item2).Strings.Length);
         Assert.Equal(ErrorCode.MarshallingError, client.Error(OpCode.MultiRead, Frames.Multi(list, list)));

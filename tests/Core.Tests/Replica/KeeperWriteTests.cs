@@ -5,7 +5,7 @@ using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Replica;
 
-/// <summary>The writes that ClickHouse Keeper has added to ZooKeeper's protocol, through a follower.</summary>
+/// <summary>Tests the writes that ClickHouse Keeper has added to ZooKeeper's protocol. The client is connected to a follower.</summary>
 public class KeeperWriteTests
 {
     private static readonly Stat AnyStat = new(-1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1);

@@ -77,7 +77,7 @@ public class KnownBugTests
         Assert.Single(Headers(ensemble[2]), h => h.Type == OpCode.CloseSession);
     }
 
-    // Verified with a deliberate fault: with attaching allowed for a closing session, the client had it for a moment.
+    // Verified with a deliberate fault: when a client was allowed to attach to a closing session, it briefly got the session back.
     [Fact]
     public void ZOOKEEPER_2926_closing_session_cannot_be_revived_by_a_reconnect()
     {
@@ -98,8 +98,8 @@ public class KnownBugTests
         Assert.Single(Created(ensemble[2]));
     }
 
-    // Verified with deliberate faults: with transactions dropped from memory that are durable but not applied, server 1 skipped the session's end,
-    // which the invariants detected. With UPTODATE sent without its commit, both ephemerals remained.
+    // Verified with two deliberate faults. When durable but unapplied transactions were dropped from memory, server 1 skipped the end of the session, which the
+    // invariants detected. When UPTODATE was sent without its commit, both ephemerals remained.
     [Fact]
     public void ZOOKEEPER_2355_ephemerals_are_deleted_on_a_follower_that_missed_the_commit()
     {
@@ -109,7 +109,7 @@ public class KnownBugTests
         client.Create("/e2", flags: Ephemeral);
         var other = new TestClient(ensemble[3]).Connect();
 
-        // Server 1 has the proposal of the end on its disk, but receives neither the commit nor anything after it.
+        // Server 1 has the proposal that closes the session on its disk, but receives neither the commit nor anything after it.
         ensemble.Hold(ensemble[3], ensemble[1]);
         client.Send(OpCode.CloseSession, []);
         other.Send(OpCode.Create, Frames.Create("/after"));

@@ -54,14 +54,14 @@ public class LeadershipTests
         var client = new TestClient(ensemble[1]).Connect();
         Assert.Equal(3, ensemble.Leader.Id.Value);
 
-        // To the leader, with a client's write.
+        // First the malformed message goes to the leader, in place of a client's forwarded write.
         ensemble.NextApplicationMessage = garbage;
         client.Send(OpCode.Create, Frames.Create("/garbled"));
         ensemble.Run();
         Assert.Equal("this server has lost its leader", client.CloseReason);
         Assert.Equal((ReplicaRole.Looking, ReplicaRole.Following, ReplicaRole.Leading), (ensemble[1].Core.Status.Role, ensemble[2].Core.Status.Role, ensemble[3].Core.Status.Role));
 
-        // From the leader, with the reply to a write.
+        // Then it comes from the leader, in place of the reply to a write.
         var other = new TestClient(ensemble[2]).Connect();
         other.Send(OpCode.Create, Frames.Create("/answered"));
         while (ensemble[2].RunOne())

@@ -54,12 +54,12 @@ public class LinearizableReadTests
         Assert.Equal(ErrorCode.Ok, AnswerTo(writer, write).Error);
         Assert.Equal("old", reader.Get("/a").Data);
 
-        // The other follower confirms the leadership. It does not know either that the write is committed.
+        // Server 2 confirms the leadership. Like the leader, it does not know yet that the write is committed.
         var read = reader.SendLinearizableGet("/a");
         _ensemble.Run();
         Assert.DoesNotContain(reader.Received, r => r.Xid == read);
 
-        // Its disk has still not written the proposal, but it is informed of the commit.
+        // Server 2 has still not written the proposal to its disk, but it is informed of the commit.
         _ensemble.Release(_ensemble[1], Leader);
         _ensemble.Advance(10);
         Assert.Equal("new", AnswerTo(reader, read).Data);
@@ -158,7 +158,8 @@ public class LinearizableReadTests
         _ensemble.Run();
         client.TakeReceived();
 
-        // This ends the first round, and the second read waits for the next one. But the follower has already acknowledged the write.
+        // This message ends the first round, and the second read waits for the next round. The follower has already acknowledged the write, but the second read
+        // must still return the old value.
         Assert.True(_ensemble.DeliverOne(_ensemble[1], Leader));
         Assert.Equal([$"{first}:Ok"], client.Received.Select(r => r.ToString()));
         Assert.True(_ensemble.DeliverOne(_ensemble[1], Leader));
@@ -183,7 +184,7 @@ public class LinearizableReadTests
         Assert.Equal(50, client.Received.Count(r => r is { Xid: >= 100, Error: ErrorCode.Ok, Data: "x" }));
         Assert.Equal(appends, _ensemble.Servers.ConvertAll(s => s.Appends));
 
-        // To the leader and back, and from the leader to each follower and back.
+        // Three round trips: one from the client's server to the leader, and one from the leader to each follower.
         Assert.Equal(6, messages);
     }
 

@@ -25,8 +25,7 @@ public class LogReplayTests
 
         Assert.Equal(CopyOf(plain), CopyOf(prepared));
 
-        // The right size is two array entries of four bytes for each node. However wrong the expectation
-        // is, at most eight times as much is reserved.
+        // A correct estimate reserves two array entries of four bytes for each node. A wrong estimate may reserve at most eight times as much.
         var max = factor > 1 ? 64 : 9;
         Assert.InRange(prepared.Tree.ReservedBytes - plain.Tree.ReservedBytes, 0, (long)max * Nodes);
     }

@@ -138,7 +138,7 @@ public class ReplicaMaintenanceTests
             late.BeginConnect();
             ensemble.Run();
 
-            // After a round of 400 requests, the next round waits for its group.
+            // After a round of 400 requests, the leader waits for a similar number before it proposes the next round. This ends the wait.
             ensemble.Advance(ProposalFlowControl.MaxGroupWait);
             Assert.Equal(zxid.Value + (4 * (i + 1)), server.State.LastApplied.Value);
             server.Step(new ReplicaInput.ContinueSnapshot());

@@ -186,7 +186,7 @@ public class RequestLimitTests
             }
         }
 
-        // Requests never wait this long for a round, so only the limit can delay them.
+        // Requests never wait 10 ms for a round, so after this time only the limit can delay them.
         ensemble.Run();
         ensemble.Advance(10);
         Assert.Equal(4, ensemble.Leader.Core.Status.Proposals);
@@ -278,7 +278,7 @@ public class RequestLimitTests
             var behind = other.Send(OpCode.Create, Frames.Create("/behind"));
             client.Received.Clear();
 
-            // After a round of so many requests, the next one waits for its group.
+            // After a round of so many requests, the leader waits for a similar number before it proposes the next round.
             ensemble.Run();
             ensemble.Advance(ProposalFlowControl.MaxGroupWait);
 

@@ -178,7 +178,7 @@ public class ServerWatchResumptionTests
             Assert.Equal(ErrorCode.Ok, client.Error(OpCode.Delete, Frames.PathVersion("/a")));
         }
 
-        // Each ACL has two transactions.
+        // Each ACL was used by two transactions: a create and a delete.
         var state = ensemble[1].State;
         var kept = (state.LastApplied.Counter - state.EventAclHistory.Since.Counter) / 2;
         Assert.InRange(kept * encoded, 7 << 20, 8 << 20);

@@ -38,7 +38,7 @@ public class SnapshotPacingTests
     {
         _scheduler.Begin(0, _effects);
 
-        // 42 of the 64 MiB that the log may grow: ten slices and a half must be copied.
+        // The log may grow by 64 MiB during the snapshot. After 42 MiB, the snapshot may pause again only when the same share, 10.5 slices, is copied.
         Assert.Equal("...ppp....pppppp.", Complete(slice => Log(slice == 6 ? 42 : 0)));
     }
 
@@ -74,7 +74,7 @@ public class SnapshotPacingTests
         _scheduler.Begin(0, _effects);
         _scheduler.CountApplied();
 
-        // One of the one and a half transactions that may follow: two thirds must be copied.
+        // The snapshot must be complete within half of the interval of 3 transactions. After one transaction, it may pause only when two thirds are copied.
         Assert.Equal("..........pppppp.", Complete(_ => { }));
     }
 

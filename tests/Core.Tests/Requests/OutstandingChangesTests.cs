@@ -46,7 +46,7 @@ public class OutstandingChangesTests
         }
     }
 
-    /// <summary>The transactions may delete the nodes of a subtree in another order.</summary>
+    /// <summary>Compares the resulting trees and not the transactions, because these may delete the nodes of a subtree in a different order.</summary>
     [Fact]
     public void Pipelined_and_sequential_removals_of_subtrees_delete_the_same_nodes()
     {
@@ -80,13 +80,13 @@ public class OutstandingChangesTests
         leader.Apply(2);
         leader.Prepare(Request(1, OpCode.Multi, Frames.Multi((OpCode.RemoveRecursive, Frames.PathLimit("/a", 100)))), new Zxid(3));
 
-        // The quota of /a, that of /a/b, and the top itself.
+        // There is one change for the quota of /a, one for the quota of /a/b, and one for the deletion of /a itself.
         Assert.Equal(3, leader.Changes.Usage.Count);
         leader.Apply(1);
         Assert.Equal((0, false), (leader.Changes.Usage.Count, leader.Tree.Has("/a")));
     }
 
-    /// <summary>This ended the leader.</summary>
+    /// <summary>A regression test: this sequence of requests once crashed the leader.</summary>
     [Fact]
     public void Node_below_a_quota_can_be_created_deleted_and_created_before_the_first_commit()
     {

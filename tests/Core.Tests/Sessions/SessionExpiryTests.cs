@@ -41,7 +41,7 @@ public sealed class SessionExpiryTests : IInternalRequestProcessor
     [Fact]
     public void Last_client_keeps_its_session_while_it_retries_after_an_ignored_attempt()
     {
-        // Its attempt ends after a third of the timeout, and it waits for a second before the next one.
+        // The last client's first attempt times out after a third of the session timeout. The client then waits for a second before it tries again.
         Run(12_001, now => now <= 12_000 ? now : now == 12_000 + 3_333 + 1_000 ? 12_001 : null);
 
         Assert.Equal([Dead], _endedAt.Keys);

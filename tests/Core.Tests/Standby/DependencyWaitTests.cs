@@ -51,7 +51,7 @@ public class DependencyWaitTests
         Assert.False(DependencyWait.AreConsistent([copied, Copying with { CopiedAt = 1 }]));
         Assert.False(DependencyWait.AreConsistent([copied with { Record = StandbyRecordTests.Record with { IsComplete = false } }]));
 
-        // A promotion has begun: no further transaction may pass.
+        // A promotion has begun, so the trees count as consistent: no further transaction may skip the wait for its dependencies.
         Assert.True(DependencyWait.AreConsistent([Copying with { CopiedAt = 1 }, Copying with { Mode = StandbyMode.Active }]));
     }
 }

@@ -11,7 +11,7 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
-/// <summary>Tests an ensemble in memory that is the standby of another one, whose answers the test gives.</summary>
+/// <summary>Tests an in-memory standby ensemble. The test plays the role of the active ensemble, and answers the standby's requests.</summary>
 public class StandbyEnsembleTests
 {
     [Fact]
@@ -29,13 +29,13 @@ public class StandbyEnsembleTests
     [Fact]
     public void Standby_asks_again_after_transactions_that_it_cannot_use()
     {
-        // The standby holds at most eight times the range.
+        // The standby buffers at most eight times StandbyRangeBytes of fetched transactions.
         var ensemble = new TestEnsemble(1, new ReplicaOptions { StandbyRangeBytes = 64 });
         var standby = Follow(ensemble, needsCopy: false);
         var last = standby.Peer.LastLogged;
         var next = new Zxid(last.Value + 1);
 
-        // The first one waits for another tree, and the next one is missing.
+        // The first transaction waits for another tree. The second answer skips a transaction.
         Answer(standby, last, new Txn(next, TxnKind.Application, EncodeDecision()));
         var wait = Assert.Single(standby.StandbyEffects.OfType<ReplicaEffect.AwaitTransactions>());
         Answer(standby, next, new Txn(new Zxid(last.Value + 3), TxnKind.Application, new byte[1_000]));
@@ -94,7 +94,10 @@ public class StandbyEnsembleTests
         }
     }
 
-    /// <summary>Answers the question for the transactions after one. The other ensemble has committed two after the standby's last one.</summary>
+    /// <summary>
+    /// Answers the standby's request for the transactions after <paramref name="after"/>. The answer states that the active ensemble is two
+    /// transactions ahead of the standby.
+    /// </summary>
     private static void Answer(TestServer standby, Zxid after, Txn txn)
     {
         var asked = standby.StandbyEffects.OfType<ReplicaEffect.AskRemote>().LastOrDefault(a => StandbyQuestion.Decode(a.Question.Span) is StandbyQuestion.Fetch fetch && fetch.After == after);

@@ -6,7 +6,10 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
-/// <summary>A tree other than the root tree has learned from the other ensemble that generation 5 has begun. That generation belongs to one pair.</summary>
+/// <summary>
+/// Tests a tree other than the root tree that has learned from the other ensemble that generation 5 has begun. This knowledge is valid only for the current
+/// pair, and must not affect a later pair.
+/// </summary>
 public class StandbyGenerationTests
 {
     private const int HigherGeneration = 5;

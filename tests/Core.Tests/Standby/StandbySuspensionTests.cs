@@ -8,10 +8,13 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
-/// <summary>An operator takes a suspended server for stopped, and may promote the other ensemble. So the server must continue as after a restart.</summary>
+/// <summary>
+/// Tests servers whose process was suspended. An operator may assume that a suspended server is stopped, and promote the other ensemble. So after a suspension,
+/// the server must behave as after a restart.
+/// </summary>
 public class StandbySuspensionTests
 {
-    /// <summary>Longer than a permission lasts, in ms.</summary>
+    /// <summary>A time in ms that is longer than the validity of a permission to serve.</summary>
     private const int Pause = 11_000;
 
     [Fact]

@@ -91,7 +91,7 @@ internal sealed class StreamMultiplexerPair
         }
     }
 
-    /// <summary>The body of a frame that begins the streams over a connection.</summary>
+    /// <summary>Returns the body of the frame with which an end chooses a connection for the streams.</summary>
     public static byte[] ChoiceOf(long number)
     {
         var body = new byte[sizeof(long)];

@@ -227,7 +227,7 @@ public sealed class StreamMultiplexerTests
         // Messages over the earlier connection are ignored, too, because their stream number may belong to another stream by now.
         other.Receive("first", StreamFrameType.Messages, new byte[] { 0, 0, 0, 1, 0, 0, 0, 0 }, []);
 
-        // The first choice of the peer's next process is newer than all choices of this process.
+        // After the peer has restarted, its first choice of a connection overrides all choices that it made before the restart.
         other.Begin("third", Process + 1, first, 0, lost);
         other.Begin("second", Process, second, 0, lost);
         Assert.Equal("third", other.Connection);

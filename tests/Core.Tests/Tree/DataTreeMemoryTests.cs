@@ -180,7 +180,7 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
         Assert.True(again.Zip(slices).All(s => s.First.AsSpan().SequenceEqual(s.Second)));
         Assert.Equal(plain.DataBytes, prepared.DataBytes);
 
-        // Two entries of four bytes for each node are correct. However wrong the estimate is, there must be at most eight times as many.
+        // A correct estimate reserves two entries of four bytes for each node. A wrong estimate may reserve at most eight times as much.
         var max = factor > 1 ? 64 : 9;
         Assert.InRange(prepared.ReservedBytes - plain.ReservedBytes, 0, (long)max * Nodes);
     }

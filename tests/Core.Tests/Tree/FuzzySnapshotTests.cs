@@ -151,7 +151,8 @@ public class FuzzySnapshotTests
             tree.ApplyNext(TestTransactions.Create(tree, $"/node{i}", [1, 2, 3]));
         }
 
-        // A node of the current slice is created again with the number of a later one, so its path occurs in consecutive slices.
+        // A node of the current slice is deleted and created again. It gets the node number of a node in a later slice, so its
+        // path occurs in consecutive slices.
         var (reader, slices, log) = (tree.OpenState(), new List<byte[]>(), new List<(Zxid Zxid, byte[] Payload)>());
         for (var i = 0; ReadSlice(reader, new Random(0), slices, 4_400); i += 100)
         {
@@ -290,7 +291,7 @@ public class FuzzySnapshotTests
         FreeSome(tree);
     }
 
-    /// <summary>Frees none to three deleted nodes, so that nodes that are created during a snapshot get their numbers.</summary>
+    /// <summary>Frees up to three deleted nodes, so that nodes that are created during a snapshot reuse their node numbers.</summary>
     private static void FreeSome(DataTree tree) => tree.Store.FreeDetached((int)(tree.LastApplied.Value % 4));
 
     private static List<byte[]> Copy(DataTree tree, RandomTransactionGenerator history, Random random, List<(Zxid, byte[])> log, out Zxid start)

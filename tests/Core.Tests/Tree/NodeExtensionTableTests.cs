@@ -36,7 +36,7 @@ public sealed class NodeExtensionTableTests
         var table = new NodeExtensionTable();
         var numbers = AddAll(table, seed: 3);
 
-        // A page of 4 KiB has 85 entries. In the order of the changes, these nodes would use about 970 pages.
+        // A page of 4 KiB has 85 entries. If entries were allocated in the order of the changes, each group of nodes would use about 970 pages.
         Assert.All(numbers.Chunk(2048), group => Assert.InRange(group.Select(n => n / 85).Distinct().Count(), 1, 128));
     }
 

@@ -7,7 +7,7 @@ public sealed class PathHashTests
 {
     private const ulong Seed = 0x1234_5678_9abc_def0;
 
-    /// <summary>Otherwise a client could compute paths that share a bucket on every server.</summary>
+    /// <summary>If the hash ignored the seed or a byte, a client could compute paths that share a bucket on every server.</summary>
     [Fact]
     public void Hash_of_a_path_of_any_length_depends_on_the_seed_and_on_each_byte()
     {

@@ -59,7 +59,7 @@ public sealed class ValueArenaTests
                 nodes.Set(node, new byte[length]);
             }
 
-            // At most an eighth for the steps between block sizes, the number of the node, and one array for each length.
+            // The permitted overhead is an eighth for rounding up to a block size, four bytes per value for its node's number, and one array for each length.
             Assert.InRange(nodes.Arena.ReservedBytes, Count * (long)length, (Count * (length + 4L) * 9 / 8) + (3 * 128 * 1024));
         }
 

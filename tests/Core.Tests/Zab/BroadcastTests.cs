@@ -69,7 +69,8 @@ public sealed class BroadcastTests
     [Fact]
     public void Leader_drops_a_follower_that_answers_ten_seconds_late_unless_the_quorum_needs_it()
     {
-        // The queue to this follower grows by half of the sent heartbeats. After 26 s, the heartbeat sent at 16 s has been unanswered for 10 s.
+        // The follower answers only half as fast as the leader sends heartbeats, so it falls further and further behind. After 26 s, the heartbeat sent at
+        // 16 s has been unanswered for 10 s.
         Assert.Equal(26_000, TimeUntilSlowFollowerIsDropped(with: [1, 2], answersEvery: 2));
         Assert.Null(TimeUntilSlowFollowerIsDropped(with: [1], answersEvery: 2));
         Assert.Null(TimeUntilSlowFollowerIsDropped(with: [1, 2], answersEvery: 1));

@@ -119,7 +119,7 @@ public sealed class DiscoveryTests
         var leader = new ZabProbe(3, 5).Start().Elect(3).Join(1, accepted: 0).Disconnect(2).Disconnect(4).Join(2, accepted: 0).Disconnect(1);
         Assert.Equal("Leading/Discovery", leader.State);
 
-        // A second channel of the same learner also counts as a return.
+        // A learner also counts as rejoined if it opens a second channel, which replaces its first one.
         leader.Join(1, accepted: 0).Join(1, accepted: 0);
         Assert.Equal("Leading/Discovery", leader.State);
     }

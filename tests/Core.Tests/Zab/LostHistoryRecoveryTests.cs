@@ -37,7 +37,7 @@ public sealed class LostHistoryRecoveryTests
         Assert.Equal(["reported as committed"], net[1].Application.Applied.Select(Text));
         net.AssertAgreement();
 
-        // The server is a full member: with it alone the leader continues.
+        // The recovered server counts again: it forms a quorum with the leader when server 2 is down.
         net.Crash(2);
         leader.Propose("with the one that was lost");
         net.Settle();

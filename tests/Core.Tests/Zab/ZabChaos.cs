@@ -245,7 +245,7 @@ internal sealed class ZabChaos
             _net.Crash(node.Id.Value, _random.Next(node.Disk.Waiting + 1));
             if (_damages && _random.Next(3) == 0 && (LostVoters + 1) * 2 < _participants)
             {
-                // Never so many that the others are not a quorum. Otherwise no server could know what was committed.
+                // The servers with intact disks must remain a quorum. Otherwise no server could know what was committed.
                 Damages++;
                 node.Disk.Image.Lose();
             }

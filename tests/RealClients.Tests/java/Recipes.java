@@ -189,7 +189,8 @@ public final class Recipes {
                 come.incrementAndGet();
                 check(barrier.enter(TIMEOUT, TimeUnit.SECONDS), "entered");
                 check(come.get() == 2, "nobody enters before all have come");
-                // Curator's leave() does not always wait for the others. A client could then leave while another one still waits for it to enter.
+                // Curator's leave() does not always wait for the others. Without this latch, a client could leave while another
+                // one still waits for it to enter.
                 entered.countDown();
                 check(entered.await(TIMEOUT, TimeUnit.SECONDS), "all have entered");
                 check(barrier.leave(TIMEOUT, TimeUnit.SECONDS), "left");

@@ -43,7 +43,7 @@ def read_copy(hosts, path):
 
 
 def main(hosts, path):
-    # Its timeout runs while the other client reads.
+    # The client without read_only starts first, so that its timeout elapses while the read-only client is tested.
     ordinary = KazooClient(hosts=hosts, timeout=4.0)
     given_up = time.monotonic() + 6
     connected = ordinary.start_async()

@@ -493,7 +493,7 @@ def test_a_paused_client_learns_that_its_session_has_expired(w):
             gone.set()
         assert gone.wait(30), 'the ephemeral outlives its session'
         took = time.monotonic() - stopped
-        # Its last ping was up to a third of the timeout before it was stopped.
+        # The session may expire early, because the child's last ping was up to a third of the timeout before it was stopped.
         assert timeout / 2 <= took <= timeout + 2 * tick + 1, took
         os.kill(child.pid, signal.SIGCONT)
         wait_for(lambda: child.stdout.readline().strip() == 'LOST', 'the client reports that its session has expired')

@@ -4,8 +4,8 @@ using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 namespace GrainKeeper.Simulation.AtomicCommit;
 
 /// <summary>
-/// Checks every effect before it is executed, against the durable records and the earlier messages. It does not know how the parties decide. Checks AC1 to AC3; AC4 and AC5 need
-/// the end of the run and are checked by <see cref="CommitSimulationWorld"/>.
+/// Checks every effect before it is executed, against the durable records and the earlier messages. It does not know how the parties decide. It checks the
+/// properties AC1 to AC3 of atomic commit. AC4 and AC5 need the end of the run, and are checked by <see cref="CommitSimulationWorld"/>.
 /// </summary>
 public sealed class CommitOutcomeChecker(CommitSimulationWorld world)
 {

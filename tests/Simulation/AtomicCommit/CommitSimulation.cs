@@ -83,7 +83,10 @@ public sealed class CommitSimulation
         JudgeEnd();
     }
 
-    /// <summary>Selects the processes that crash: usually the coordinator, and some others, each at one point. Most of them stay down for long.</summary>
+    /// <summary>
+    /// Selects the processes that crash: usually the coordinator, and some others. Each crashes once, before a random send, forced write or decision. Most of
+    /// them stay down for a long time.
+    /// </summary>
     private void ChooseDeaths()
     {
         var left = _world.Nodes.Select(n => _random.Chance(n.Number == 0 ? 0.9 : 0.5)
@@ -108,7 +111,7 @@ public sealed class CommitSimulation
         }
     }
 
-    /// <summary>Submits a transaction again, as a caller does that has no answer.</summary>
+    /// <summary>Submits a transaction again, like a caller that has received no answer.</summary>
     private void AskAgain(TransactionId id, long until) => Loop.After(_random.Between(10 * EventLoop.Millisecond, 3 * EventLoop.Second), () =>
     {
         if (Loop.Now < until && (IsOpen(id) || _random.Chance(0.2)))

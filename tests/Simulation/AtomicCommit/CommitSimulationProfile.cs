@@ -23,7 +23,7 @@ public sealed record CommitSimulationProfile
     /// <summary>The time in which transactions start; 0 for three quarters of <see cref="FaultyTime"/>.</summary>
     public long BeginningTime { get; init; }
 
-    /// <summary>The maximum time after that in which everything must be decided and finished.</summary>
+    /// <summary>The maximum time after the end of the faults in which all transactions must be decided and finished.</summary>
     public long HealingTime { get; init; } = 120 * EventLoop.Second;
 
     /// <summary>The mean time between faults; 0 for none.</summary>
@@ -124,7 +124,8 @@ public sealed record CommitSimulationProfile
             UseCodecs = random.Chance(0.25),
             CallerTimeout = (shortMemory ? 2 : 100) * EventLoop.Second,
 
-            // A transaction must be remembered for longer than a message is in transit, but a process may be down for longer than that.
+            // The retention time of a transaction must exceed the longest delay of a message. A process, however, may be down for
+            // longer than the retention time.
             Lateness = (shortMemory ? 1 : 3) * EventLoop.Second,
             Options = new CommitOptions
             {

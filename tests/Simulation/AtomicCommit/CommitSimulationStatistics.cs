@@ -39,7 +39,7 @@ public sealed class CommitSimulationStatistics
     /// <summary>The number of records lost in crashes.</summary>
     public long LostRecords { get; set; }
 
-    /// <summary>The number of state requests of substitutes and promise requests of leaders.</summary>
+    /// <summary>The number of recovery requests: state requests of substitute coordinators (3PC), and promise requests of leaders (Paxos Commit).</summary>
     public long Recoveries { get; set; }
 
     /// <summary>The maximum time, in virtual milliseconds, from the end of all faults until all transactions were decided and finished.</summary>

@@ -160,7 +160,7 @@ public sealed class CommitSimulationWorld
         return true;
     }
 
-    /// <summary>Returns an unfinished operation, or null.</summary>
+    /// <summary>Describes something that is still unfinished, such as a held lock or a participant in doubt; null if everything is finished.</summary>
     public string? Unfinished()
     {
         foreach (var node in _nodes)

@@ -85,7 +85,7 @@ public sealed class PeerChannel
     /// <summary>Writes the frames that a connection must send next.</summary>
     public int Write(WireEnd end, IBufferWriter<byte> output, int about) => _streams.Write(end, output, about);
 
-    /// <summary>A connection can carry the streams.</summary>
+    /// <summary>Called when a connection is ready to carry the streams.</summary>
     public void Ready(WireEnd end) => Change(lost => _streams.AddConnection(end, end.Generation, Now, lost));
 
     /// <summary>A connection has ended.</summary>

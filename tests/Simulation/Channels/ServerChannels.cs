@@ -5,7 +5,10 @@ using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Channels;
 
-/// <summary>The streams of one process to all others. One stream is for the replica. The other one is for a second tree, and its messages may exceed a frame.</summary>
+/// <summary>
+/// The streams of one process to all other processes. There are two streams to each peer: one for the replica, and one for a second tree, whose
+/// messages may be larger than a frame.
+/// </summary>
 public sealed class ServerChannels
 {
     private const string otherTree = "other";

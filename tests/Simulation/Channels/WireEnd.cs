@@ -6,8 +6,8 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation.Channels;
 
 /// <summary>
-/// One process's end of a <see cref="Wire"/>, hosted as the servers host theirs (<c>PeerConnection</c>, <c>HelloSession</c>): each end announces that it is active, sends pings, and disconnects from a silent
-/// peer. All other frames belong to the streams.
+/// One process's end of a <see cref="Wire"/>. It behaves like a connection of a real server (<c>PeerConnection</c>, <c>HelloSession</c>): it announces that it
+/// is active, sends pings, and disconnects from a silent peer. It passes all other frames to the streams.
 /// </summary>
 public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel peer, int generation, EventLoop loop)
 {

@@ -306,7 +306,8 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         RequireQuorum("committed is durable", server.Id, LastCommitted, Disks);
     }
 
-    // The data on a disk before it was damaged was acknowledged, so it counts. Data copied to it later counts only when it is complete.
+    // The data that a disk had before it was damaged was acknowledged, so it counts towards a quorum. Data that is copied to the disk later counts
+    // only when the copy is complete.
     private static DiskImage Acknowledged(ICheckedServer server) => server.Image.Lost ?? server.Image;
 
     private void RequireQuorum(string property, ServerId server, Zxid zxid, IEnumerable<ICheckedServer> all)

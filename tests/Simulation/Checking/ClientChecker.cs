@@ -56,9 +56,10 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
     /// <inheritdoc/>
     public void Expired(SimClient client)
     {
-        // ZooKeeper also reports this as soon as its leader has decided to close the session. If that leader fails, the next one makes the same decision later.
-        // A leader with too many outstanding requests decides before it can propose. A replaced leader that does not know it yet has never learned of its successor's sessions
-        // (seed 1710); the same is true in ZooKeeper.
+        // A client may learn of the expiry before a transaction has closed the session, as in ZooKeeper. The cases are:
+        // - The leader has decided to close the session. If that leader fails, the next one makes the same decision later.
+        // - A leader with too many outstanding requests has made this decision, but cannot propose it yet.
+        // - A leader that is unaware of its replacement does not know the sessions that its successor has opened (seed 1710).
         var decided = _epochs[client.Connection!.Value] < (model.Sessions.GetValueOrDefault(client.Session)?.Opened.Epoch ?? Epoch.None) || judge.IsClosing(client.Session) || _askedToClose.Contains(client.Session) || client.Silence >= (client.TimeoutsAsked.Append(client.Timeout).Min() * 99L / 100) - 20;
         if (client.Session != 0 && model.Sessions[client.Session].Closed is null && !decided)
         {
@@ -84,7 +85,7 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
     /// <inheritdoc/>
     public void Replied(SimClient client, Zxid zxid, ErrorCode error, ClientRequest? request)
     {
-        // A repeated answer has its original zxid, whatever the client has seen since.
+        // The reply to a resent request has its original zxid, even if the client has seen later zxids since.
         if (zxid < client.LastSeen && request is not { SentAgain: true })
         {
             throw new PropertyViolatedException("session order", $"{client.Name} saw {client.LastSeen} and then {zxid} in the answer to {request?.ToString() ?? "a ping"}");
@@ -224,7 +225,8 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
         }
     }
 
-    // A replaced leader that does not know it yet cannot know what its successor has committed; the same is true in ZooKeeper.
+    // A leader that is unaware of its replacement cannot know what its successor has committed. So the check is skipped for connections of an earlier epoch.
+    // ZooKeeper has the same limitation.
     private void CheckSync(SimClient client, Zxid zxid, ClientRequest request)
     {
         if (zxid < request.CommittedBefore && _epochs[client.Connection!.Value] >= request.CommittedBefore.Epoch)

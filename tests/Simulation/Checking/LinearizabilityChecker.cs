@@ -1,8 +1,9 @@
 namespace GrainKeeper.Simulation.Checking;
 
 /// <summary>
-/// Searches for an order of the operations on one object that respects real time and explains every answer. Searches depth first for the next
-/// operation, and stores the positions already tried (Wing and Gong, with Lowe's memory). An operation without an answer may have taken effect at any time after its call, or never.
+/// Searches for an order of the operations on one object that respects real time and explains every answer. The search is depth first, and remembers the
+/// positions that it has already tried (the algorithm of Wing and Gong, with Lowe's memoization). An operation without an answer may have taken effect at any
+/// time after its call, or never.
 /// </summary>
 public static class LinearizabilityChecker
 {

@@ -27,7 +27,7 @@ public readonly record struct StateFact(string Name, NodeStat Stat, long Value)
         return new StateFact($"commit {key}", default, value);
     }
 
-    /// <summary>Creates the fact for the tree's own part in a transaction.</summary>
+    /// <summary>Creates the fact for the records that the tree has as a participant of a transaction.</summary>
     public static StateFact OfPart(TransactionId id, IEnumerable<string> records, bool isFinished) =>
         new($"part in {id}: {string.Join(", ", records)}", default, isFinished ? 1 : 0);
 
@@ -52,7 +52,7 @@ public readonly record struct StateFact(string Name, NodeStat Stat, long Value)
         return sum;
     }
 
-    /// <summary>Whether servers create the node themselves: its stat then differs from what clients could cause.</summary>
+    /// <summary>Whether the servers create the node themselves. The stat of such a node does not follow from the clients' requests.</summary>
     public static bool IsOwn(string path) => path == "/" || path == "/zookeeper" || path.StartsWith("/zookeeper/", StringComparison.Ordinal);
 
     private ulong Hash()

@@ -2,7 +2,10 @@ using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Simulation.Checking;
 
-/// <summary>Checks the guarantees of a stream between two servers, whatever happens to its connections: messages arrive complete, once and in order, and none is missing unless its sender was notified before it sent the next one.</summary>
+/// <summary>
+/// Checks the guarantees of a stream between two servers, whatever happens to its connections. Messages arrive complete, once and in order. A message may be
+/// missing only if the sender was notified of a possible loss before it sent the next message.
+/// </summary>
 public sealed class StreamChecker
 {
     private readonly Dictionary<(ServerId From, ServerId To, string Stream), Flow> _flows = [];

@@ -4,7 +4,8 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation.Checking;
 
 /// <summary>
-/// An independent definition of when some servers of an ensemble with a witness can serve without the others: they are a quorum, and the one that an election prefers has or can get the most recent history among them.
+/// Decides, independently of the product's code, whether some servers of an ensemble with a witness can serve without the others. They must be a quorum. Also,
+/// the server that an election prefers must have the most recent history among them, or be able to get it from the witness.
 /// </summary>
 public static class SurvivorRule
 {

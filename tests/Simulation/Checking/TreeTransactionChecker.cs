@@ -33,7 +33,7 @@ public sealed class TreeTransactionChecker
     /// <summary>A transaction that is prepared and not finished, or null.</summary>
     public TransactionId? InDoubt => _all.FirstOrDefault(t => t.Value is { IsPrepared: true, IsFinished: false }) is { Value: not null } found ? found.Key : null;
 
-    /// <summary>The expected facts about the trees' parts in every state.</summary>
+    /// <summary>The facts that every server's state must contain about the tree's records as a participant.</summary>
     public IEnumerable<StateFact> Facts() =>
         _all.Where(t => t.Value.Records.Count > 0).Select(t => StateFact.OfPart(t.Key, t.Value.Records, t.Value.IsFinished));
 
@@ -54,7 +54,7 @@ public sealed class TreeTransactionChecker
         return transaction.Decision.Value;
     }
 
-    /// <summary>Checks a committed record of a tree's part.</summary>
+    /// <summary>Checks a committed record that the tree has written as a participant.</summary>
     public void Committed(Zxid zxid, KeyedTransactionRecord entry)
     {
         var transaction = _all[entry.Id];
@@ -76,7 +76,7 @@ public sealed class TreeTransactionChecker
         }
     }
 
-    /// <summary>Checks the end of a tree's part, which applies or aborts it.</summary>
+    /// <summary>Checks the log entry with which the tree finishes a prepared transaction, by applying or aborting it.</summary>
     /// <returns>The operations that the tree must apply; null if it must apply nothing.</returns>
     public ClientRequest? Finished(Zxid zxid, TransactionId id, bool hasOperations)
     {

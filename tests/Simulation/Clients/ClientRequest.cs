@@ -42,7 +42,7 @@ public sealed class ClientRequest
     /// <summary>Whether it was sent more than once with the same number.</summary>
     public bool SentAgain { get; set; }
 
-    /// <summary>Whether the session numbers it, which applies to changes of the tree.</summary>
+    /// <summary>Whether it gets a write number if its client numbers its writes. This applies to all writes except closeSession.</summary>
     public bool IsNumbered => IsWrite && Type != OpCode.CloseSession;
 
     /// <summary>The time at which it was sent.</summary>

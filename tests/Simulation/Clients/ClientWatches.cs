@@ -14,7 +14,7 @@ public sealed class ClientWatches
     /// <summary>Whether there are no watches.</summary>
     public bool Empty => Data.Count == 0 && Children.Count == 0;
 
-    /// <summary>Adds a watch. An existing watch keeps its age.</summary>
+    /// <summary>Adds a watch. If the watch already exists, it keeps the zxid at which it was first set.</summary>
     public void Add(bool children, string path, Zxid since, bool onAbsent) =>
         (children ? Children : Data).TryAdd(path, new WatchEntry(since, onAbsent, Rearmed: false));
 

@@ -5,7 +5,7 @@ namespace GrainKeeper.Simulation.Clients;
 /// <content>Repeats requests after a lost connection, as GrainKeeper's own client does.</content>
 public sealed partial class SimClient
 {
-    /// <summary>Sends the unanswered requests of the last connection again, in the same order, writes with their numbers.</summary>
+    /// <summary>Sends the unanswered requests of the last connection again, in the same order. Writes keep their numbers.</summary>
     private void SendAgain()
     {
         var frames = new List<ReadOnlyMemory<byte>>();

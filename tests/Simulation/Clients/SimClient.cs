@@ -11,7 +11,7 @@ namespace GrainKeeper.Simulation.Clients;
 /// </summary>
 public sealed partial class SimClient
 {
-    /// <summary>The first number of other requests, for clients that number their writes.</summary>
+    /// <summary>For clients that number their writes: the start of the separate range of xids for all other requests.</summary>
     private const int FirstOther = 1_000_000;
 
     private readonly World _world;
@@ -69,7 +69,8 @@ public sealed partial class SimClient
     public int Timeout { get; private set; }
 
     /// <summary>
-    /// All timeouts that it has requested for its session, in milliseconds. A new one takes effect before the client is notified, and an abandoned connection may still change it.
+    /// All timeouts that the client has requested for its session, in milliseconds. Any of them may be in effect: a new timeout applies before the client is
+    /// notified, and a request on an abandoned connection may still change the timeout.
     /// </summary>
     public IReadOnlyCollection<int> TimeoutsAsked => _timeoutsAsked;
 
@@ -271,7 +272,7 @@ public sealed partial class SimClient
         _handshaken = false;
         if (KeptResults > 0 && Session != 0)
         {
-            // Requests that were not sent again yet follow those that were.
+            // The outstanding requests are older than those that still wait to be resent, so they are queued first.
             _again.InsertRange(0, _outstanding);
             _outstanding.Clear();
             return;

@@ -42,7 +42,7 @@ public sealed class FaultInjector(World world, SimRandom random, SimRandom damag
         world.Network.Heal();
         if (world.FalseElections > 0)
         {
-            // Elections and replicas agree on the leader again only after a restart.
+            // After false election results, a server's election and its replica may disagree on the leader until the server restarts.
             world.FalseElections = 0;
             world.Servers.ForEach(s => s.Crash());
         }
@@ -56,7 +56,10 @@ public sealed class FaultInjector(World world, SimRandom random, SimRandom damag
         }
     }
 
-    /// <summary>Stops a site, until <see cref="SimServer.IsAway"/> is reset: a minority of the voters, in half of the cases with the leader.</summary>
+    /// <summary>
+    /// Simulates the loss of a site: stops a minority of the voters, in half of the cases including the leader. They stay down until
+    /// <see cref="SimServer.IsAway"/> is reset.
+    /// </summary>
     public IReadOnlyList<SimServer> StopSite()
     {
         var voters = world.Servers.Take(Profile.Participants).ToList();
@@ -189,7 +192,8 @@ public sealed class FaultInjector(World world, SimRandom random, SimRandom damag
             && world.Quorum.IsQuorum([.. world.Servers.Where(s => s != server && s.Disk.Image.Lost is null).Select(s => s.Id)])
             && (!Profile.HasWitness || SurvivorRule.CanServe(world, world.Servers.Where(s => s != server))))
         {
-            // Only the other servers' data is left. They are a quorum, so they have everything that was committed, unless the witness has dropped it.
+            // After the damage, only the other servers' data is left. They are a quorum, so they have everything that was committed, unless only the witness
+            // had a transaction and has dropped it. The last condition above excludes that case.
             Damages++;
             world.Trace.Write(server.Name, $"has a damaged disk");
             server.Disk.Damage();

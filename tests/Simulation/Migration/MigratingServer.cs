@@ -43,7 +43,7 @@ internal sealed class MigratingServer : ReplicaHarness
     /// <summary>Whether it knows that ZooKeeper's ensemble has ended.</summary>
     public bool KnowsSwitch { get; private set; }
 
-    /// <summary>Whether its replica takes part in elections.</summary>
+    /// <summary>Whether it has stopped following ZooKeeper, and its replica is ready for an election in the new ensemble.</summary>
     public bool HasEnded => _hasEnded && _core.Status.Role == ReplicaRole.Looking;
 
     public ReplicaStatus Status => _core.Status;

@@ -192,13 +192,13 @@ public sealed class MigrationSimulation
         }
     }
 
-    /// <summary>The servers learn of the switch, some of them from others, and a quorum elects the one with the best history.</summary>
+    /// <summary>Completes the migration: all servers stop following ZooKeeper, and a quorum elects the server with the most recent history.</summary>
     private void TakeOver()
     {
         var last = ZooKeeper.LastCommitted;
         if (!_servers.Exists(s => s.KnowsSwitch))
         {
-            // The operator finishes the switch.
+            // In a real migration, the operator would have to finish the switch in this case.
             Trace("no server knows the switch");
         }
 

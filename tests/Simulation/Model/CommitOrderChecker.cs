@@ -16,7 +16,7 @@ namespace GrainKeeper.Simulation.Model;
 public sealed class CommitOrderChecker(
     EventLoop loop, TreeModel model, RequestRegistry registry, TransactionRecordChecker commits, TreeTransactionChecker transactions)
 {
-    /// <summary>The number of a createSession transaction that only changes a timeout.</summary>
+    /// <summary>The cxid of a createSession transaction that only changes the timeout of an existing session.</summary>
     private const int Renewal = 1;
 
     private readonly Dictionary<(long Session, int Xid), ModelResult> _results = [];
@@ -39,7 +39,10 @@ public sealed class CommitOrderChecker(
     /// <summary>Called when a leader is established: the timeouts of all sessions start again.</summary>
     public void Established(Epoch epoch) => _established[epoch] = loop.Now;
 
-    /// <summary>Checks a proposed transaction: the leader knows of the session at this point, and must not expire one too early.</summary>
+    /// <summary>
+    /// Checks a proposed transaction. A leader must not expire a session before its timeout has passed. Each proposal for a session counts as a sign of
+    /// activity that this leader has seen.
+    /// </summary>
     public void Proposed(ServerId leader, Txn txn)
     {
         var reader = new TxnReader(txn.Payload.Span);
@@ -264,7 +267,7 @@ public sealed class CommitOrderChecker(
 
         if (header.CachesReply && operations is [{ Type: OpCode.Error, Error: ErrorCode.Throttled }])
         {
-            // For other sessions a rejection under load is not a transaction.
+            // A rejection under load is a transaction only if the session caches its replies. It does not change the tree.
             model.Skip(zxid);
             _results[(request.Session, request.Xid)] = new ModelResult(zxid, ErrorCode.Throttled, new PartResult(OpCode.Error, ErrorCode.Throttled, null, null));
             return;

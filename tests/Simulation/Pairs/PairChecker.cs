@@ -7,7 +7,8 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
-/// Checks after every step that the standby could replace the active ensemble now: it has what its loss bound states, and everything once a switch is decided. So a violation is found although no disaster follows it.
+/// Checks after every step that the standby could replace the active ensemble now. The standby must have all writes that its loss bound promises, and all
+/// acknowledged writes once a switch is decided. So a violation is found even if no disaster follows it.
 /// </summary>
 /// <param name="world">The simulation.</param>
 public sealed class PairChecker(PairSimulation world)
@@ -17,10 +18,10 @@ public sealed class PairChecker(PairSimulation world)
     /// <summary>The switch in progress, or null.</summary>
     public PairHold? Hold { get; set; }
 
-    /// <summary>Checks an answer to the question for the position of a tree.</summary>
+    /// <summary>Checks the answer to a request for the position of a tree. The returned zxid must include all acknowledged writes.</summary>
     /// <param name="server">The server that answers.</param>
     /// <param name="answer">Its answer.</param>
-    /// <param name="acknowledged">The last transaction that its ensemble had acknowledged when the question arrived.</param>
+    /// <param name="acknowledged">The last transaction that its ensemble had acknowledged when the request arrived.</param>
     public static void CheckPosition(PairServer server, StandbyAnswer answer, Zxid acknowledged)
     {
         if (answer is StandbyAnswer.Reached(var zxid) && zxid < acknowledged)
@@ -46,7 +47,8 @@ public sealed class PairChecker(PairSimulation world)
         var (status, history) = (server.Status!, server.Home.History);
         if (_leaders.GetValueOrDefault(server) is { } before && before.State == server.State && before.State.Restores > before.Restores)
         {
-            // A leader's state is replaced only by a copy of the whole tree. If that copy begins a generation, the server forgets its time in the same step.
+            // This leader has restored its state, which happens only when it copies the whole tree. The time of the copy is recorded here, because the server
+            // forgets that time in the same step if the copy begins a generation.
             history.InconsistentUntil = Math.Max(history.InconsistentUntil, world.Loop.Now / EventLoop.Millisecond);
         }
 
@@ -86,7 +88,7 @@ public sealed class PairChecker(PairSimulation world)
         {
             var former = tree[world.IndexOf(root)];
 
-            // A tree can serve after a later promotion before a step of the root tree shows that promotion.
+            // A tree is not checked if it already knows a later promotion: it can serve after that promotion before a step of the root tree shows it.
             if (former.History.Acknowledged > former.Other.History.Committed && !(former.History.Record?.LastPromotion > record.Generation))
             {
                 throw new PropertyViolatedException(
@@ -98,7 +100,7 @@ public sealed class PairChecker(PairSimulation world)
 
     private static void CheckBound(PairServer server, long until)
     {
-        // A learner needs the wall clocks to detect that its leader's report is late. So the bound is only as exact as they are.
+        // A learner needs the wall clocks to detect that its leader's report is late. So the bound may be wrong by the difference between these clocks.
         var certain = until - server.Process.Home.MaxClockDifference;
         var acknowledged = server.Home.Other.History.GetAcknowledgedBefore(certain * EventLoop.Millisecond);
         if (acknowledged > server.Home.History.Committed)

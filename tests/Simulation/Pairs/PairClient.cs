@@ -6,8 +6,9 @@ using GrainKeeper.Simulation.Clients;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
-/// Creates one node after another, and remembers which were acknowledged. Some names are its own, some are also created by other clients, and some are numbered by the server. Each node contains a value that only one
-/// request has written, so an answer to another request is noticed.
+/// A client that creates one node after another, and remembers which were acknowledged. Some names are unique to this client, some are also
+/// used by other clients, and some are sequential. Each node contains a value that only one request has written, so the checks detect a
+/// reply that belongs to another request.
 /// </summary>
 /// <param name="number">Its number.</param>
 /// <param name="tree">The index of its tree.</param>
@@ -99,7 +100,7 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
 /// <param name="By">The ensemble.</param>
 public sealed record AcknowledgedNode(string Path, long Value, Zxid Zxid, long At, string By);
 
-/// <summary>Watches a node that others change. Whatever happens, it must have the present value in the end.</summary>
+/// <summary>A client that watches a node that other clients change. Whatever fails during the run, it must have read the node's final value at the end.</summary>
 /// <param name="tree">The index of its tree.</param>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>

@@ -4,7 +4,10 @@ using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Simulation.Pairs;
 
-/// <summary>The links within each ensemble, and the long line between the two, which loses questions and answers.</summary>
+/// <summary>
+/// The network of a pair: the links within each ensemble, and the long-distance link (the line) between the two ensembles. The line
+/// loses some requests and answers.
+/// </summary>
 public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation world) : VirtualNetwork(loop)
 {
     private readonly Dictionary<long, (PairServer From, long Ticket, PairServer To, Zxid? Acknowledged)> _questions = [];
@@ -35,7 +38,7 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
             Isolate(other, duration);
         }
 
-        // A leader that notices it late is replaced without knowing that.
+        // If an isolated leader detects the isolation late, the other servers replace it while it still assumes that it leads.
         var isUnaware = random.Chance(0.5);
         foreach (var peer in server.Home.Servers.Where(s => s != server))
         {
@@ -47,15 +50,15 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
         }
     }
 
-    /// <summary>Loses the questions of one tree of one ensemble for a while. The other tree continues.</summary>
+    /// <summary>Drops the requests that one tree of one ensemble sends to the other ensemble, for a while. The other tree is not affected.</summary>
     public void Stall(PairEnsemble tree, long duration) => _stalledUntil[tree] = Loop.Now + duration;
 
-    /// <summary>Passes a question to the other ensemble.</summary>
+    /// <summary>Passes a request to the other ensemble.</summary>
     public void Ask(PairServer from, PairServer to, ReplicaEffect.AskRemote question)
     {
         if (IsLineCut || !to.Running || Loop.Now < _stalledUntil.GetValueOrDefault(from.Home))
         {
-            // Sometimes the sender learns it at once, sometimes it waits for its own timeout.
+            // The request is lost. Sometimes the sender is notified of the failure at once, and sometimes it has to wait for its own timeout.
             if (random.Chance(0.7))
             {
                 Loop.After(LineDelay(), () => from.Post(new ReplicaInput.RemoteAnswered(question.Ticket, default)));

@@ -5,7 +5,10 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;
 
-/// <summary>The operator of a pair: switches, and promotes a standby when the other ensemble is lost. Some runs contain a disaster with several steps.</summary>
+/// <summary>
+/// Simulates the operator of a pair, who performs planned switches, and promotes the standby when the active ensemble is lost. Before some promotions the
+/// operator makes a statement: a confirmation that the active ensemble is stopped. Some runs also contain a <see cref="PairDisaster"/>.
+/// </summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
 /// <param name="lease">The lease of the pair in ms; 0 for none.</param>
@@ -20,10 +23,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private bool _hasSwitchedSlowly;
     private long _busyUntil;
 
-    /// <summary>Whether the disaster begins as soon as both ensembles work. Until then nothing else fails.</summary>
+    /// <summary>Whether the disaster is due. It then begins as soon as both ensembles are healthy, and no other fault is injected while it waits.</summary>
     public bool IsDisasterDue => disaster != PairDisaster.None && Disasters == 0 && Loop.Now >= _disasterAt;
 
-    /// <summary>Whether it begins further commands.</summary>
+    /// <summary>Whether the operator still starts new commands.</summary>
     public bool IsWorking { get; set; } = true;
 
     /// <summary>The accepted promotions.</summary>
@@ -40,7 +43,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
 
     private EventLoop Loop => world.Loop;
 
-    /// <summary>Begins the next command, and continues to do so.</summary>
+    /// <summary>Starts the next command unless one is in progress, and schedules itself again.</summary>
     public void Work()
     {
         if (!IsWorking)
@@ -56,7 +59,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         Loop.After(random.Between(200 * EventLoop.Millisecond, 5 * Second), Work);
     }
 
-    /// <summary>Returns the promotion that explains the loss of a write: the first one against its ensemble after the write was acknowledged.</summary>
+    /// <summary>Returns the promotion that explains the loss of a write: the first one that replaced the acknowledging ensemble after the acknowledgement.</summary>
     /// <param name="node">The write.</param>
     public Promotion? FindPromotion(AcknowledgedNode node) => _promotions
         .Where(p => p.Replaced == node.By && node.At <= p.At + (p.IsFalse ? 30_000 : 0) && p.TookEffect(world))
@@ -69,12 +72,12 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         {
             if (disaster == PairDisaster.FalseStatement && active is { Servers.Count: 1, Leader: { } single })
             {
-                // If the promoted ensemble has one server, only its leader can reveal the promotion.
+                // Switches first, so that the ensemble with one server is the standby that gets promoted. Then only its leader can reveal the promotion.
                 Switch(single);
             }
             else if (active is not null && IsReady(active) && !_hasSwitchedSlowly)
             {
-                // Nothing else fails now, so this switch reaches its decision.
+                // No other fault is injected while a disaster is due, so this switch reaches its decision.
                 _hasSwitchedSlowly = true;
                 SwitchSlowly(active);
             }
@@ -116,7 +119,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         && active.Leader?.Status!.Standby is { Record: { IsComplete: true, AwaitsReturn: false } }
         && world.Trees.All(t => t[world.IndexOf(active.Other)].Leader?.Status!.Standby is { IsCaughtUp: true });
 
-    /// <summary>Switches while the standby's root tree is behind. While the switch waits for it, the closed tree gets a new leader.</summary>
+    /// <summary>
+    /// Starts a switch while the standby's root tree is behind. While the switch waits for the root tree, the second tree, which is
+    /// already closed, gets a new leader.
+    /// </summary>
     private void SwitchSlowly(PairEnsemble active)
     {
         _busyUntil = Loop.Now + Second;
@@ -170,11 +176,14 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         });
     }
 
-    /// <summary>Promotes a standby: takes tickets, then waits for the end of all leases, or states that the other ensemble is stopped, if that is true at this moment.</summary>
+    /// <summary>
+    /// Promotes a standby. First requests a ticket from each of its servers. Then either waits until all leases have expired, or states that the other ensemble
+    /// is stopped. Unless <paramref name="isFalse"/> is set, the promotion is abandoned if that statement would be false.
+    /// </summary>
     /// <param name="standby">The standby.</param>
     /// <param name="dead">The other ensemble.</param>
-    /// <param name="isFalse">Whether the statement is false.</param>
-    /// <param name="needsWord">Whether it is stated although there is a lease, as after a loss of both.</param>
+    /// <param name="isFalse">Whether the operator makes the statement although the other ensemble is running.</param>
+    /// <param name="needsWord">Whether the operator makes the statement even if the pair has a lease, as after the loss of both ensembles.</param>
     /// <param name="stated">Is called after the statement, and returns the time until the servers receive the command.</param>
     private void Promote(PairEnsemble standby, PairEnsemble dead, bool isFalse = false, bool needsWord = false, Func<long>? stated = null)
     {
@@ -197,7 +206,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
                 return;
             }
 
-            // Like gk, it checks the trees again after the statement.
+            // Like gk, the operator checks again after the statement whether the trees may be inconsistent.
             isWarned |= IsWarned();
 
             // The administrator's statement is true now. The stopped servers may start at any later time.
@@ -207,7 +216,8 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
 
         bool IsWarned()
         {
-            // Servers forget in a restart that a tree was copied as a whole. They forget the bound too, so an unknown bound is a warning. It excuses only trees that really may not fit together.
+            // A restart makes a server forget that a tree was copied as a whole. It also forgets the loss bound, so an unknown bound causes a warning. A
+            // warning disables the check of atomicity, so it counts here only if the recorded history shows that the trees really may be inconsistent.
             var trees = world.Trees.Select(t => t[world.IndexOf(standby)]).ToList();
             return until < trees.Max(t => t.Servers.Max(s => s.InconsistentUntil ?? 0)) || (until == 0 && trees.Min(t => t.History.CompleteUntil) < trees.Max(t => t.History.InconsistentUntil));
         }
@@ -248,7 +258,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         }
     }
 
-    /// <summary>The line fails while the active ensemble has clients. The operator promotes the standby after the leases, without a statement.</summary>
+    /// <summary>
+    /// The link between the ensembles fails while the active ensemble has clients. The operator promotes the standby after the leases
+    /// have expired, without a statement.
+    /// </summary>
     private void CutOff(PairEnsemble active)
     {
         Begin(22 * Second);
@@ -258,7 +271,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         Loop.After(22 * Second, End);
     }
 
-    /// <summary>The operator's statement is true, but the stopped ensemble starts before the standby receives the command. Only one of the two may succeed.</summary>
+    /// <summary>
+    /// The operator's statement is true, but the stopped ensemble starts again before the standby receives the command. Either the promotion or the return of
+    /// the stopped ensemble may succeed, but not both.
+    /// </summary>
     private void ReturnEarly(PairEnsemble active)
     {
         Begin(22 * Second);
@@ -272,7 +288,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         Loop.After(22 * Second, End);
     }
 
-    /// <summary>The active ensemble is lost, and the other one is promoted; then that one is lost, and the first one is promoted without having met it.</summary>
+    /// <summary>
+    /// The active ensemble is lost, and the second one is promoted. Then the second one is lost, and the first one is restarted and promoted,
+    /// without any contact between the two.
+    /// </summary>
     private void LoseBothInTurn(PairEnsemble first)
     {
         var second = first.Other;
@@ -346,7 +365,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         });
     }
 
-    /// <summary>Writes of this ensemble's second tree after this transaction are nowhere, because its disks were replaced before the standby had them.</summary>
+    /// <summary>
+    /// After the restore of an older backup: the restored ensemble, and the standby's last transaction in the second tree. Later writes to that tree are lost,
+    /// because the disks were replaced before the standby had copied them.
+    /// </summary>
     public (string Ensemble, Zxid After)? Destroyed { get; private set; }
 
     private void Begin(long duration)
@@ -385,7 +407,7 @@ public enum PairDisaster
     /// <summary>The run has only random faults.</summary>
     None,
 
-    /// <summary>The line fails, and the standby is promoted after the leases.</summary>
+    /// <summary>The link between the ensembles fails, and the standby is promoted after the leases have expired.</summary>
     CutOff,
 
     /// <summary>The standby is promoted although the active ensemble serves.</summary>

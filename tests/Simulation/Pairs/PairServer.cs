@@ -53,7 +53,7 @@ public sealed class PairEnsemble
     /// <summary>The other ensemble.</summary>
     public PairEnsemble Other { get; set; } = null!;
 
-    /// <summary>The votes.</summary>
+    /// <summary>Its quorum configuration.</summary>
     public QuorumConfiguration Configuration { get; }
 
     /// <summary>The options of its replicas.</summary>
@@ -62,7 +62,7 @@ public sealed class PairEnsemble
     /// <summary>What it has committed and acknowledged.</summary>
     public PairHistory History { get; } = new();
 
-    /// <summary>The greatest difference between the wall clocks of its servers so far, in ms. Only the root tree has it.</summary>
+    /// <summary>The greatest difference between the wall clocks of its servers so far, in ms. It is set only for the root tree.</summary>
     public long MaxClockDifference { get; set; }
 
     /// <summary>The established leader with the greatest epoch; null while there is none.</summary>
@@ -79,7 +79,10 @@ public sealed class PairEnsemble
     public StandbyEnsemble Description => new(Name, [.. Servers.Select(s => new StandbyServer(s.Id, s.Name))]);
 }
 
-/// <summary>A server's replica of one tree in a pair of ensembles. It passes questions to the other ensemble over a long line. Replicas of the same server start, stop and are suspended together.</summary>
+/// <summary>
+/// A server's replica of one tree in a pair of ensembles. It sends requests to the other ensemble through <see cref="PairNetwork"/>. The replicas of the same
+/// server start, stop and are suspended together.
+/// </summary>
 public sealed class PairServer : VirtualServer
 {
     private const int MaxStandstill = 8_000;
@@ -129,13 +132,16 @@ public sealed class PairServer : VirtualServer
     /// <summary>Whether it has taken a step since it was last suspended.</summary>
     public bool IsAwake { get; private set; }
 
-    /// <summary>Whether its process has ended, or was suspended for so long that it will notice that.</summary>
+    /// <summary>Whether its process has ended, or has been suspended for so long that it will detect the suspension when it continues.</summary>
     public bool IsStopped => !Running || _world.Loop.Now - _suspendedSince > 11 * EventLoop.Second;
 
-    /// <summary>The time, in ms of virtual time, before which it has everything that the active ensemble has acknowledged, according to its status; null if it does not know.</summary>
+    /// <summary>
+    /// The loss bound in its status, in ms of virtual time: the server has every write that the active ensemble acknowledged before this
+    /// time. Null if the bound is unknown.
+    /// </summary>
     public long? CompleteUntil => Status?.Standby?.CompleteAt is { } at ? _clock.VirtualTimeOf(at) / EventLoop.Millisecond : null;
 
-    /// <summary>The time, in ms of virtual time, before which its trees may not fit together.</summary>
+    /// <summary>The time, in ms of virtual time, before which its trees may be inconsistent with each other.</summary>
     public long? InconsistentUntil => TimeOf(Status?.Standby?.InconsistentUntil);
 
     /// <summary>The switch for which the tree is closed, or null.</summary>
@@ -156,7 +162,7 @@ public sealed class PairServer : VirtualServer
     /// <summary>Whether its tree has a node with the acknowledged value.</summary>
     public bool Has(AcknowledgedNode node) => State!.Tree.TryFind(Encoding.UTF8.GetBytes(node.Path), out var found) && Frames.Value(found.Data) == node.Value;
 
-    /// <summary>Corrects the wall clock of its machine.</summary>
+    /// <summary>Sets the deviation of its machine's wall clock, in ms.</summary>
     public void SetClock(long skew)
     {
         _clock.WallSkew = skew;
@@ -260,7 +266,7 @@ public sealed class PairServer : VirtualServer
         (IsAwake, _status) = (true, null);
         if (_startsOther)
         {
-            // The root tree lists the others, so they start after its first step.
+            // The root tree contains the list of the other trees, so they start only after its first step.
             var incarnation = Incarnation;
             _startsOther = false;
             _world.Loop.After(_world.Random.Between(EventLoop.Millisecond, 20 * EventLoop.Millisecond), () =>
@@ -379,7 +385,7 @@ public sealed class PairServer : VirtualServer
 
     private long? TimeOf(long? wall) => wall is > 0 ? (_world.Loop.Now / EventLoop.Millisecond) - (_clock.Now.Wall - wall) : null;
 
-    /// <summary>Answers when the other tree has the records, as the server does.</summary>
+    /// <summary>Notifies the replica when the server's other tree has the transaction records that the replica waits for, as a real server does.</summary>
     private void Await(ReplicaEffect.AwaitTransactions awaited, DependencyWait[] waits, int core)
     {
         if (core != Core)

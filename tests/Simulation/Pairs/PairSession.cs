@@ -83,7 +83,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     protected abstract void Answered(ClientRequest request, ReplyHeader header, ref JuteReader body);
 
     /// <summary>A session is open.</summary>
-    /// <param name="isNew">Whether it is another one than before.</param>
+    /// <param name="isNew">Whether it is a new session, and not a resumed one.</param>
     protected virtual void Opened(bool isNew)
     {
     }
@@ -176,7 +176,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
 
             Answered(request, header, ref reader);
 
-            // Fewer requests after the faults save time.
+            // After the faults have ended, the client sends fewer requests, so that the simulation runs faster.
             Continue(random.Between(1, world.IsFaulty ? 100 : 1_000) * EventLoop.Millisecond);
         }
     }
@@ -197,7 +197,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
                 throw new PropertyViolatedException("sessions survive", $"session 0x{before:x} has expired at {connection.Server.Name} {(world.Loop.Now - LastReceivedAt) / EventLoop.Millisecond} ms after its client's last contact");
             }
 
-            // Another session begins without a history, as in ZooKeeper's clients.
+            // A new session starts without a last seen zxid, as in ZooKeeper's clients.
             LastSeen = Zxid.Zero;
             Expired();
             return;

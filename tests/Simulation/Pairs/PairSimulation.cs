@@ -10,8 +10,10 @@ using GrainKeeper.Simulation.Clients;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
-/// One run of two ensembles with two trees each, of which one is the standby of the other: clients write, hold locks and watch nodes, servers and lines fail, operators switch and promote. It checks that never both ensembles
-/// can acknowledge, that no acknowledged write is lost in a planned switch, that a promotion loses at most what was announced, that a command does what it reports, and that clients keep sessions, locks and watches.
+/// One run of a pair: an active ensemble and its standby, with two trees each. Clients write, hold locks and watch nodes, while servers and links
+/// fail and an operator switches and promotes. The run checks that the two ensembles can never acknowledge writes at the same time, that a planned
+/// switch loses no acknowledged write, that a promotion loses at most what was announced, that a command does what it reports, and that clients keep
+/// their sessions, locks and watches.
 /// </summary>
 public sealed class PairSimulation
 {
@@ -42,7 +44,7 @@ public sealed class PairSimulation
         Network = new PairNetwork(Loop, Random.Fork(), this);
         var snapshots = Random.Pick([30, 200, 10_000]);
 
-        // Consecutive seeds take turns, so a few of them contain all disasters.
+        // Consecutive seeds cycle through the disasters, so a few seeds cover all of them.
         var disaster = _disasters[(ulong)(seed - 1) % (ulong)_disasters.Length];
         _lease = disaster switch { PairDisaster.CutOff => 2_000, PairDisaster.FalseStatement => 0, _ => Random.Pick([0, 0, 2_000]) };
         ClockDrift = Random.Pick([0, 0, 50_000]);
@@ -83,7 +85,7 @@ public sealed class PairSimulation
     /// <summary>Both ensembles, with their replicas of the root tree.</summary>
     public IReadOnlyList<PairEnsemble> Ensembles { get; }
 
-    /// <summary>Virtual time of the last promotion; the changes that it has lost may end sessions.</summary>
+    /// <summary>Virtual time of the last promotion. A promotion may lose changes, so sessions may end because of it.</summary>
     public long PromotedAt { get; set; }
 
     /// <summary>Virtual time until which nothing fails, because an operator's command is checked.</summary>
@@ -154,13 +156,13 @@ public sealed class PairSimulation
     /// <summary>Returns a new connection number.</summary>
     public ConnectionId NextConnection() => new(++_connections);
 
-    /// <summary>A replaced ensemble has saved a node that only it has.</summary>
+    /// <summary>Records that a replaced ensemble has saved a node that the promoted ensemble lacks.</summary>
     public void Saved(string path, long value) => _saved.Add($"{path} = {value}");
 
     /// <summary>Returns the index of an ensemble in <see cref="Ensembles"/>, and in each of <see cref="Trees"/>.</summary>
     public int IndexOf(PairEnsemble ensemble) => Ensembles[0] == ensemble ? 0 : 1;
 
-    /// <summary>Causes a fault in one of the next moments, while a switch or a promotion is in progress.</summary>
+    /// <summary>Injects a fault within the next 400 ms, so that it hits a switch or a promotion in progress.</summary>
     public void Disturb() => Loop.After(Random.Between(0, 400 * EventLoop.Millisecond), () =>
     {
         if (!MayFail)
@@ -187,7 +189,7 @@ public sealed class PairSimulation
         }
     });
 
-    /// <summary>A server is about to do something after which a crash is interesting.</summary>
+    /// <summary>Called before a server executes an effect after which a crash is worth testing. Sometimes crashes the server within a few milliseconds.</summary>
     public void AtStep(PairServer server)
     {
         if (MayFail && Random.Chance(0.04))
@@ -197,7 +199,10 @@ public sealed class PairSimulation
         }
     }
 
-    /// <summary>A client has got a lock, or has confirmed the session with which it holds one.</summary>
+    /// <summary>
+    /// Checks that no other client assumes that it holds the lock. Called when a client has acquired the lock, or has confirmed the
+    /// session with which it holds it.
+    /// </summary>
     public void CheckLocks(PairLocker holder)
     {
         foreach (var other in _lockers.Where(l => l != holder && l.Tree == holder.Tree && l.BelievesToHold))
@@ -242,7 +247,7 @@ public sealed class PairSimulation
 
         Pair();
 
-        // Sessions of the second ensemble's own would be lost.
+        // Clients start only when the second ensemble has stopped serving, because sessions opened there would be lost.
         do
         {
             RunUntil(Loop.Now + (EventLoop.Second / 2));
@@ -309,7 +314,7 @@ public sealed class PairSimulation
         }
     }
 
-    /// <summary>Informs the leaders of the root tree about the other one, as the servers do.</summary>
+    /// <summary>Periodically reports the state of the second tree to the leader of each root tree, as the real servers do.</summary>
     private void UpdateRootTrees()
     {
         for (var i = 0; i < Ensembles.Count; i++)
@@ -399,7 +404,7 @@ public sealed class PairSimulation
         {
             if (ensemble.Servers.Any(s => s.IsStopped) || ensemble.Servers.Sum(s => s.Incarnation) != starts)
             {
-                // A fault had begun before.
+                // A fault that was injected earlier has stopped or restarted a server, so the check does not apply.
                 return;
             }
 
@@ -512,7 +517,7 @@ public sealed class PairSimulation
         }
     }
 
-    /// <summary>Transactions over both trees are complete, or have changed nothing.</summary>
+    /// <summary>Checks that each transaction over both trees was applied in both or in neither.</summary>
     private void JudgeTransfers()
     {
         var trees = Trees.Select(t => NodesOf(t[0].Servers[0]).Keys.Where(p => p.StartsWith(PairTransfers.Prefix, StringComparison.Ordinal)).ToHashSet()).ToList();

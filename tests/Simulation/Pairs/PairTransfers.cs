@@ -9,7 +9,8 @@ using GrainKeeper.Simulation.Clients;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
-/// Two-phase commits that create a node in both trees. It writes the records that the server's coordinator and participants write, and finishes from them whatever a crash, a switch or a promotion has interrupted.
+/// Runs two-phase commits that create a node in both trees. This class writes the same records as the server's coordinator and participants. It uses these
+/// records to finish the transactions that a crash, a switch or a promotion has interrupted.
 /// </summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
@@ -18,13 +19,16 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     /// <summary>The beginning of the nodes' names.</summary>
     public const string Prefix = "/transfer-";
 
-    /// <summary>The coordinator's home is the second tree.</summary>
+    /// <summary>The index of the tree that stores the coordinator's records: the second tree.</summary>
     private const int Home = 1;
 
     private const int HeaderSize = 8;
     private const long DriverTime = 3 * EventLoop.Second;
 
-    /// <summary>Transactions begin in every second turn only: the clients' numbered nodes wait until no prepared transaction creates nodes.</summary>
+    /// <summary>
+    /// Transactions begin only in every second period of this length. The pauses are needed because the clients' sequential creates wait until no
+    /// prepared transaction creates nodes.
+    /// </summary>
     private const long Turn = 2 * EventLoop.Second;
     private const long ForgetAfter = 15 * EventLoop.Second;
 
@@ -129,7 +133,10 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         }
     }
 
-    /// <summary>Continues from the records: the first decision in the coordinator's tree counts. Without any, the transaction is aborted there.</summary>
+    /// <summary>
+    /// Finishes transactions from their records. The first decision in the coordinator's tree is final. If a transaction remains without a decision for too
+    /// long, an abort is written to that tree.
+    /// </summary>
     private void Recover(PairServer[] leaders)
     {
         var records = leaders.Select(l => l.State!.TransactionRecordTable).ToArray();
@@ -138,7 +145,7 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
             var coordinator = records[Home].Find(new TransactionRoleKey(id, TransactionRole.Coordinator));
             var parts = leaders.Select((_, i) => records[i].Find(new TransactionRoleKey(id, TransactionRole.Of(_participants[i])))).ToArray();
 
-            // A coordinator forgets the transaction when all participants know the decision.
+            // A coordinator forgets the transaction when all participants know the decision. So the participants' records are searched, too.
             var decision = parts.Prepend(coordinator).Select(r => r?.Records().OfType<TransactionRecord.Decided>().FirstOrDefault()?.Decision).FirstOrDefault(d => d is not null);
             if (decision is null)
             {

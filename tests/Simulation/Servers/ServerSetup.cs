@@ -75,7 +75,8 @@ public sealed class ServerSetup
         var state = new ReplicaState { IsWitness = options.Zab.IsWitness };
         DiskImageRecovery.Load(image, state.BeginRestore, state.Replay);
 
-        // No request removes 1,000 nodes here. So a single node that a multi deletes is treated like a large subtree.
+        // By default only subtrees of at least 1,000 nodes are removed at once, and no simulated request removes so many. With a threshold of 1, a multi that
+        // deletes a single node runs the code for large subtrees.
         state.Tree.SmallestSubtree = 1;
         return new CheckedReplica(new ReplicaCore(id, Configuration, options, history, state, firstChannel, seed), state);
     }

@@ -37,7 +37,7 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
         (Disk, Clock) = (disk, clock);
         if (IsWitness)
         {
-            // A witness with an empty disk may have lost it. So it votes only after a leader has synchronized it.
+            // A witness with an empty disk cannot know whether it has lost its data. So it votes only after a leader has synchronized it.
             disk.Image.Lose();
         }
     }
@@ -271,7 +271,8 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
 
     private void DiskFailed()
     {
-        // A supervisor restarts it repeatedly. A paused server stops when it continues, which may be long after the disk works again.
+        // The server is restarted after each failed flush, as a supervisor would do. A paused server handles the failure only when it continues, which may be
+        // long after the disk works again.
         _world.Trace.Write(Name, $"ends: a flush failed");
         Crash();
         _world.Loop.After(_random.Between(50 * EventLoop.Millisecond, EventLoop.Second), Start);

@@ -99,7 +99,8 @@ public sealed partial class SimTransactionHost
             {
                 if (transactionLogEvent is TransactionLogEvent.RequestCompleted { Result: TransactionLogResult.Refused } refused)
                 {
-                    // At the end of a leadership, waiting calls are rejected before the host is notified.
+                    // When a leadership ends, waiting calls are rejected before the host is notified of the end. So a rejection is a violation only if the
+                    // leadership still exists in a later event.
                     Later(0, _ => throw new PropertyViolatedException("decided transactions are completed", $"{id} cannot be finished with {decision}: {refused.Reason}"));
                 }
             });

@@ -201,7 +201,8 @@ public class ResentWriteTests
         TestClient? late = null;
         for (var i = 0; !server.Chunks[^1].Last; i++)
         {
-            // If the reply were computed again over the finished copy, a version that is set again would appear as a later one.
+            // These writes happen during the fuzzy snapshot. If the replay of the log computed their replies again from the restored tree, a reply could show a
+            // later version of the node than the original reply.
             client.Write(++number, OpCode.SetData, Frames.SetData("/n-0000000000", $"{i}"));
             client.Write(++number, OpCode.Multi, Frames.Multi((OpCode.SetData, Frames.SetData("/n-0000000001", $"{i}")), (OpCode.Delete, Frames.PathVersion($"/n-{i + 5:d10}"))));
             if (i == 1)

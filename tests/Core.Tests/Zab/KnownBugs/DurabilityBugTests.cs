@@ -15,7 +15,7 @@ public sealed class DurabilityBugTests
         Assert.Empty(follower.TakeSent());
         Assert.Equal((0, Z(1, 1)), (follower.Disk.Image.CurrentEpoch.Value, follower.Disk.Last));
 
-        // The history, the epoch, the answer.
+        // The follower writes the history first, then the epoch, and only then sends the acknowledgement.
         follower.Flush();
         Assert.Equal(Z(1, 4), follower.Disk.Last);
         Assert.Equal(["enter 2"], follower.Writes);

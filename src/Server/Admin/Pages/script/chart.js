@@ -45,7 +45,7 @@ export function noteIn(rows, { at, time, near }, { who, text, mark }) {
   }
 }
 
-/** Adds a state to the rows. It is added to the last row if that has states of other parties and is not older than near. */
+/** Adds a state to the rows. It is merged into the last row if that row has only states of other parties, and their times differ by at most near. */
 export function enter(rows, { at, time, near }, state) {
   const last = rows.at(-1);
   if (last?.states && time - last.time <= near && !last.states.some(s => s.who === state.who)) {

@@ -20,7 +20,7 @@ export function follow(draw) {
       const { points, rates } = await ask(last ? `/api/load?after=${last - overlap}` : "/api/load");
       const first = points[0]?.at ?? Infinity;
       const end = points.at(-1)?.at ?? last;
-      // The samples of a server are lost when it stops. Points that were more complete before are kept.
+      // A server loses its samples when it stops, so a point may now be less complete than before. In that case the earlier point is kept.
       const seen = new Map(load.points.map(p => [p.at, p]));
       const fuller = points.map(p => sum(seen.get(p.at)) > sum(p) ? seen.get(p.at) : p);
       Object.assign(load, { points: [...load.points.filter(p => p.at < first && p.at > end - span), ...fuller], rates });

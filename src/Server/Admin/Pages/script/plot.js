@@ -1,4 +1,4 @@
-// Plots of the last minutes. All plots of a page share the selected time, which shows simultaneous events.
+// Plots of the last minutes. All plots of a page share the selected time, so the user can see what happened at the same moment.
 
 import { h } from "./dom.js";
 import { clock } from "./format.js";

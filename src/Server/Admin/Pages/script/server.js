@@ -7,7 +7,7 @@ const keptRights = "grainkeeper-administrator";
 /** The credentials of this tab; null if there are none. */
 export const authorization = () => sessionStorage.getItem(kept);
 
-/** Whether they are the administrator's, who may change something. */
+/** Whether the credentials are those of the administrator, who may make changes. */
 export const isAdministrator = () => sessionStorage.getItem(keptRights) === "yes";
 
 // Header values consist of bytes, so the text is encoded in UTF-8.

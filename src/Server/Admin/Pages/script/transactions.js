@@ -83,7 +83,7 @@ const standing = t => h("aside", { class: t.condition === "well" && "ended" },
 // A forced write usually takes a few ms. Slower ones are shown with their duration.
 const slow = 20;
 
-// Removes sizes and counts, which the list contains.
+// Removes the sizes and counts in parentheses from a label of the chart. The list of events still shows them.
 const plain = text => text.replace(/ \([^()]*\)$/, "");
 
 const rank = name => name === "coordinator" ? 0 : /^(acceptor|leader) /.test(name) ? 2 : 1;

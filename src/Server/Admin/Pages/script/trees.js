@@ -63,7 +63,7 @@ function leaderOf(tree, voters) {
     voters.map(s => h("option", { key: s.id, value: s.id, selected: s.id === tree.leader, disabled: !s.serves && s.id !== tree.leader }, `server ${s.id}`)));
 }
 
-/** Called after each update. Resets selections that are not being changed to the present leader. */
+/** Called after each update. Sets each leader selection to the tree's present leader, unless it has the focus. */
 export function drawn() {
   for (const choice of document.querySelectorAll(".trees select")) {
     if (choice !== document.activeElement) {
