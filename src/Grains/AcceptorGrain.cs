@@ -9,7 +9,7 @@ using Orleans.GrainDirectory;
 
 namespace GrainKeeper.Grains;
 
-/// <summary>Receives calls for this server's acceptor and the Paxos Commit leaders beside it.</summary>
+/// <summary>Receives calls for this server's Paxos Commit acceptor, and for the Paxos Commit leaders that run on this server.</summary>
 [PinnedToServer]
 [GrainDirectory(NullGrainDirectory.Name)]
 [KeepAlive]

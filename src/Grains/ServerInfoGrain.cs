@@ -11,8 +11,8 @@ using Orleans.GrainDirectory;
 namespace GrainKeeper.Grains;
 
 /// <summary>
-/// Returns the id of this server. Without the null directory, Orleans would look up the first call at the silo that owns the grain's directory partition, and while that silo is
-/// down no client could connect through this server.
+/// Returns this server's id, version and trees, and the servers of the ensemble. The grain uses <see cref="NullGrainDirectory"/>. Otherwise Orleans would
+/// look up the first call at the silo that owns the grain's directory partition, and while that silo is down no client could connect through this server.
 /// </summary>
 [StatelessWorker]
 [GrainDirectory(NullGrainDirectory.Name)]

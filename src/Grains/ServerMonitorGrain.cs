@@ -14,7 +14,10 @@ using Orleans.GrainDirectory;
 
 namespace GrainKeeper.Grains;
 
-/// <summary>Returns data that only this server has to the other servers.</summary>
+/// <summary>
+/// Answers other servers' requests for data that only this server has, such as its clients, load and elections. Also
+/// receives their capacity reports, migration records and requests to transfer a leadership.
+/// </summary>
 [PinnedToServer]
 [GrainDirectory(NullGrainDirectory.Name)]
 [KeepAlive]

@@ -42,7 +42,7 @@ internal sealed class TreeAdministrationGrain(
             return new LeadershipTransferResponse(null, null, EnsembleAuthorization.AccessDeniedMessage);
         }
 
-        // Before the transfer, or other servers would transfer the tree again to balance the leaders.
+        // Suspend balancing before the transfer. Otherwise other servers would transfer the tree again to balance the leaders.
         KeepLeadersEverywhere(request!.Proofs);
         return await moves.TransferAsync(_key.Tree, request.Successor is { } number ? new ServerId(number) : null);
     }

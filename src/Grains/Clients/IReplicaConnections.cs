@@ -16,7 +16,10 @@ public interface IReplicaConnections
     /// <returns>The connection; null when the tree is not running here. Then refuse the client, which will try another server.</returns>
     IReplicaConnection? Open(string tree, IPAddress address, string? certificate, IConnectionSink sink, int keptResults = 0);
 
-    /// <summary>The <c>clusterId</c> of the other ensemble of a pair, whose clients are served here after a switch; null without a pair.</summary>
+    /// <summary>
+    /// The <c>clusterId</c> of the other ensemble of an active and standby pair; null without a pair. This ensemble
+    /// serves the other ensemble's clients after a switch.
+    /// </summary>
     string? OtherEnsemble => null;
 
     /// <summary>Returns a replica's status and lists, for administrators.</summary>
@@ -39,7 +42,10 @@ public interface IConnectionSink
     /// <returns>False when too much output is queued for the client: the replica then closes the connection.</returns>
     bool TryWrite(ReadOnlySpan<byte> frames);
 
-    /// <summary>Announces that other clients are flushed too, so that the output can be sent together with theirs. The same thread calls <see cref="Flush"/> immediately afterwards.</summary>
+    /// <summary>
+    /// Announces that other sinks are about to be flushed too, so that this sink's output can be sent together with
+    /// theirs. The same thread calls <see cref="Flush"/> immediately afterwards.
+    /// </summary>
     void AddToBatch()
     {
     }

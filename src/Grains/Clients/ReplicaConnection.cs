@@ -102,7 +102,8 @@ internal sealed class ReplicaConnection(
                 continue;
             }
 
-            // Waits until none of this client's frames are queued, because then a batch of any size is admitted. With less space, posting might fail again.
+            // Wait until none of this client's frames are queued, because a batch of any size is then admitted. While
+            // some are still queued, posting might fail again.
             if (loop.Clients.HasCapacity(_refused) && _queuedRequests.Used == 0 && _queuedBytes.Used == 0)
             {
                 return true;
@@ -111,7 +112,7 @@ internal sealed class ReplicaConnection(
             await Task.Delay(2, cancellationToken).ConfigureAwait(false);
             if (Environment.TickCount64 - touchedAt >= KeepAliveInterval)
             {
-                // The client's pings are not read during this time.
+                // The server does not read the client's pings during this wait, so keep the session alive explicitly.
                 touchedAt = Environment.TickCount64;
                 KeepAlive();
             }
@@ -173,7 +174,7 @@ internal sealed class ReplicaConnection(
     {
         if (_large is null)
         {
-            // With a fence, so that either End sees the new object, or this thread sees that the connection has ended.
+            // The exchange is a full fence, so either End sees the new value of _large, or this thread sees that the connection has ended.
             Interlocked.Exchange(ref _large, new LargeRequestLimiter.Client(largeRequestLimiter));
             if (Ended)
             {
@@ -188,7 +189,7 @@ internal sealed class ReplicaConnection(
 /// <summary>Numbers the connections. No number is used twice, not even after a restart of the process, so a client's call never reaches the connection of another client.</summary>
 internal static class ConnectionIdGenerator
 {
-    // The first number of a process is random and not derived from the clock, which may show the same time twice.
+    // The first number of a process is random. It is not derived from the clock, because the clock may show the same time at two starts.
     private static long _last = (1L << 60) + (RandomNumberGenerator.GetInt32(int.MaxValue) * (1L << 28));
 
     public static ConnectionId Next() => new(Interlocked.Increment(ref _last));

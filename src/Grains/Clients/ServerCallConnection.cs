@@ -7,14 +7,15 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 namespace GrainKeeper.Grains.Clients;
 
 /// <summary>
-/// A client's connection for calls. Each call is answered as soon as it is completed, independent of earlier ones. The number of calls in progress is limited; further ones wait at the client. Thread-safe.
+/// A client's connection for the requests that <see cref="ServerCallHandler"/> answers. Each call is answered as soon as it completes,
+/// independently of earlier calls. The number of calls in progress is limited; further calls wait at the client. Thread-safe.
 /// </summary>
 internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionSink sink) : IReplicaConnection
 {
     private const int MaxInFlight = 64;
     private const int MaxReasonLength = 500;
 
-    /// <summary>Longer than the longest wait for the outcome of a transaction.</summary>
+    /// <summary>The timeout of a call. It is longer than the longest wait for the outcome of a transaction.</summary>
     private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(30);
 
     private readonly Lock _gate = new();
@@ -40,7 +41,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
 
         foreach (var frame in frames)
         {
-            // Not on this thread, because it reads for many connections.
+            // Answer on the thread pool, because the calling thread reads from many connections.
             ThreadPool.UnsafeQueueUserWorkItem(static call => _ = call.Connection.AnswerAsync(call.Frame), (Connection: this, Frame: frame), preferLocal: false);
         }
 

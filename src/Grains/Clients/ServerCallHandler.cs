@@ -11,8 +11,8 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Grains.Clients;
 
 /// <summary>
-/// Answers clients' requests that concern servers rather than the nodes of a tree. They are the grain calls that an Orleans client of the gateway could make itself, to any server of the ensemble, so they have
-/// the same permissions.
+/// Answers client requests that concern servers rather than the nodes of a tree. Each request becomes a grain call to any server of the
+/// ensemble. An Orleans client of the gateway could make the same calls itself, so the requests have the same permissions as such a client.
 /// </summary>
 /// <param name="grains">Creates the references to the grains of all servers.</param>
 public sealed class ServerCallHandler(IGrainFactory grains)
@@ -132,7 +132,7 @@ public sealed class ServerCallHandler(IGrainFactory grains)
         return grains.GetGrain<IZNodeTreeGrain>(Key(ref reader));
     }
 
-    /// <summary>Each request begins with the server that it is for, and the tree.</summary>
+    /// <summary>Reads the target server and the tree, with which each request begins, and returns them as a grain key.</summary>
     private static string Key(ref CallReader reader)
     {
         var (server, tree) = (reader.Int(), reader.Text());

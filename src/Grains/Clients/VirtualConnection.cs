@@ -6,8 +6,9 @@ using GrainKeeper.Grains.Limits;
 namespace GrainKeeper.Grains.Clients;
 
 /// <summary>
-/// The server's end of a native client's connection, which transports frames in numbered batches by grain calls. The server keeps each batch to the client until the client confirms it, and accepts each batch
-/// from the client only once, so a lost reply loses no frames. Thread-safe.
+/// The server's end of the connection of a native client, which is a client that connects through Orleans. Grain calls
+/// transport the frames in numbered batches. The server keeps each outgoing batch until the client confirms it, and
+/// accepts each incoming batch only once, so a lost reply loses no frames. Thread-safe.
 /// </summary>
 internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
 {
@@ -115,7 +116,7 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
             _queuedBytes = 0;
         }
 
-        // Not on the calling thread, which needs the memory: it may be the replica's.
+        // Abort on the thread pool. The calling thread is the one that needs the memory, and it may be running the replica.
         ThreadPool.UnsafeQueueUserWorkItem(static c => c.Connection.Abort(c.Reason), (Connection: this, Reason: reason), preferLocal: false);
     }
 
@@ -152,7 +153,7 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
         var outcome = await TryAcceptAsync(batch, waitMilliseconds);
         if (outcome == SendOutcome.Busy)
         {
-            // The client repeats this batch, and its pings wait behind it.
+            // The client will send this batch again, and its pings wait behind the batch, so keep the session alive explicitly.
             Connection!.KeepAlive();
         }
 
@@ -236,7 +237,7 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
                 return batch;
             }
 
-            // A later call ends an earlier one, which its caller has abandoned.
+            // A new call ends the previous call, which the client has abandoned.
             _receiver?.TrySetResult();
             _receiver = mine = New();
         }

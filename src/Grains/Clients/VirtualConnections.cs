@@ -6,7 +6,7 @@ using GrainKeeper.Grains.Replicas;
 
 namespace GrainKeeper.Grains.Clients;
 
-/// <summary>The connections of native clients to one replica.</summary>
+/// <summary>The connections of native clients (clients that connect through Orleans) to one replica.</summary>
 internal sealed class VirtualConnections(int maxFrame, long maxQueuedBytes, ClientMemoryLimiter memory)
 {
     private const int PauseWait = 1_000;

@@ -10,8 +10,9 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Compatibility;
 
 /// <summary>
-/// Sends ZAB's messages between a replica and its peers by grain calls, for hosts without connections between servers (<see cref="PeerTransport"/>): the silos of a test cluster with <c>GrainKeeperTestSilos</c>.
-/// It can be removed when these silos have such connections.
+/// Sends ZAB's messages between a replica and its peers by grain calls. It is for hosts that have no direct connections
+/// between servers (<see cref="PeerTransport"/>), namely the silos of a test cluster that uses
+/// <c>GrainKeeperTestSilos</c>. This class can be removed once those silos have direct connections.
 /// </summary>
 internal sealed class GrainCallTransport : IPeerLinkListener, IAsyncDisposable
 {

@@ -7,8 +7,8 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Grains.Ensembles;
 
 /// <summary>
-/// The servers of the ensemble, as known to this server: those of its configuration files, until it learns of a committed reconfiguration from its own replica or from a peer. The newest
-/// version is used and saved to a file, so that the server finds its peers after a restart. Thread-safe.
+/// The servers of the ensemble, as known to this server. The list comes from the configuration files until this server learns of a committed reconfiguration,
+/// from its own replica or from a peer. The newest version is used and saved to a file, so that the server finds its peers after a restart. Thread-safe.
 /// </summary>
 public sealed class EnsembleDirectory
 {
@@ -20,7 +20,7 @@ public sealed class EnsembleDirectory
     private volatile View _view;
     private TaskCompletionSource _changed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Creates the directory and reads the file of the last reconfiguration.</summary>
+    /// <summary>Initializes the server list. The file of the last reconfiguration, if it exists, takes precedence over the configuration files.</summary>
     /// <param name="servers">The servers in the configuration files; empty if only ids and roles are known.</param>
     /// <param name="quorum">The quorum rules in the configuration files.</param>
     /// <param name="directory">The directory of the file with the last reconfiguration; null disables the file.</param>

@@ -13,7 +13,7 @@ internal sealed class AsyncSignal : IDisposable
     /// <summary>The interval of a busy loop's timer in milliseconds. Such a loop gets new deadlines constantly: setting the timer for each would wake a thread each time.</summary>
     private const int BusyInterval = 2;
 
-    /// <summary>A loop that waits for less than this many milliseconds is busy.</summary>
+    /// <summary>A loop counts as busy if it waits for less than this many milliseconds.</summary>
     private const int BusyWaitThreshold = 20;
 
     private readonly Lock _gate = new();
@@ -177,7 +177,7 @@ internal sealed class AsyncSignal : IDisposable
 
     private void Arm(long? milliseconds)
     {
-        // A timer that is due at about that time or earlier stays armed, and checks the deadline when it elapses.
+        // If the timer is already armed for about the new deadline or earlier, leave it unchanged. Wake checks the deadline when the timer elapses.
         _due = milliseconds is { } limit ? MonotonicClock.Milliseconds + limit : long.MaxValue;
         _isBusy |= milliseconds < BusyWaitThreshold;
         if (_due < _armed - TimerTolerance)
@@ -203,7 +203,7 @@ internal sealed class AsyncSignal : IDisposable
             var left = _due - MonotonicClock.Milliseconds;
             if (left > 0)
             {
-                // After a short wait the next one usually follows soon, and then finds the timer armed.
+                // A short wait is usually followed soon by another one. Keep the timer running, so that the next wait need not arm it.
                 if (_isBusy || _due != long.MaxValue)
                 {
                     SetTimer(_isBusy ? BusyInterval : left);

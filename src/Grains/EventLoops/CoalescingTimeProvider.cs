@@ -3,10 +3,13 @@ using GrainKeeper.Contracts.Threads;
 namespace GrainKeeper.Grains.EventLoops;
 
 /// <summary>
-/// Timers that share one thread, for the periodic work of an idle server. Each timer of the runtime wakes two threads, the first of them up to three times, because the runtime's clock is coarser than its waits.
-/// While such timers exist, both threads also wake several times a second without any work.
-/// Timers that tolerate a delay elapse when the thread is awake for another timer, because on an idle server each wake-up costs more than the work that it is for.
+/// Provides timers that share one thread, for the periodic work of an idle server, where each wake-up costs more than
+/// the work itself. Timers that tolerate a delay elapse when the thread is awake for another timer.
 /// </summary>
+/// <remarks>
+/// The timers of the .NET runtime cause more wake-ups. Each of them wakes two threads, and wakes the first thread up to three times, because
+/// the runtime's clock is coarser than its waits. While runtime timers exist, both threads also wake several times a second without any work.
+/// </remarks>
 internal sealed class CoalescingTimeProvider : TimeProvider
 {
     /// <summary>The maximum delay, in milliseconds, of timers that tolerate one.</summary>

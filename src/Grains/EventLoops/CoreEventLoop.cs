@@ -21,7 +21,7 @@ internal abstract class CoreEventLoop<T> : IAsyncDisposable
         _signal = new AsyncSignal { TryRunInline = TryProcessInline, TryTickInline = TryTickInline };
         Queue = new InputQueue<T>(_signal);
 
-        // Read here, because a disposed source returns no token, and work that awaits its cancellation may still be running then.
+        // Read the token now, because a disposed source no longer returns it. Work that awaits the cancellation may still be running after the disposal.
         Stopping = _stopping.Token;
     }
 
@@ -40,7 +40,7 @@ internal abstract class CoreEventLoop<T> : IAsyncDisposable
 
     protected abstract long? NextDeadline { get; }
 
-    /// <summary>How long an inline step waits for another one to end.</summary>
+    /// <summary>How long a thread that wants to run inline waits for another thread's inline work to end.</summary>
     protected virtual TimeSpan InlineWaitTimeout => TimeSpan.FromMilliseconds(1);
 
     /// <summary>Starts the loop on the caller's scheduler; later calls do nothing.</summary>
@@ -200,7 +200,7 @@ internal abstract class CoreEventLoop<T> : IAsyncDisposable
                 await HandleAsync(inputs[i]);
             }
 
-            // The deadline is checked after the inputs: what arrived during a stall of this process counts as in time.
+            // Check the deadline after the inputs, so that inputs that arrived during a stall of this process count as on time.
             if (NextDeadline is { } due && due <= MonotonicClock.Milliseconds)
             {
                 await TickAsync();

@@ -11,7 +11,7 @@ namespace GrainKeeper.Grains.EventLoops;
 /// </summary>
 public static class DeferredWork
 {
-    /// <summary>Milliseconds for which a thread writes to no disk after it could not keep up with the work of several event loops.</summary>
+    /// <summary>Milliseconds for which a thread performs no disk writes after it has fallen behind with the work of several event loops.</summary>
     private const int SeveralFor = 100;
 
     [ThreadStatic]
@@ -38,7 +38,10 @@ public static class DeferredWork
     [ThreadStatic]
     private static object? _last;
 
-    /// <summary>Starts to defer work: until <see cref="End"/>, this thread postpones waking other threads (except by <c>InputQueue.Add</c>). What it does until then must be short.</summary>
+    /// <summary>
+    /// Starts to defer work: until <see cref="End"/>, this thread postpones waking other threads (except by
+    /// <c>InputQueue.Add</c>). The thread must do only short work until it calls <see cref="End"/>.
+    /// </summary>
     /// <param name="isBehind">Whether new input had already arrived before the thread finished the previous input.</param>
     /// <param name="mayWrite">Whether the thread may wait for the disk afterwards: then <see cref="TakeWrite"/> must follow.</param>
     public static void Begin(bool isBehind = false, bool mayWrite = false)

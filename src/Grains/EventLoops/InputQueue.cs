@@ -1,8 +1,9 @@
 namespace GrainKeeper.Grains.EventLoops;
 
 /// <summary>
-/// The input queue of an event loop. Any thread adds inputs, and the loop takes all of them at once, in order. Inputs from outside are admitted within the budget of their kind (<see cref="TryAdd"/>). Inputs
-/// that the server itself produces (a completed write to disk, a lost peer) are limited by their cause, and always admitted.
+/// The input queue of an event loop. Any thread adds inputs, and the loop takes all of them at once, in order. Inputs from
+/// outside are admitted within the budget of their kind (<see cref="TryAdd"/>). Inputs that the server itself produces (a
+/// completed write to disk, a lost peer) are always admitted, because the events that cause them already limit their number.
 /// </summary>
 /// <typeparam name="T">The type of the inputs.</typeparam>
 internal sealed class InputQueue<T>(AsyncSignal signal)
@@ -121,7 +122,10 @@ internal sealed class InputQueue<T>(AsyncSignal signal)
 }
 
 /// <summary>Limits how much input of one kind may be queued for an event loop. Thread-safe.</summary>
-/// <param name="limit">The limit, in a unit that the users choose. Until half is in use, an input of any size is admitted, because senders pause only then.</param>
+/// <param name="limit">
+/// The limit, in a unit that the caller chooses. While at most half of the budget is in use, an input of any size is
+/// admitted, because senders pause only above that level.
+/// </param>
 internal sealed class InputBudget(long limit)
 {
     private long _used;

@@ -34,10 +34,10 @@ internal sealed class SerialExecutor
         _timer = CoalescingTimeProvider.Instance.Create(() => Post(() => Post(Tick)));
     }
 
-    /// <summary>The present moment, for a step.</summary>
+    /// <summary>The current monotonic and wall-clock time, to pass to a step of a core.</summary>
     public static Now Now => new(MonotonicClock.Milliseconds, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
 
-    /// <summary>Runs something after all that was posted before. Does nothing once the executor has stopped. From any thread.</summary>
+    /// <summary>Queues work that runs after all work posted earlier. Does nothing once the executor has stopped. From any thread.</summary>
     public void Post(Action work) => Start(() =>
     {
         if (_isStopped)
@@ -57,7 +57,10 @@ internal sealed class SerialExecutor
         return true;
     });
 
-    /// <summary>Runs something and returns its result, or throws its exception, which stops the executor as well. Also works once the executor has stopped. From any thread.</summary>
+    /// <summary>
+    /// Runs a function in the executor and returns its result. An exception is passed to the caller and also stops the
+    /// executor. The function runs even if the executor has already stopped. From any thread.
+    /// </summary>
     public Task<T> InvokeAsync<T>(Func<T> work) => Start(() =>
     {
         try
@@ -71,7 +74,7 @@ internal sealed class SerialExecutor
         }
     });
 
-    /// <summary>Observes an async method that nothing awaits. Call it in work of this executor.</summary>
+    /// <summary>Observes a task that nothing else awaits: if the task fails, the executor stops. Call it only from work that runs in this executor.</summary>
     public async void Observe(Task running)
     {
         try
@@ -84,7 +87,9 @@ internal sealed class SerialExecutor
         }
     }
 
-    /// <summary>Makes sure that the tick comes at a deadline, in monotonic milliseconds, or earlier. Call it in work of this executor.</summary>
+    /// <summary>
+    /// Ensures that the tick callback runs no later than a deadline, in monotonic milliseconds. Call it only from work that runs in this executor.
+    /// </summary>
     public void WakeAt(long? deadline)
     {
         if (deadline < _wakesAt && !_isStopped)
@@ -95,7 +100,9 @@ internal sealed class SerialExecutor
         }
     }
 
-    /// <summary>Stops the executor after a last piece of work: what is posted later is dropped. Also runs the work if the executor has stopped before.</summary>
+    /// <summary>
+    /// Runs a last piece of work and stops the executor. Work that is posted later is dropped. The last work runs even if the executor has already stopped.
+    /// </summary>
     public Task StopAsync(Action last) => InvokeAsync(() =>
     {
         last();
@@ -103,7 +110,7 @@ internal sealed class SerialExecutor
         return true;
     });
 
-    /// <summary>Stops the executor: what is posted later is dropped. Call it in work of this executor.</summary>
+    /// <summary>Stops the executor. Work that is posted later is dropped. Call it only from work that runs in this executor.</summary>
     public void Stop()
     {
         _isStopped = true;

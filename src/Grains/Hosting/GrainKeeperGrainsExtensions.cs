@@ -86,8 +86,8 @@ public static class GrainKeeperGrainsExtensions
 }
 
 /// <summary>
-/// Loads the root tree from disk while the silo starts: with many nodes, both take about equally long. Loading starts with the silo. A host may start it earlier,
-/// as soon as it has exclusive access to its data directory.
+/// Loads the root tree from disk while the silo starts, because with many nodes the load takes about as long as the silo's start. By default,
+/// loading begins when the silo starts. A host may begin it earlier, as soon as the host has exclusive access to its data directory.
 /// </summary>
 public interface IRootTreePreloader
 {

@@ -65,7 +65,7 @@ public sealed record GrainKeeperServerOptions
     /// <summary>Returns why no further tree can start at the moment, with the remedy; null if one can.</summary>
     internal Func<string?> Shortage { get; init; } = FileDescriptorLimit.Shortage;
 
-    /// <summary>Measures the disk of a directory, but not the size of its files if the given number of bytes is free.</summary>
+    /// <summary>Measures the disk that holds a directory. If at least the given number of bytes is free, the size of the files is not measured.</summary>
     internal Func<string, long, DiskUsage?> ReadDisk { get; init; } = DiskUsage.Measure;
 
     /// <summary>The maximum size of a peer's messages queued in one replica, in bytes. Above it, the peer must send its batches again later. 1 MiB to 4 GiB; default 128 MiB.</summary>
@@ -77,16 +77,22 @@ public sealed record GrainKeeperServerOptions
     /// <summary>The maximum size of the replies queued for one client, in bytes. Above it, the connection is closed. 64 KiB to 4 GiB; default 64 MiB.</summary>
     public long MaxQueuedOutputBytes { get; init; } = 64L * 1024 * 1024;
 
-    /// <summary>The maximum memory held for all clients together, in bytes. Above it, the connections that hold the most are closed. 4 MiB to 1 TiB; null selects a quarter of the available memory without the trees, at most 1 GiB.</summary>
+    /// <summary>
+    /// The maximum memory held for all clients together, in bytes. Above it, the connections that hold the most are
+    /// closed. 4 MiB to 1 TiB; null selects a quarter of the memory that the trees leave available, at most 1 GiB.
+    /// </summary>
     public long? ClientMemory { get; init; }
 
     /// <summary>The maximum time for which a leader that shuts down waits for its followers' confirmation, in milliseconds. 0 to 60,000; default 2,000.</summary>
     public int HandOverTimeout { get; init; } = 2_000;
 
-    /// <summary>Whether this server transfers trees to other servers while it leads more than they do. Default true.</summary>
+    /// <summary>Whether this server transfers the leadership of trees to other servers while it leads more trees than they do. Default true.</summary>
     public bool BalanceLeaders { get; init; } = true;
 
-    /// <summary>Milliseconds for which a server serves clients after a majority of the standby's servers has permitted it (<c>standby.lease</c>), in a pair that begins later; 0 for no limit.</summary>
+    /// <summary>
+    /// The lease of the active ensemble (<c>standby.lease</c>), in milliseconds; 0 for no limit. A server serves clients for this long
+    /// after a majority of the standby's servers has permitted it. The value applies only to pairs of ensembles that are created later.
+    /// </summary>
     public int StandbyLease { get; init; }
 
     /// <summary>The time for which all servers must have been up, synchronized and unchanged before a tree is transferred, in milliseconds. 100 to 3,600,000; default 30,000.</summary>

@@ -7,8 +7,9 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Grains.Hosting;
 
 /// <summary>
-/// Records messages that this server receives from others, while a user watches them. If there are many, it keeps the first ones of each quarter of a second of the wall clock: all servers then record about the same
-/// moments, and rounds are complete. Thread-safe. While no user watches, a message costs one read of a flag.
+/// Records the messages that this server receives from other servers, while a user watches them. Under load it keeps only
+/// the first messages of each quarter of a second of the wall clock. All servers then record about the same periods, so
+/// the recorded protocol rounds are complete. While no user watches, a message costs one read of a flag. Thread-safe.
 /// </summary>
 internal sealed class MessageTrace(TimeProvider time)
 {
@@ -52,7 +53,7 @@ internal sealed class MessageTrace(TimeProvider time)
         }
     }
 
-    /// <summary>Returns the messages after a number, and keeps recording enabled.</summary>
+    /// <summary>Returns the recorded messages that follow a given sequence number, and keeps recording enabled.</summary>
     public TracedMessages Read(long after)
     {
         lock (_gate)

@@ -2,7 +2,10 @@ using System.Reflection;
 
 namespace GrainKeeper.Grains.Hosting;
 
-/// <summary>Finds the parts of a server that are in separate packages, together with the libraries that they need. A program has those that it references. An assembly is only loaded if the configuration uses it.</summary>
+/// <summary>
+/// Finds the optional parts of a server, which are in separate packages together with the libraries that they need. A
+/// program has only the packages that it references. A package's assembly is loaded only if the configuration uses it.
+/// </summary>
 internal static class OptionalPackage
 {
     /// <summary>Membership in PostgreSQL, and PostgreSQL databases as participants of transactions.</summary>

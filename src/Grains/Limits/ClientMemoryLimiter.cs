@@ -3,8 +3,9 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Limits;
 
 /// <summary>
-/// Limits the memory that this server holds for all clients together: requests that are half received or in progress, replies and events that clients have not read. While much is held, clients wait before they
-/// send a large request. At the limit, connections are closed: first those for which most is held for the longest time. Small requests, and replies that are read at once, never touch it. Thread-safe.
+/// Limits the memory that this server holds for all clients together: requests that are partly received or in progress, and replies and events that clients
+/// have not read. While memory usage is high, clients must wait before they send a large request. At the limit, connections are closed, starting with those
+/// that have the largest product of held bytes and idle time. Small requests, and replies that are read immediately, bypass the limiter. Thread-safe.
 /// </summary>
 public sealed partial class ClientMemoryLimiter : IDisposable
 {
@@ -34,7 +35,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
     private long _closed;
     private int _isClosing;
 
-    /// <param name="limits">The server's.</param>
+    /// <param name="limits">The server's limits.</param>
     /// <param name="logger">Logs which connections are closed.</param>
     public ClientMemoryLimiter(ServerLimits limits, ILogger<ClientMemoryLimiter> logger)
     {
@@ -53,7 +54,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
     /// <summary>Connections closed since the start.</summary>
     public long Closed => Interlocked.Read(ref _closed);
 
-    /// <summary>Waits until memory may have become free. Idle clients for which much is held lose their connections in the meantime.</summary>
+    /// <summary>Waits until memory may have become free. During the wait, idle clients that hold much memory are disconnected.</summary>
     public Task WaitForCapacityAsync()
     {
         lock (_gate)
@@ -68,7 +69,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
         }
     }
 
-    /// <summary>Closes connections if more is held than the limit. Call it after more is held, and without a lock.</summary>
+    /// <summary>Closes connections if the held memory exceeds the limit. Call it after the held memory has increased, and without holding a lock.</summary>
     public void EnforceLimit()
     {
         if (Held > Limit)
@@ -80,10 +81,10 @@ public sealed partial class ClientMemoryLimiter : IDisposable
     /// <inheritdoc/>
     public void Dispose() => _timer.Dispose();
 
-    /// <summary>Adds requests that the server processes, or subtracts finished ones. No connection is closed for them.</summary>
+    /// <summary>Adds the bytes of requests that the server is processing, or subtracts those of finished requests. This call closes no connection.</summary>
     internal void AddRequests(long bytes) => Interlocked.Add(ref _requests, bytes);
 
-    /// <summary>Whether the server may process more requests, independent of what is held for clients that do not read.</summary>
+    /// <summary>Whether the server may process more requests. Memory held for clients that do not read their replies is not considered.</summary>
     /// <param name="bytes">Their size.</param>
     internal bool CanAcceptRequests(long bytes) => Interlocked.Read(ref _requests) is var requests && (requests <= 0 || requests + bytes <= Limit / 2);
 
@@ -93,7 +94,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
     /// <summary>Adapts the limit after the trees have grown or shrunk.</summary>
     internal void AddTreeBytes(long bytes) => Interlocked.Exchange(ref _limit, _limits.GetClientMemory(Interlocked.Add(ref _trees, bytes)));
 
-    /// <summary>Adds to what is held unless much is held already.</summary>
+    /// <summary>Adds bytes to the held memory, unless the total would exceed half of the limit, or three quarters for a known client.</summary>
     private bool TryAdd(long bytes, bool known)
     {
         var max = known ? Limit / 4 * 3 : Limit / 2;
@@ -141,7 +142,9 @@ public sealed partial class ClientMemoryLimiter : IDisposable
         released?.TrySetResult();
     }
 
-    /// <summary>Closes connections until little enough is held, first those for which most is held for the longest time.</summary>
+    /// <summary>
+    /// Closes connections until the held memory has fallen to a goal, starting with those that have the largest product of held bytes and idle time.
+    /// </summary>
     /// <param name="goal">Bytes that may remain.</param>
     /// <param name="idle">Closes only connections that were idle for at least this many milliseconds.</param>
     private void Close(long goal, int idle)
@@ -217,7 +220,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
         /// <summary>Bytes held.</summary>
         public long Bytes => Interlocked.Read(ref _bytes);
 
-        /// <summary>Whether the limiter may close the connection. Guarded by its lock.</summary>
+        /// <summary>Whether the limiter may close the connection. Guarded by the limiter's lock.</summary>
         internal bool IsTracked { get; set; }
 
         internal bool HasEnded => _ended;
@@ -228,7 +231,8 @@ public sealed partial class ClientMemoryLimiter : IDisposable
         internal long IdleAt(long now) => Math.Max(0, now - Interlocked.Read(ref _activeAt));
 
         /// <summary>
-        /// Adds to what is held, or subtracts from it. What is read or answered at once need not be counted. After an increase <see cref="EnforceLimit"/> must follow as soon as the caller holds no lock.
+        /// Adds bytes to the memory held for this client, or subtracts them. Replies that are read immediately and requests that are answered
+        /// immediately need not be counted. After an increase, the caller must call <see cref="EnforceLimit"/> as soon as it holds no lock.
         /// </summary>
         public void Change(long bytes)
         {
@@ -243,7 +247,10 @@ public sealed partial class ClientMemoryLimiter : IDisposable
 
         /// <summary>Reserves memory for a large request.</summary>
         /// <param name="bytes">Its size.</param>
-        /// <param name="known">Whether the client has received a reply before. Some memory is reserved for such clients, so that new ones which send half a request do not delay them.</param>
+        /// <param name="known">
+        /// Whether the client has received a reply before. Some memory is reserved for such clients, so that new
+        /// clients that send only part of a request cannot delay them.
+        /// </param>
         /// <returns>False if too much is held already.</returns>
         public bool TryReserve(long bytes, bool known)
         {
@@ -280,13 +287,13 @@ public sealed partial class ClientMemoryLimiter : IDisposable
             var now = Interlocked.Add(ref _bytes, bytes);
             if (now == bytes)
             {
-                // There was nothing to read until now: a silent client is not a slow one.
+                // Nothing was held for the client until now, so restart its idle time. A client that had nothing to read must not count as a slow reader.
                 MarkActive();
             }
 
             if (_ended)
             {
-                // It ended concurrently, and End may have missed these bytes.
+                // The client was ended concurrently, and End may have missed these bytes.
                 ReleaseAll();
             }
             else if (now >= MinTrackedBytes != IsTracked)
@@ -305,10 +312,10 @@ public interface IMemoryConsumer
     /// <summary>Identifies the client in the log: address and session.</summary>
     string Name { get; }
 
-    /// <summary>Whether the client waits for this server, and so is not idle by itself.</summary>
+    /// <summary>Whether the client is waiting for this server. If so, the client is not responsible for its idle time.</summary>
     bool IsWaitingForServer { get; }
 
     /// <summary>Releases all memory held for the client at once, and closes its connection. Called on any thread; must not block.</summary>
-    /// <param name="reason">Why.</param>
+    /// <param name="reason">The reason for closing the connection.</param>
     void ReleaseAndClose(string reason);
 }

@@ -14,8 +14,9 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Limits;
 
 /// <summary>
-/// The data that the trees may still grow by. The leader of a tree refuses what exceeds it, so that no server runs out of memory or disk. It is what a quorum of the servers can still take, and at most what the
-/// memory of this server can take: a single server with little space delays no other one, and may fail alone. Thread-safe.
+/// Computes by how much the trees' data may still grow. The leader of a tree rejects writes that exceed this capacity, so that servers
+/// do not run out of memory or disk space. The capacity is the amount that a quorum of the servers can still store, but at most what
+/// fits into this server's memory. So a single server with little space does not hold back the others, and may fail alone. Thread-safe.
 /// </summary>
 /// <param name="memory">The memory of this process.</param>
 /// <param name="disk">The disk of this server.</param>
@@ -24,16 +25,16 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
     /// <summary>Milliseconds for which the report of another server is valid.</summary>
     private const int ReportLifetime = 20_000;
 
-    /// <summary>The other servers receive a report if less than this part of the memory is left.</summary>
+    /// <summary>This server reports its capacity to the other servers if less than its memory limit divided by this number is left.</summary>
     private const int ReportedPart = 4;
 
     private readonly ConcurrentDictionary<ServerId, PeerCapacity> _peers = new();
 
-    /// <summary>Whether this server takes no part in the limits of the data, because it has no tree and drops its log when the disk is short.</summary>
+    /// <summary>Whether this server is a witness. A witness does not limit the data, because it has no tree and drops its log when disk space is low.</summary>
     private bool IsWitness { get; init; }
 
-    /// <summary>Of this process's memory and a server's disk.</summary>
-    /// <param name="limits">The server's.</param>
+    /// <summary>Creates an instance that uses the memory of this process and the disk of a server.</summary>
+    /// <param name="limits">The server's limits.</param>
     public DataCapacity(ServerLimits limits)
         : this(MemoryCapacity.OfProcess, new DiskCapacity(limits)) => IsWitness = limits.IsWitness;
 
@@ -44,23 +45,23 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
 
     private long SignificantChange => memory.SignificantChange;
 
-    /// <summary>Counts what a tree of this server has grown or shrunk by.</summary>
+    /// <summary>Records the number of bytes by which a tree of this server has grown or shrunk.</summary>
     public void AddTreeBytes(long bytes)
     {
         memory.AddTreeBytes(bytes);
         disk.AddTreeBytes(bytes);
     }
 
-    /// <summary>The capacity of this server if it is so small that the others should know it; otherwise null.</summary>
+    /// <summary>Returns the capacity of this server if it is low enough to be reported to the other servers; otherwise null.</summary>
     /// <param name="now">Monotonic ms.</param>
     public AvailableCapacity? FindShortage(long now) =>
         !IsWitness && GetMemory(now) is var own && (own.PersistentData < memory.Limit / ReportedPart || disk.IsLow) ? AvailableCapacity.Min(own, disk.Available) : null;
 
-    /// <summary>Another server reports its capacity.</summary>
+    /// <summary>Records the capacity that another server has reported.</summary>
     public void SetPeerCapacity(ServerId server, AvailableCapacity capacity, long now) =>
         _peers[server] = new PeerCapacity(AvailableCapacity.Min(capacity, AvailableCapacity.Unlimited), memory.TreeBytes, disk.LoggedBytes, now + ReportLifetime);
 
-    /// <summary>Bytes that data may still take; negative if the trees take too much.</summary>
+    /// <summary>Returns the bytes by which the data may still grow; negative if the trees are already too large.</summary>
     /// <param name="self">This server.</param>
     /// <param name="quorum">The ensemble.</param>
     /// <param name="now">Monotonic ms.</param>
@@ -76,7 +77,8 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         var servers = quorum.Participants.Where(p => !quorum.IsWitness(p)).Select(p => (Server: p, Capacity: p == self ? withDisk : GetPeerCapacity(p))).ToList();
         foreach (var witness in quorum.Participants.Where(quorum.IsWitness))
         {
-            // It has no copy of the data. So it must not make up for the server with the least capacity.
+            // A witness has no copy of the data, so it must not make up for a server that lacks capacity. It therefore
+            // counts with the lowest capacity of all servers.
             servers.Add((witness, servers.Select(s => s.Capacity).Aggregate(AvailableCapacity.Min)));
         }
 
@@ -107,7 +109,10 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
 
     private AvailableCapacity GetMemory(long now) => memory.GetAvailable(now) is var (persistent, ephemeral) ? new AvailableCapacity(persistent, ephemeral, long.MaxValue) : default;
 
-    /// <summary>A server without a valid report has enough. Since its report, it has written what this server has written.</summary>
+    /// <summary>
+    /// Estimates a peer's capacity. Without a valid report, the capacity counts as unlimited. Otherwise the peer is
+    /// assumed to have written as much since its report as this server has.
+    /// </summary>
     private AvailableCapacity GetPeerCapacity(ServerId server) =>
         _peers.TryGetValue(server, out var reported) ? reported.Capacity.After(memory.TreeBytes - reported.TreeBytes, disk.LoggedBytes - reported.LoggedBytes) : AvailableCapacity.Unlimited;
 
@@ -115,19 +120,20 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
     private sealed record PeerCapacity(AvailableCapacity Capacity, long TreeBytes, long LoggedBytes, long Until);
 
     /// <summary>
-    /// The part of one tree: counts its size and its log, informs its replica about the capacity, and reduces its files if the disk is short. Used by the replica's event loop only.
+    /// Tracks the capacity for one tree: counts the tree's size and its log, informs its replica about the capacity,
+    /// and reduces its files if disk space is low. Used by the replica's event loop only.
     /// </summary>
     /// <param name="all">The capacity for all trees.</param>
-    /// <param name="clients">Clients may use less memory when the tree grows.</param>
+    /// <param name="clients">The limiter of the clients' memory. Its limit falls when the tree grows.</param>
     /// <param name="self">This server.</param>
     /// <param name="quorum">Returns the current ensemble.</param>
     /// <param name="post">Posts an input to the replica.</param>
     public sealed class Tree(DataCapacity all, ClientMemoryLimiter clients, ServerId self, Func<QuorumConfiguration> quorum, Func<ReplicaInput, bool> post)
     {
-        /// <summary>The replica learns no smaller change in bytes.</summary>
+        /// <summary>Changes of up to this many bytes are not reported to the replica.</summary>
         private const long MinReportedChange = 1 << 20;
 
-        /// <summary>Milliseconds between two early snapshots.</summary>
+        /// <summary>The minimum time in milliseconds between two snapshots that are taken early because disk space is low.</summary>
         private const int SnapshotInterval = 10_000;
 
         private long _bytes;
@@ -156,7 +162,10 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
             _bytes = bytes;
         }
 
-        /// <summary>Informs the replica about the capacity, and about the memory for replies. The replica itself counts what it creates and deletes, so it learns only unexpected changes.</summary>
+        /// <summary>
+        /// Informs the replica about the capacity, and about the memory for replies. The replica itself accounts for the data that
+        /// it creates and deletes, so an input is posted only if the replica's value differs significantly from the current one.
+        /// </summary>
         public void UpdateReplica(ReplicaCore core, long now)
         {
             var (known, current) = (core.DataCapacity, AvailableCapacity.Min(all.GetAvailable(self, quorum(), now), AvailableCapacity.Unlimited));
@@ -165,7 +174,7 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
                 post(new ReplicaInput.DataCapacityChanged(current));
             }
 
-            // A reply exists twice until the client has read it, and other clients need memory at the same time.
+            // A reply is held in memory twice until the client has read it, and other clients need memory at the same time.
             var reply = clients.Limit / ServerLimits.RepliesInMemory;
             if (Differs(core.ReplyMemory, reply))
             {
@@ -175,7 +184,7 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
             _significantChange = all.SignificantChange;
         }
 
-        /// <summary>Counts what the log has grown by, and reduces the tree's files if the disk is short.</summary>
+        /// <summary>Records the growth of the tree's log, and reduces the tree's files if disk space is low.</summary>
         /// <param name="storage">The tree's files.</param>
         /// <param name="files">Their size.</param>
         /// <param name="committed">The last committed transaction.</param>
@@ -277,7 +286,7 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
             }
             catch (Exception e)
             {
-                // The server is down, or of an earlier version, which takes data until its memory ends.
+                // The peer is down, or runs an earlier version, which accepts data until it runs out of memory.
                 LogFailure(peer, e.Message);
             }
         }

@@ -3,11 +3,11 @@ using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Grains.Limits;
 
-/// <summary>The space that the trees of a server can still take on its disk. Thread-safe.</summary>
-/// <param name="limits">The server's.</param>
+/// <summary>Computes how much more disk space the trees of a server may use. Thread-safe.</summary>
+/// <param name="limits">The server's limits.</param>
 internal sealed class DiskCapacity(ServerLimits limits)
 {
-    /// <summary>Milliseconds for which the smallest preallocated log is remembered.</summary>
+    /// <summary>Milliseconds for which the smallest preallocated log space that any tree has reported is remembered.</summary>
     private const int Lifetime = 3_000;
 
     private readonly Lock _gate = new();
@@ -19,7 +19,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
     private long _preparedUntil;
     private DiskUsage? _last;
 
-    /// <summary>With so many free bytes, the files of the trees need not be measured.</summary>
+    /// <summary>If at least this many bytes are free, the files of the trees need not be measured.</summary>
     public long AmpleFreeBytes
     {
         get
@@ -31,7 +31,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
         }
     }
 
-    /// <summary>Whether the other servers should know how much is free.</summary>
+    /// <summary>Whether the free space is low enough to be reported to the other servers.</summary>
     public bool IsLow
     {
         get
@@ -55,7 +55,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
         }
     }
 
-    /// <summary>Bytes that data may still take; negative if the trees take too much.</summary>
+    /// <summary>The bytes by which the data may still grow; negative if the trees are already too large.</summary>
     public AvailableCapacity Available
     {
         get
@@ -67,7 +67,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
                     return AvailableCapacity.Unlimited;
                 }
 
-                // Ephemeral nodes are deleted again, so they may use the space for the log although the trees are too large.
+                // Ephemeral nodes are deleted again, so they may use the space that is left for the log even if the trees are already too large.
                 var log = _logSpace - (_written - _writtenThen);
                 return new AvailableCapacity((SizeOf(disk) - limits.GetDiskReserve(SizeOf(disk))) / ServerLimits.DiskCopies - _trees, log / ServerLimits.DiskCopies, log);
             }
@@ -86,7 +86,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
         }
     }
 
-    /// <summary>Counts what a tree has grown or shrunk by.</summary>
+    /// <summary>Records the number of bytes by which a tree has grown or shrunk.</summary>
     public void AddTreeBytes(long bytes)
     {
         lock (_gate)
@@ -95,7 +95,7 @@ internal sealed class DiskCapacity(ServerLimits limits)
         }
     }
 
-    /// <summary>Counts what a tree's log has grown by. Called for each tree once a second, also with 0.</summary>
+    /// <summary>Records the growth of a tree's log. Called for each tree once a second, even if the log has not grown.</summary>
     /// <param name="bytes">The growth.</param>
     /// <param name="prepared">Preallocated bytes, which the log can take even if the disk is full.</param>
     /// <param name="now">Monotonic ms.</param>
@@ -144,7 +144,7 @@ internal readonly record struct DiskUsage(long Free, long UsedByTrees)
 {
     /// <summary>Measures the disk.</summary>
     /// <param name="directory">The directory of the trees.</param>
-    /// <param name="ample">With so many free bytes, the files are not measured.</param>
+    /// <param name="ample">If at least this many bytes are free, the files are not measured.</param>
     /// <returns>Null if the system does not report the free space.</returns>
     public static DiskUsage? Measure(string directory, long ample) =>
         DiskFileSystem.Instance.FreeSpace(directory) is { } free ? new DiskUsage(free, free >= ample ? 0 : Sum(directory)) : null;
@@ -158,7 +158,8 @@ internal readonly record struct DiskUsage(long Free, long UsedByTrees)
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // A tree was deleted during the measurement. Until the next one, the capacity is rather too small than too large.
+            // A tree was deleted during the measurement. Returning 0 underestimates the capacity until the next
+            // measurement, which is safer than overestimating it.
             return 0;
         }
     }

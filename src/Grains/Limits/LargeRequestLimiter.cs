@@ -1,21 +1,27 @@
 namespace GrainKeeper.Grains.Limits;
 
 /// <summary>
-/// Admits clients' large requests in the order in which they arrive, so that small requests of other clients are hardly delayed by them. At least one is admitted at a time, and as many more as do not delay each
-/// other by more than <see cref="TargetDelay"/>. Thread-safe.
+/// Admits clients' large requests in the order in which they arrive, so that they hardly delay the small requests of
+/// other clients. One large request is always admitted. More are admitted at the same time as long as they delay each
+/// other by at most <see cref="TargetDelay"/>. The limit on the admitted bytes is called the window. Thread-safe.
 /// </summary>
 internal sealed class LargeRequestLimiter
 {
     /// <summary>Milliseconds by which admitted requests may delay each other, compared with the fastest reply.</summary>
     public const int TargetDelay = 5;
 
-    /// <summary>The longest round trip in milliseconds, network and disks included. A reply that takes longer has waited for others.</summary>
+    /// <summary>
+    /// The longest expected round trip in milliseconds, network and disks included. A request that takes longer is assumed to have waited for other requests.
+    /// </summary>
     private const int MaxRoundTrip = 200;
 
     /// <summary>The fastest reply is remembered for this many milliseconds, and for at most twice as many.</summary>
     private const int FastestLifetime = 15_000;
 
-    /// <summary>Milliseconds after which others no longer wait for an admitted request: its client may not read its replies, or the tree has no leader.</summary>
+    /// <summary>
+    /// Milliseconds after which an unanswered request no longer blocks other requests. Its client may not be reading
+    /// its replies, or the tree may have no leader.
+    /// </summary>
     private const int AdmissionTimeout = 1_000;
 
     private const double MinWindow = 256 * 1024;
@@ -90,8 +96,10 @@ internal sealed class LargeRequestLimiter
         }
     }
 
-    /// <summary>Admits others instead of requests that have no reply for a long time. Clients call it regularly while they wait.</summary>
-    /// <param name="timeout">That time in milliseconds.</param>
+    /// <summary>
+    /// Removes requests that have been unanswered for too long from the window, and admits waiting requests instead. Clients call it regularly while they wait.
+    /// </summary>
+    /// <param name="timeout">The time in milliseconds after which an admitted request is removed.</param>
     public void ReleaseStalled(int timeout = AdmissionTimeout)
     {
         lock (_gate)
@@ -117,7 +125,8 @@ internal sealed class LargeRequestLimiter
         }
         else if (_waiting.Count > 0)
         {
-            // With a slow network or slow disks, many requests take no longer than one.
+            // The reply was fast and requests are waiting, so enlarge the window. With a slow network or slow disks,
+            // many concurrent requests take no longer than one.
             _window = Math.Min(MaxWindow, _window + (bytes * Growth));
         }
     }
@@ -158,7 +167,7 @@ internal sealed class LargeRequestLimiter
         /// <summary>Completes when the request may be posted.</summary>
         public Task Admitted => _admitted.Task;
 
-        /// <summary>When it was admitted. Guarded by the limiter's lock, like all below.</summary>
+        /// <summary>When the request was admitted. The limiter's lock guards this property and the following ones.</summary>
         internal long Since { get; set; }
 
         internal LinkedListNode<Admission>? Place { get; set; }
@@ -181,7 +190,7 @@ internal sealed class LargeRequestLimiter
         /// <summary>Completes when the waiting request may be posted; null if none waits.</summary>
         public Task? PendingAdmission => Volatile.Read(ref _next)?.Admitted is { IsCompleted: false } pending ? pending : null;
 
-        /// <summary>Whether frames may be posted now. If not, they are queued.</summary>
+        /// <summary>Returns whether the frames may be posted now. If not, their admission stays queued (see <see cref="PendingAdmission"/>).</summary>
         public bool TryAdmit(IReadOnlyList<ReadOnlyMemory<byte>> frames, long bytes)
         {
             if (bytes <= ServerLimits.LargeRequest || !HasLarge(frames))

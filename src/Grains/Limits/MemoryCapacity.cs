@@ -1,13 +1,14 @@
 namespace GrainKeeper.Grains.Limits;
 
 /// <summary>
-/// The memory that the trees of this process can still take. It is the size of the heap after its last full collection, and what the trees have grown by since then. Thread-safe.
+/// Computes how much more memory the trees of this process may use. The memory in use is estimated as the size of the
+/// heap after its last full collection, plus the growth of the trees since then. Thread-safe.
 /// </summary>
 /// <param name="read">Reads the size of the heap.</param>
 /// <param name="collect">Starts a garbage collection up to a generation, without waiting for it.</param>
 internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
 {
-    /// <summary>This part of the limit, or of the reserve, is a large change.</summary>
+    /// <summary>A change counts as large if it reaches the heap's limit, or its reserve, divided by this number.</summary>
     private const int LargeChangeDivisor = 16;
 
     private const int SignificantChangeDivisor = 128;
@@ -15,7 +16,9 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
     private const int MinCollectionInterval = 1_000;
     private const int MaxCollectionInterval = 60_000;
 
-    /// <summary>The first collection that ends after a change may have started before it; the second one has not.</summary>
+    /// <summary>
+    /// The number of collections that confirm a change. The first collection that ends after the change may have started before it, but the second cannot have.
+    /// </summary>
     private const int CollectionsToConfirm = 2;
 
     /// <summary>Milliseconds between collections on a machine that has no memory left. Only a collection measures the free memory.</summary>
@@ -52,7 +55,10 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
         }
     }
 
-    /// <summary>A tree that has grown or shrunk by this many bytes should be counted at once: a change between two measurements of the heap may count twice.</summary>
+    /// <summary>
+    /// A tree that has grown or shrunk by this many bytes should report its size immediately, because a change between
+    /// two measurements of the heap may be counted twice.
+    /// </summary>
     public long SignificantChange => Math.Max(1, Limit / SignificantChangeDivisor);
 
     /// <summary>The estimated size of all trees.</summary>
@@ -67,7 +73,7 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
         }
     }
 
-    /// <summary>Counts what a tree has grown or shrunk by.</summary>
+    /// <summary>Records the number of bytes by which a tree has grown or shrunk.</summary>
     public void AddTreeBytes(long bytes)
     {
         lock (_gate)
@@ -94,7 +100,7 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
         }
     }
 
-    /// <summary>Bytes that persistent and ephemeral data may still take; negative if the trees take too much.</summary>
+    /// <summary>Returns the bytes by which persistent and ephemeral data may still grow; negative if the trees are already too large.</summary>
     /// <param name="now">Monotonic ms.</param>
     public (long Persistent, long Ephemeral) GetAvailable(long now)
     {
@@ -119,7 +125,8 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
             }
             else if (now >= _nextCollection)
             {
-                // The last collection may have found requests that are answered now, or data that was deleted since.
+                // Measure again with a full collection. The last one may have counted requests that have since been
+                // answered, or data that has since been deleted.
                 _lastCollection = now;
                 _nextCollection = now + _collectionInterval;
                 _collectionInterval = Math.Min(_collectionInterval * 2, MaxCollectionInterval);
@@ -128,7 +135,8 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
 
             if (_pendingConfirmations > 0)
             {
-                // Requests in progress may have filled the heap. Until that is known, ephemeral nodes get a little, so that no lock is refused for it.
+                // The heap may be full only because of requests in progress. Until collections have confirmed the
+                // measurement, leave a little capacity for ephemeral nodes, so that clients can still acquire locks.
                 ephemeralCapacity = Math.Max(ephemeralCapacity, Math.Min(Reserve / LargeChangeDivisor, OfHeap(_trees, 1)) - Math.Max(0, _trees - _unconfirmedTrees));
             }
 
@@ -136,7 +144,7 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
         }
     }
 
-    /// <summary>Schedules a collection soon after a large change; without one, the pauses grow.</summary>
+    /// <summary>Schedules a collection soon after a large change. Without such a change, the intervals between collections grow.</summary>
     private void DetectLargeChange(long live, bool isFull)
     {
         if ((isFull && !_isFull) || Math.Abs(live - _unconfirmedLive) >= _last.Limit / LargeChangeDivisor)
@@ -155,7 +163,7 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
         var reading = read();
         if (reading.Collection != _last.Collection || reading.Collection == 0)
         {
-            // The collection ended after the previous measurement. It may not include what the trees have grown by since then.
+            // A collection has ended since the previous measurement. Its result may not include the growth of the trees since that measurement.
             _treesThen = reading.Collection == 0 ? _trees : Math.Min(_trees, _treesBefore);
             _isMeasured = true;
             _pendingConfirmations = Math.Max(0, _pendingConfirmations - 1);

@@ -6,8 +6,9 @@ using GrainKeeper.Storage;
 namespace GrainKeeper.Grains.Limits;
 
 /// <summary>
-/// The bounds on a server's memory and disk, and how they follow from what the server has. <see cref="ClientMemoryLimiter"/> and <see cref="LargeRequestLimiter"/> decide by them whether a client may send more,
-/// <see cref="DataCapacity"/> whether the trees may grow.
+/// The limits on a server's use of memory and disk, derived from the resources that the server has.
+/// <see cref="ClientMemoryLimiter"/> and <see cref="LargeRequestLimiter"/> use them to decide whether a client may send
+/// more. <see cref="DataCapacity"/> uses them to decide whether the trees may grow.
 /// </summary>
 public sealed record ServerLimits
 {
@@ -20,7 +21,10 @@ public sealed record ServerLimits
     /// <summary>A request with more bytes is a large one.</summary>
     public const int LargeRequest = 64 * 1024;
 
-    /// <summary>The files of a tree take at most this many times its size if each one is deleted as soon as possible: a snapshot, the log since then, and the next snapshot with the log written during it.</summary>
+    /// <summary>
+    /// The files of a tree take at most this many times the tree's size, if each file is deleted as soon as possible. The files are
+    /// a snapshot, the log since that snapshot, the next snapshot, and the log that is written while the next snapshot is taken.
+    /// </summary>
     internal const int DiskCopies = 4;
 
     /// <summary>The memory for clients suffices for this number of the largest replies.</summary>
@@ -29,7 +33,8 @@ public sealed record ServerLimits
     private const long MaxDefaultClientMemory = 1L << 30;
     private const long MinQueuedBytes = 32L << 20;
 
-    // A remembered transaction role takes 1 to 2 KiB: in the leader, in the tree's records on each server, and in messages about it.
+    // The heap size per transaction role that a server may remember. A remembered role takes 1 to 2 KiB: in the leader,
+    // in the tree's records on each server, and in messages about it.
     private const int MemoryForParty = 8 * 1024;
     private const int MinParties = 200_000;
     private const long MinCommitBytes = 256L << 20;
@@ -84,7 +89,8 @@ public sealed record ServerLimits
     }
 
     /// <summary>
-    /// A witness only passes transactions from the network to the disk, and runs with little memory. If it remembers too many Paxos Commits, it rejects further ones, and the acceptors of the other servers must suffice.
+    /// Reduces the limits for a witness, which only passes transactions from the network to the disk and runs with little memory. If a
+    /// witness remembers too many Paxos Commit transactions, it rejects further ones, and the acceptors of the other servers must suffice.
     /// </summary>
     private static GrainKeeperServerOptions FitToWitness(GrainKeeperServerOptions options)
     {
@@ -103,7 +109,10 @@ public sealed record ServerLimits
         };
     }
 
-    /// <summary>Bytes of the heap that the trees may not take: requests and replies, sessions, and the garbage collector need them. Ephemeral data may take half of them.</summary>
+    /// <summary>
+    /// Bytes of the heap that the trees may not use, because requests and replies, sessions, and the garbage collector
+    /// need them. Ephemeral data may use half of this reserve.
+    /// </summary>
     /// <param name="heap">Bytes to which the heap can grow.</param>
     internal static long GetHeapReserve(long heap) => Math.Min(Math.Clamp(heap / 7, 64L << 20, 2L << 30), heap / 3);
 
@@ -112,11 +121,11 @@ public sealed record ServerLimits
     internal static long GetMachineReserve(long live) => Math.Min(live / 8, 1L << 30);
 
     /// <summary>Bytes of a disk that the trees may not take.</summary>
-    /// <param name="disk">Bytes that the trees have and that are free.</param>
+    /// <param name="disk">The bytes of the trees' files plus the free bytes.</param>
     internal long GetDiskReserve(long disk) => Math.Min((IsWitness ? 1 : 4) * LogSegment, disk / 4);
 
     /// <summary>Bytes of a disk that are left for log records which are never refused, such as those of deletes and sessions.</summary>
-    /// <param name="disk">Bytes that the trees have and that are free.</param>
+    /// <param name="disk">The bytes of the trees' files plus the free bytes.</param>
     internal static long GetLogReserve(long disk) => Math.Min(16L << 20, disk / 8);
 
     /// <summary>With this number of free bytes or more on the disk, the trees cannot reach a limit soon.</summary>

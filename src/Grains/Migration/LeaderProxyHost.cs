@@ -71,10 +71,10 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
         }
     }
 
-    /// <summary>ZooKeeper has committed the end of its ensemble.</summary>
+    /// <summary>Raised when ZooKeeper has committed the reconfiguration that ends its ensemble.</summary>
     public event Action<Zxid>? SwitchCommitted;
 
-    /// <summary>The replica takes part in this ensemble's elections.</summary>
+    /// <summary>Raised when the replica stops following this proxy and takes part in this ensemble's elections.</summary>
     public event Action? Ended;
 
     /// <summary>The replica has failed. Its data is only a copy, so the server discards it and copies the state again.</summary>
@@ -139,7 +139,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
     }
 
     /// <summary>The replica looks for a leader.</summary>
-    /// <param name="ticket">Returned with the answer.</param>
+    /// <param name="ticket">Identifies this request. It is passed back to the replica together with the elected leader.</param>
     public void FindLeader(long ticket) => _executor.Post(() =>
     {
         _ticket = ticket;
@@ -298,7 +298,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
         }
         catch (Exception e) when (e is not InvariantViolationException)
         {
-            // For example, the certificate is being replaced.
+            // Any failure only causes a new attempt. For example, the certificate may be in the middle of being replaced.
             reason = e.Message;
         }
 

@@ -33,7 +33,10 @@ internal sealed class MigrationManager(
     ILogger<MigrationManager> logger,
     IQuorumTls? tls = null) : ILifecycleParticipant<ISiloLifecycle>, IDisposable
 {
-    /// <summary>ZooKeeper has no leader while it waits for the new servers, and after the switch. In these states the operator must not force it to elect one.</summary>
+    /// <summary>
+    /// The refusal while ZooKeeper has no leader, which is the case while it waits for the new servers, and after the
+    /// switch. In these states the operator must not force ZooKeeper to elect a leader.
+    /// </summary>
     private const string NoLeader = "nothing was changed: ZooKeeper commits no transactions at present. Start all servers of both ensembles, and repeat the command. "
         + "If ZooKeeper's servers elect no leader, 'gk migrate switch' names the remedy";
 
@@ -246,7 +249,7 @@ internal sealed class MigrationManager(
             return added;
         }
 
-        // If some of the new servers are down, ZooKeeper may still rely on the copies.
+        // If some of the new servers are down, LeaveAsync cannot confirm that they have left, and ZooKeeper may still rely on their copies.
         var obstacle = present.HasJoined ? await LeaveAsync(present) : null;
         if (obstacle == NoLeader)
         {
@@ -277,7 +280,7 @@ internal sealed class MigrationManager(
             return $"this ensemble has other trees than the root tree ({string.Join(", ", trees.Names.Where(t => t != TreeName.Root).Take(3))}): use a new ensemble, or delete them";
         }
 
-        // After a start or a cancellation, the servers elect a leader.
+        // Wait for a leader, because the servers elect one after a start or a cancellation.
         for (var end = Environment.TickCount64 + ElectionTime; trees.Find(TreeName.Root)?.Replica?.Latest?.Status.Serving != true && Environment.TickCount64 < end;)
         {
             await Task.Delay(100, _stopping.Token);
@@ -343,7 +346,7 @@ internal sealed class MigrationManager(
 
     private async Task<string> FinishAsync(Zxid last)
     {
-        // The others may have cancelled the migration.
+        // Exchange the records first, because another server may have cancelled the migration.
         await ExchangeWithVotersAsync();
         if (store.Record is { State: MigrationState.Completed })
         {
@@ -454,7 +457,8 @@ internal sealed class MigrationManager(
     /// <summary>Adopts the record of another server if it is newer, and returns it.</summary>
     private async Task<MigrationRecord> AdoptFromPeerAsync(byte[] encoded)
     {
-        // This server's replica may take part in elections only after it has raised its own epoch, whatever the other server has done.
+        // HasEnded is local to each server, so ignore the peer's value. This server's replica may take part in
+        // elections only after it has raised its own epoch.
         var record = MigrationRecord.Decode(encoded) with { HasEnded = false };
         await AdoptAsync(_ => record, isOwn: false);
         return record;
@@ -578,7 +582,7 @@ internal sealed class MigrationManager(
         return null;
     }
 
-    /// <summary>Returns how many ms to wait before a reconfiguration, so that it is committed just before a ping.</summary>
+    /// <summary>Returns how many ms to wait before a reconfiguration, so that it is committed just before ZooKeeper's leader sends its next ping.</summary>
     private static int TimeToReconfig(LeaderProxyStatus progress, long now) =>
         progress.PingInterval is > 0 and <= MaxPingInterval && progress.LastPing - CommitTime - now is var time
             ? (int)(((time % progress.PingInterval) + progress.PingInterval) % progress.PingInterval)

@@ -24,14 +24,20 @@ internal sealed class PeerConnection : IDisposable
     /// <summary>The number of bytes that are written at a time. A message that another tree adds later waits behind these bytes and the data in the socket's send buffer.</summary>
     private const int MaxWrite = 64 * 1024;
 
-    /// <summary>The minimum time in ms between two restarts of the timer that detects a silent peer. To restart it for each read takes over 1 % of the processor time of single writes.</summary>
+    /// <summary>
+    /// The minimum time in ms between two restarts of the timer that detects a silent peer. Restarting the timer for
+    /// each read would take over 1 % of the processor time when writes arrive one at a time.
+    /// </summary>
     private const int SilenceTimerInterval = 50;
 
     private const int LengthBytes = 2;
     private const int ExpiryInterval = 100;
     private const int PartialMessageInterval = 200;
 
-    /// <summary>The longest pause for a replica's backlog, in ms. It is shorter than the silence after which the other trees of the connection abandon a leader.</summary>
+    /// <summary>
+    /// The longest time in ms for which reading pauses because a replica has a backlog. The pause also stops the messages
+    /// of the connection's other trees, so it is shorter than the silence after which they abandon their leader.
+    /// </summary>
     private const int MaxBacklogPause = 500;
 
     private const string Replaced = "another connection has replaced the previous one";
@@ -55,8 +61,9 @@ internal sealed class PeerConnection : IDisposable
     {
         Id = peer;
 
-        // A server that loses its disk and starts twice within a second has the same generation again.
-        // Each choice of the socket for the streams has a number. The numbers start from the clock, because the peer would ignore them if they restarted at 1.
+        // Each choice of the socket that carries the streams has a number. The numbers start from the clock, because
+        // the peer would ignore them if they restarted at 1. The Orleans generation does not always reveal a restart: a
+        // server that loses its disk and starts twice within a second has the same generation again.
         _streams = new StreamMultiplexer(limits, choosesConnection: self > peer, lastChoice: self > peer ? DateTime.UtcNow.Ticks : 0);
         _logger = logger;
         _expiry = new Timer(static peer => ((PeerConnection)peer!).Expire(), this, Timeout.Infinite, Timeout.Infinite);
@@ -114,8 +121,8 @@ internal sealed class PeerConnection : IDisposable
     /// <param name="generation">
     /// The Orleans generation of the peer's process. It decreases if the peer has lost its disk and its clock was set back, so processes are ordered by when their sockets are added, not by generation.
     /// </param>
-    /// <param name="output">Writes to the socket; for this class alone from now on.</param>
-    /// <param name="abort">Ends the socket; from any thread, more than once.</param>
+    /// <param name="output">Writes to the socket. Only this class may use it from now on.</param>
+    /// <param name="abort">Aborts the socket. May be called from any thread, and more than once.</param>
     public PeerSocket AddSocket(int generation, PipeWriter output, Action abort)
     {
         lock (_lock)
@@ -251,7 +258,8 @@ internal sealed class PeerConnection : IDisposable
     }
 
     /// <summary>
-    /// Flushes several connections, with one call to the system where that is possible: a thread that the first message wakes may take this thread's processor, and the other messages would be sent later.
+    /// Flushes several connections, with a single system call where possible. With separate calls, the first message
+    /// could wake a thread that preempts this one, which would delay the remaining messages.
     /// </summary>
     public static void Flush(List<PeerConnection> peers)
     {
@@ -389,7 +397,7 @@ internal sealed class PeerConnection : IDisposable
         while (hasMore);
     }
 
-    /// <summary>Writes waiting frames to a socket. By its sender, under the lock.</summary>
+    /// <summary>Writes waiting frames to a socket. Only the socket's sender may call it, and it must hold the lock.</summary>
     /// <returns>False when no frames wait or the socket has ended: the caller is no longer its sender.</returns>
     private bool Write(PeerSocket socket)
     {
@@ -433,7 +441,7 @@ internal sealed class PeerConnection : IDisposable
 
         if (type is StreamFrameType.Open or StreamFrameType.Close)
         {
-            // Messages may have waited for the peer's stream, or the stream opens again.
+            // Flush, because messages may have been waiting for the peer to open its stream, or the stream must be opened again.
             Flush();
         }
 
@@ -585,10 +593,10 @@ internal sealed class PeerSocket(PeerConnection peer, int process, PipeWriter ou
 
     public Action Abort => abort;
 
-    /// <summary>Frames of the host that wait.</summary>
+    /// <summary>The host's frames that wait to be sent.</summary>
     public ArrayBufferWriter<byte> Frames { get; } = new(64);
 
-    /// <summary>Messages that the replicas have not received yet; for the thread that reads.</summary>
+    /// <summary>Messages that have not been passed to the replicas yet. Used only by the thread that reads the socket.</summary>
     public List<StreamEvent> Received { get; } = [];
 
     public bool IsSelfActive { get; set; }
@@ -598,7 +606,7 @@ internal sealed class PeerSocket(PeerConnection peer, int process, PipeWriter ou
     /// <summary>Whether it can carry the streams.</summary>
     public bool IsReady => IsSelfActive && IsPeerActive;
 
-    /// <summary>Whether a thread is its sender.</summary>
+    /// <summary>Whether a thread is currently sending on this socket.</summary>
     public bool IsSending { get; set; }
 
     /// <summary>Whether nothing more can be sent.</summary>

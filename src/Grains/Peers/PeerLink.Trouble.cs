@@ -6,7 +6,8 @@ namespace GrainKeeper.Grains.Peers;
 /// <content>The handling of links that break repeatedly: remedies, and limits for their log lines.</content>
 internal sealed partial class PeerLink
 {
-    // Twice the range of incarnation numbers. If this is not enough, the problem has another cause.
+    // The largest increase of the incarnation number that Raise tries: twice the range of incarnation numbers. If this
+    // is not enough, the problem has another cause.
     private const long MaxRaise = 1L << 43;
 
     /// <summary>After this many breaks without a delivered batch in between, a link logs only once a minute. A probing link also pauses between attempts.</summary>

@@ -8,10 +8,10 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Peers;
 
 /// <summary>
-/// Sends one kind of messages to one peer in one tree by grain calls. Orleans does not preserve the order of calls, so batches are numbered, and the receiver accepts each number once and in order. One call is
-/// in progress at a time, and messages that are queued during the call form the next batch.
-/// A call with an unknown outcome is repeated. If that does not help, or the peer's connection drops, the link breaks: it discards its queue and notifies its owner, and the next message starts a new
-/// incarnation of the link.
+/// Sends one kind of messages to one peer in one tree by grain calls. Orleans does not preserve the order of calls, so batches are
+/// numbered, and the receiver accepts each number once and in order. One call is in progress at a time, and messages that are queued
+/// during the call form the next batch. A call with an unknown outcome is repeated. If that does not help, or the peer's connection
+/// drops, the link breaks: it discards its queue and notifies its owner. Later messages are sent under a new link number.
 /// </summary>
 /// <remarks>
 /// A probing link (elections) discards messages while it is broken, probes the peer with empty batches, and notifies its owner when the peer answers. Other links (ZAB, on hosts without

@@ -19,7 +19,10 @@ internal sealed class PeerReceiver<T>
     /// <summary>The number of earlier incarnations of a peer that are remembered. Only the latest of them can still have a batch in transit.</summary>
     private const int MaxReplaced = 16;
 
-    /// <summary>For this many milliseconds after the last batch of an incarnation, an incarnation with a lower number counts as older.</summary>
+    /// <summary>
+    /// For this many milliseconds after the last batch of a peer's known incarnation, an unknown incarnation with a
+    /// lower number counts as older. See <see cref="Compare"/>.
+    /// </summary>
     private const long StaleIncarnationWindow = 1_000;
 
     private readonly PeerLinkIdentity _self;
@@ -153,7 +156,7 @@ internal sealed class PeerReceiver<T>
 
         if (!_isPeer(sender))
         {
-            // The server may be about to be added, while its hello or the reconfiguration is still in transit.
+            // The sender may be a server that is being added, whose handshake (hello) or reconfiguration has not arrived here yet.
             return Answer(PeerBatchOutcome.NotReady, $"server {batch.Sender} is not in this server's list and has sent no hello: compare the server lists");
         }
 
@@ -167,7 +170,8 @@ internal sealed class PeerReceiver<T>
 
         if (batch.TreeCreated != _self.TreeCreated.Value)
         {
-            // The root tree will notify the server that is behind. Until then, neither server may accept messages of the other.
+            // The two servers have different trees of this name. The server that is behind will learn of the newer one from the root tree.
+            // Until then, neither server may accept the other's messages.
             return Answer(PeerBatchOutcome.NotReady, $"this server's tree was created at {_self.TreeCreated}, the sender's at {new Zxid(batch.TreeCreated)}");
         }
 

@@ -36,8 +36,9 @@ internal sealed class LeaderPlacementDirector(TreeHosts trees, ServerSiloMap map
 }
 
 /// <summary>
-/// Places grains on the silo of the server that leads a tree. The leader calls them there without depending on a second server. Also add <c>[GrainDirectory(NullGrainDirectory.Name)]</c>. After a change of leader
-/// the next call creates a new activation on the new leader, and the old one may still exist: the grain must know which one is valid, as <c>TransactionParticipantGrain</c> does.
+/// Places grains on the silo of the server that leads a tree, so that the leader can call them without depending on a second server. Also
+/// add <c>[GrainDirectory(NullGrainDirectory.Name)]</c>. After a change of leader, the next call creates a new activation on the new leader
+/// while the old activation may still exist. The grain must determine which activation is valid, as <c>TransactionParticipantGrain</c> does.
 /// </summary>
 /// <param name="tree">The tree. For participants of transactions use the one that contains their records.</param>
 [AttributeUsage(AttributeTargets.Class)]

@@ -51,7 +51,8 @@ internal sealed class EnsembleChangeNotifier : IDisposable
         _context.Liveness.PeerDown -= OnPeersChanged;
     }
 
-    // The root tree's reconfigurations apply to the whole ensemble. The log of its replica may contain a reconfiguration that only a peer knows to be committed.
+    // The root tree's reconfigurations apply to the whole ensemble. This server may learn from a peer that a
+    // reconfiguration in its own log is committed, so pass that on to the replica.
     private void OnEnsembleChanged() => _queue.Add(new ReplicaInput.Zab(new ZabInput.ConfigurationCommitted(_context.Ensemble.Quorum.Version)));
 
     // The root tree deletes trees, and must know which of them are in use.

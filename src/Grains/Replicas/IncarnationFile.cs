@@ -12,8 +12,8 @@ internal static class IncarnationFile
     public const string Name = "incarnation";
 
     /// <summary>
-    /// The minimum distance to the previous number when the clock is not ahead of it. An earlier incarnation of the server may have used numbers slightly above the one in its file, because it took them from its
-    /// clock.
+    /// The amount by which the previous number is increased when the clock is not ahead of it. The step is large because an
+    /// earlier incarnation of the server may have taken numbers from its clock that are slightly above the number in the file.
     /// </summary>
     public const long Step = 60_000;
 

@@ -170,8 +170,8 @@ internal sealed class ReplicaEffectExecutor(
     }
 
     /// <summary>
-    /// Called when all effects of a step are carried out. Passes on the list of trees only now, because the last effects may add trees to a replica that is being rebuilt, and the data of unlisted trees is moved
-    /// away.
+    /// Called when all effects of a step have been carried out. The committed list of trees is passed on only now, because the last effects of the
+    /// step may still add trees to a replica that is being rebuilt. With an incomplete list, the data of the missing trees would be moved away.
     /// </summary>
     public void EndStep()
     {

@@ -191,7 +191,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
             }
             catch (Exception error) when (error is not InvariantViolationException)
             {
-                // The function has failed, and has changed nothing.
+                // The function only reads from the core, so its failure has changed nothing, and the replica continues.
                 answer.TrySetException(error);
             }
         }

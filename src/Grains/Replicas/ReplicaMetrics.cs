@@ -20,10 +20,11 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
 
     private const int MaxRecentEnlisted = 500;
 
-    // In ms.
+    // The usual duration in ms of an enlisted transaction (one over a program's own database connections). Younger records are not examined.
     private const int UsualDuration = 1_000;
 
-    // In ms. The record of a committed TransactionScope remains for 15 s. Under load there are thousands, which need not be decoded.
+    // Records older than this many ms are examined first. The record of a committed TransactionScope remains for 15 s,
+    // so under load thousands of younger records exist, which need not be decoded.
     private const int ScopeDuration = 20_000;
 
     private static readonly byte[] EnlistedParent = Encoding.UTF8.GetBytes(EnlistedTransactionRecord.Parent);
@@ -144,7 +145,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
             _committed = committed;
         }
 
-        // A leader's count starts with its leadership.
+        // The leader's count restarts with each leadership, so a value below the previous sample counts from 0.
         var revalidations = report.Leader?.SessionRevalidations ?? 0;
         GrainKeeperMetrics.Count(RootTreeEvent.SessionRevalidation, tree, revalidations - (revalidations < _revalidations ? 0 : _revalidations));
         _revalidations = revalidations;

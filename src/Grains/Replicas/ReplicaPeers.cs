@@ -44,7 +44,7 @@ internal sealed class ReplicaPeers : IAsyncDisposable
     /// <summary>Whether all messages were sent.</summary>
     public bool IsIdle => (GrainCalls?.IsIdle ?? true) && _streams.Values.All(s => s.Peer.IsIdle(s.Stream));
 
-    /// <summary>Opens the stream to a peer. For <see cref="PeerTransport"/>, under its lock.</summary>
+    /// <summary>Opens the stream to a peer. Called only by <see cref="PeerTransport"/>, under its lock.</summary>
     public void Open(PeerConnection peer) =>
         _streams = new Dictionary<ServerId, (PeerConnection, MessageStream)>(_streams) { [peer.Id] = (peer, peer.Open(_tree, _created, _handler)) };
 

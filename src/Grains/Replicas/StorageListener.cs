@@ -18,7 +18,7 @@ internal sealed class StorageListener : IStorageListener
     /// <summary>The first failure, or null.</summary>
     public Exception? Failure => Volatile.Read(ref _failure);
 
-    /// <summary>Sets the receiver, which is also notified of what happened before. Call it once.</summary>
+    /// <summary>Connects the event loop's callbacks. They are also notified of progress and failures that occurred before this call. Call it once.</summary>
     /// <param name="wake">Wakes the loop.</param>
     /// <param name="failed">Takes failures.</param>
     public void Connect(Action wake, Action<Exception> failed)

@@ -22,7 +22,10 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
 {
     private const int MaxInFlight = 16_384;
 
-    /// <summary>A new leader finishes all remembered transactions again. They wait for their turn, so that the log still accepts the records of new ones.</summary>
+    /// <summary>
+    /// Limits the concurrent requests to finish a transaction. A new leader finishes all remembered transactions again,
+    /// and without a limit these requests would leave no capacity for the records of new transactions.
+    /// </summary>
     private const int MaxFinishing = 4_096;
     private readonly Channel<bool> _finishing = Channel.CreateBounded<bool>(MaxFinishing);
     private readonly ConcurrentDictionary<long, TaskCompletionSource<TransactionLogResponse>> _asked = new();

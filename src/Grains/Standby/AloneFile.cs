@@ -27,7 +27,10 @@ internal static class AloneFile
     /// <param name="tree">The tree.</param>
     /// <param name="after">The start of the range of transactions, exclusive.</param>
     /// <param name="upTo">The end of the range, inclusive.</param>
-    /// <param name="copyState">Copies the tree. Called if the start of the range is not in the log, because the log was purged or this server has received a snapshot. The file then begins with the nodes that the missing transactions modified last.</param>
+    /// <param name="copyState">
+    /// Copies the tree. Called if the start of the range is not in the log, because the log was purged or this server has
+    /// received a snapshot. The file then begins with the nodes whose last change was made by one of the missing transactions.
+    /// </param>
     /// <returns>The path of the file, and whether transactions were missing.</returns>
     /// <exception cref="IOException">The file cannot be written now.</exception>
     public static async Task<(string Path, bool WasPurged)> WriteAsync(ReplicaStorage storage, string directory, string tree, Zxid after, Zxid upTo, Func<Task<ReplicaState?>> copyState)

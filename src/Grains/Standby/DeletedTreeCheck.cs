@@ -14,7 +14,10 @@ namespace GrainKeeper.Grains.Standby;
 /// </summary>
 internal sealed class DeletedTreeCheck(RootStandby standby)
 {
-    /// <summary>Signs the request in place of a tree's identity. The request contains the creation zxid and the name of a tree; the response is one byte.</summary>
+    /// <summary>
+    /// Takes the place of a tree's identity in the signature of the request. The request contains the creation zxid and
+    /// the name of a tree; the response is one byte.
+    /// </summary>
     private const string Identity = "is a tree deleted";
 
     /// <summary>On the standby: whether a tree is certainly deleted.</summary>
@@ -33,7 +36,8 @@ internal sealed class DeletedTreeCheck(RootStandby standby)
             return created is null && status.Standby?.CompleteAt >= receivedAt;
         }
 
-        // The root tree cannot copy the deletion, because that follows the waiting transaction.
+        // The root tree itself is waiting. It cannot copy the deletion, because the deletion follows the waiting
+        // transaction in its log. So ask the active ensemble.
         return created is { } known ? await AskActiveAsync(name, known) : status.LastApplied == status.LastLogged;
     }
 
@@ -46,7 +50,7 @@ internal sealed class DeletedTreeCheck(RootStandby standby)
             return null;
         }
 
-        // A server that has not applied the tree's creation does not know.
+        // A server that has not applied the tree's creation yet cannot know whether the tree was deleted, and answers that it was not.
         var created = new Zxid(BinaryPrimitives.ReadInt64BigEndian(question.Span));
         var isDeleted = await ReadRootAsync(Encoding.ASCII.GetString(question.Span[sizeof(long)..])) is { } root && root.Status.LastApplied >= created && root.Created != created;
         return StandbyEnvelope.SealAnswer(record.Key.Span, signed, [isDeleted ? (byte)1 : (byte)0]);

@@ -34,7 +34,7 @@ internal static class StandbyEnvelope
         var isSigned = sealedQuestion.Length > NonceLength + MacLength
             && IsSigned(key, "question " + tree, sealedQuestion.Span[..NonceLength], sealedQuestion.Span[(NonceLength + MacLength)..], sealedQuestion.Span.Slice(NonceLength, MacLength));
 
-        // Without its type, null would be converted to a null array, and from there to empty memory.
+        // The cast is required. Without it, null would be converted to a null array, and from there to empty memory.
         return isSigned ? sealedQuestion[(NonceLength + MacLength)..] : (ReadOnlyMemory<byte>?)null;
     }
 

@@ -18,7 +18,8 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Standby;
 
 /// <summary>
-/// Handles this server's work for a pair of ensembles that spans several trees. It answers administrators and the other ensemble, runs a switch across all trees, and notifies the root tree's leader when all trees are copied.
+/// Does the work for a pair of active and standby ensembles that involves more than one tree. It answers administrators
+/// and the other ensemble, runs a switch across all trees, and notifies the root tree's leader when all trees are copied.
 /// </summary>
 internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, IDisposable
 {
@@ -34,7 +35,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     /// <summary>The timeout for a switch. It is longer than the time for which the core holds writes during a switch.</summary>
     private static readonly TimeSpan SwitchTimeout = TimeSpan.FromSeconds(10);
 
-    /// <summary>Milliseconds after which a closed tree asks whether its switch has failed.</summary>
+    /// <summary>Milliseconds after which the leader of a tree that was closed for a switch asks the root tree's leader whether the switch has failed.</summary>
     private const int ClosedTreeTimeout = 7_000;
 
     /// <summary>Milliseconds between writes of the loss bound to disk.</summary>

@@ -4,7 +4,7 @@ using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Grains.Standby;
 
-/// <summary>The loss bound of a standby, which the standby's leader stores in a small file.</summary>
+/// <summary>The loss bound of a standby: the time up to which no write is lost if the standby is promoted. The standby's leader stores it in a small file.</summary>
 /// <param name="CompleteUntil">The standby has all writes that the active ensemble acknowledged before this time, in ms since the Unix epoch.</param>
 /// <param name="LastContact">The time of the last response from the active ensemble.</param>
 internal sealed record StoredBound(long CompleteUntil, long LastContact)

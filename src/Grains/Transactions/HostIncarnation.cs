@@ -7,8 +7,8 @@ using GrainKeeper.Grains.EventLoops;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// One incarnation of a <see cref="TransactionHost"/>: what the host holds for as long as its log belongs to this server. That is the log, the roles with their deadlines, and the transaction ids. All of it is
-/// dropped when the incarnation ends. Used only in the host's executor.
+/// One incarnation of a <see cref="TransactionHost"/>: the state that the host keeps while this server owns the log. The state consists of the
+/// log, the roles with their deadlines, and the transaction ids, and is dropped when the incarnation ends. Used only in the host's executor.
 /// </summary>
 internal sealed class HostIncarnation
 {
@@ -36,13 +36,13 @@ internal sealed class HostIncarnation
     /// <summary>The log.</summary>
     public ITransactionRecordLog Log { get; }
 
-    /// <summary>Greater than that of every earlier incarnation, on whichever server.</summary>
+    /// <summary>The number of this incarnation. It is greater than that of every earlier incarnation on any server.</summary>
     public long Number { get; }
 
     /// <summary>The ids of transactions that start here; null when no coordinators are hosted.</summary>
     public TransactionIdAllocator? Ids { get; }
 
-    /// <summary>For each participant's grain the activation that claimed its role last.</summary>
+    /// <summary>For each participant that is a grain, the activation that claimed the participant last.</summary>
     public Dictionary<ParticipantId, Guid> Claims { get; } = [];
 
     /// <summary>All roles, in no particular order.</summary>
@@ -100,7 +100,7 @@ internal sealed class HostIncarnation
         _due.Clear();
     }
 
-    /// <summary>Makes sure that a role's deadline is noticed. It replaces an earlier one.</summary>
+    /// <summary>Schedules a role's deadline, which replaces the role's previous deadline.</summary>
     public void Schedule(HostedTransactionRole role, long deadline)
     {
         if (role.Deadline != deadline)
@@ -127,7 +127,7 @@ internal sealed class HostIncarnation
         return null;
     }
 
-    /// <summary>Takes a role after its deadline.</summary>
+    /// <summary>Takes the next role whose deadline has passed.</summary>
     public bool TryTakeDue(long now, [NotNullWhen(true)] out HostedTransactionRole? role)
     {
         while (_due.TryPeek(out role, out var deadline) && deadline <= now)
@@ -145,25 +145,32 @@ internal sealed class HostIncarnation
     }
 
     /// <summary>Returns a number for a Paxos Commit leader that no state machine has had before.</summary>
-    /// <remarks>The number of an incarnation is the leader's epoch in a tree, and the start time in milliseconds at an acceptor. The low bits number the leaders of one incarnation.</remarks>
+    /// <remarks>
+    /// The high bits are the number of the incarnation: the leader's epoch for a tree's host, or the start time in
+    /// milliseconds for an acceptor's host. The low bits count the Paxos Commit leaders of this incarnation.
+    /// </remarks>
     public long NextLeaderNumber() => (Number << (_coordinatorTree is null ? 20 : 32)) + ++_leaders;
 
     /// <summary>
-    /// Whether the outcome of a transaction of an earlier incarnation may have been forgotten. This server's clock measures the time since this incarnation started, and the clock of the server that allocated the
-    /// id measured the time before. The clocks of two servers are compared only if the previous leader's clock is unknown.
+    /// Whether the outcome of a transaction of an earlier incarnation may have been forgotten. The time since this
+    /// incarnation started is measured by this server's clock. The id's deadline is compared with the previous leader's
+    /// clock. It is compared with this server's wall clock only if the previous leader's clock is unknown.
     /// </summary>
-    /// <param name="until">The last moment of the id, by the wall clock of the server that allocated it.</param>
-    /// <param name="now">The moment.</param>
+    /// <param name="until">The deadline for submitting the id, by the wall clock of the server that allocated it.</param>
+    /// <param name="now">The current time.</param>
     /// <param name="retention">How long a transaction is remembered, in milliseconds.</param>
     public bool MayHaveForgotten(long until, Now now, int retention) =>
         now.Monotonic - _startedAt >= retention / 2 || until < (_clockBefore is { } before ? now.Monotonic + before : now.Wall);
 
-    // An entry that a later one has replaced stays in the queue.
+    // A replaced deadline stays in the queue, so an entry is valid only if it matches the role's current deadline.
     private static bool IsDue(HostedTransactionRole role, long deadline) => !role.IsRemoved && role.Deadline == deadline;
 }
 
-/// <summary>The ids that one incarnation of a host has allocated, and which of them may still start: each once. The oldest ids are forgotten as if they had started.</summary>
-/// <param name="sequence">Numbers them.</param>
+/// <summary>
+/// Allocates the transaction ids of one incarnation of a host, and tracks which of them have not started yet, so that
+/// each starts only once. If too many ids are allocated, the oldest are treated as if they had started.
+/// </summary>
+/// <param name="sequence">Generates the ids.</param>
 internal sealed class TransactionIdAllocator(TransactionIdSequence sequence)
 {
     private const int MaxAllocated = 100_000;

@@ -13,8 +13,9 @@ namespace GrainKeeper.Grains.Transactions;
 /// executor.
 /// </summary>
 /// <remarks>
-/// A write to the log, a call to a resource and a read are async methods. Their result is the next input of the state machine. They start while the effects are carried out, which keeps the order of the records,
-/// and continue after the step has ended (<see cref="AfterStep"/>). By then the role may have been removed, or its state machine replaced: the result is ignored in that case.
+/// Log writes, log reads and calls to a resource are async methods, and the result of each is the next input of the state machine.
+/// The methods start while the effects are carried out, which keeps the order of the records, and continue after the step has
+/// ended (<see cref="AfterStep"/>). If the role has been removed or its state machine replaced by then, the result is ignored.
 /// </remarks>
 /// <param name="host">The host.</param>
 /// <param name="incarnation">The incarnation of the host to which the role belongs.</param>
@@ -26,7 +27,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     private const ConfigureAwaitOptions EvenIfStopping = ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext;
     private const int MaxPendingMessages = 64;
 
-    /// <summary>The number of exceptions in the reason of a No vote.</summary>
+    /// <summary>The maximum number of nested exceptions that the reason of a No vote describes.</summary>
     private const int MaxCauses = 4;
     private const int ReadPause = 100;
     private const int MaxRetryPause = 5_000;
@@ -57,7 +58,10 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     /// <summary>Whether the role no longer exists here.</summary>
     public bool IsRemoved { get; private set; }
 
-    /// <summary>Whether another activation of the participant's grain has claimed the role while the first one was preparing. The new one does not know of the lock, so a Yes of the first one is ignored.</summary>
+    /// <summary>
+    /// Whether a new activation of the participant's grain has claimed the role while the previous activation was
+    /// preparing. The new activation does not hold the lock, so a Yes vote of the previous activation is turned into a No.
+    /// </summary>
     public bool IsClaimSuperseded { get; set; }
 
     /// <summary>When the next tick is due, in monotonic milliseconds. For <see cref="HostIncarnation"/>.</summary>
@@ -78,7 +82,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         _ => Machine.Decision is not null,
     };
 
-    /// <summary>The transaction's terms, as far as they are known here.</summary>
+    /// <summary>The transaction's descriptor (protocol and members); null if it is not known here.</summary>
     public TransactionDescriptor? Descriptor => TransactionRoleInfo.GetDescriptor(Machine);
 
     /// <summary>Whether the state machine has no records and no timer, for example because a late message has created the role.</summary>
@@ -88,7 +92,10 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
 
     private ILogger Logger => host.Context.Logger;
 
-    /// <summary>What the participant guards; null when this server does not know its kind. A tree is the log itself, because a tree keeps the records of its own role.</summary>
+    /// <summary>
+    /// The participant's resource; null when this server does not know the participant's kind. If the participant is a
+    /// tree, the resource is the log itself, because a tree stores the records of its own role.
+    /// </summary>
     private IParticipantResource? Resource => _isTree ? incarnation.Log as IParticipantResource : Context.Resources.Find(key.Role.Participant);
 
     private TimeSpan LogPatience => TimeSpan.FromMilliseconds(Context.Options.LogPatience);
@@ -105,7 +112,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         }
         else
         {
-            // The first message names the protocol. If none comes in that time, nothing needs the records.
+            // The protocol is unknown until the first message names it. If no message arrives within the retention time, the records are no longer needed.
             incarnation.Schedule(this, MonotonicClock.Milliseconds + Context.Options.Commit.Retention + cleanupDelay);
         }
     }
@@ -122,13 +129,14 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         Machine = TransactionStateMachineFactory.Create(key, Protocol, Context.Options.Commit, _records, isNew, incarnation.NextLeaderNumber, mark, notesCompletion);
         _hasNoRecords = _records.Count == 0;
 
-        // Restored roles decide again, which must not be counted again. With Paxos Commit the acceptors keep the decision, so a coordinator that restarts has no record of it.
+        // A restored role reports its decision again, and the metrics must not count it twice. With Paxos Commit the
+        // acceptors keep the decision, so a coordinator that restarts has no record of it.
         _wasDecided = _records.Any(r => r is TransactionRecord.Decided) || (Protocol == CommitProtocol.PaxosCommit && key.Role.Kind == TransactionRoleKind.Coordinator && !isNew);
         _records = [];
         Step(new TransactionInput.Start());
     }
 
-    /// <summary>Reads the records behind a barrier of the log, and creates the state machine from them.</summary>
+    /// <summary>Reads the role's records after a barrier (see <see cref="ITransactionRecordLog.ReadAsync"/>), and creates the state machine from them.</summary>
     public void Read()
     {
         if (!_isReading)
@@ -170,7 +178,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         }
         else if (_pendingMessages.Count < MaxPendingMessages)
         {
-            // The sender of a message that does not fit repeats it.
+            // If the list is full, the message is dropped, and its sender repeats it.
             _pendingMessages.Add(delivery);
         }
     }
@@ -180,7 +188,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     {
         if (_isReading)
         {
-            // The deadline belongs to the state machine before the restart. The next one sets its own.
+            // The deadline was set by the state machine from before the restart. The new state machine sets its own deadline.
             return;
         }
 
@@ -367,7 +375,10 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         return isDurable ? new TransactionInput.Logged(force.Token) : new TransactionInput.LogOutcomeUnknown(force.Token);
     }
 
-    /// <summary>Without its record of the completion, the next leader would apply a transaction again, and a grain recognizes only its last ones.</summary>
+    /// <summary>
+    /// Writes the record that the resource has carried out the decision, and retries until it is durable. Without this record the
+    /// next leader would apply the transaction again, and a grain recognizes only its most recent transactions as duplicates.
+    /// </summary>
     private async Task AppendUntilDurableAsync(KeyedTransactionRecord entry)
     {
         for (var pause = 20; !IsRemoved && !await incarnation.Log.WriteAsync(incarnation.Number, entry); pause = Math.Min(pause * 2, MaxRetryPause))
@@ -462,7 +473,10 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         return string.Join(" ", causes);
     }
 
-    /// <summary>Releases what the resource may hold although it has not confirmed it: a call may have arrived although its answer did not.</summary>
+    /// <summary>
+    /// Releases locks that the resource may hold although it has not confirmed a prepare. The call may have reached the
+    /// resource even though its answer was lost.
+    /// </summary>
     private async Task ReleaseAsync()
     {
         try
@@ -552,7 +566,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         }
         catch (Exception e)
         {
-            // The next repetition asks again.
+            // The check is repeated when the state machine next resends its messages.
             Logger.LogDebug("Transaction {Id}: it is unknown whether {Participant} still exists: {Problem}", key.Id, participant, e.Message);
             return null;
         }

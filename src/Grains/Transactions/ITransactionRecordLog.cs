@@ -7,12 +7,13 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// The records of a host's transaction roles. Every call names the incarnation of the host, and the log refuses one that is over. The host receives what the log holds when an incarnation starts
-/// (<see cref="TransactionHost.Lead"/>), so nothing that an earlier one has written can turn up later. Calls are carried out in their order.
+/// Stores the records of a host's transaction roles. Every call names the incarnation of the host, and the log refuses calls of
+/// an incarnation that has ended. The host receives the complete content of the log when an incarnation starts
+/// (<see cref="TransactionHost.Lead"/>), so no record of an earlier incarnation can appear later. Calls are carried out in order.
 /// </summary>
 internal interface ITransactionRecordLog
 {
-    /// <summary>Writes a record and makes it durable, with all before it.</summary>
+    /// <summary>Writes a record, and makes it and all earlier records durable.</summary>
     /// <returns>False when it was not written, or when that is unknown: the log must be read again before anything is concluded.</returns>
     Task<bool> WriteAsync(long incarnation, KeyedTransactionRecord entry);
 
@@ -20,16 +21,17 @@ internal interface ITransactionRecordLog
     void Append(long incarnation, KeyedTransactionRecord entry);
 
     /// <summary>
-    /// Reads a role's records, behind everything that was written here before, and only while the incarnation lasts: a record that is missing in the answer was not written, and never will be.
+    /// Reads a role's records after a barrier: the read follows all earlier writes of this host, and succeeds only
+    /// while the incarnation lasts. So a record that is missing from the result was not written, and never will be.
     /// </summary>
-    /// <returns>Null when that is unknown: the incarnation may be over.</returns>
+    /// <returns>The records; null if they cannot be determined, for example because the incarnation may have ended.</returns>
     Task<IReadOnlyList<TransactionRecord>?> ReadAsync(long incarnation, TransactionRoleKey key);
 
     /// <summary>Removes a role's records later.</summary>
     void Forget(long incarnation, TransactionRoleKey key);
 }
 
-/// <summary>What a log holds of a role.</summary>
+/// <summary>The records that a log holds for one role.</summary>
 /// <param name="Key">The role.</param>
 /// <param name="Records">Its records, in the order in which they were written; at least one.</param>
 internal sealed record StoredTransactionRole(TransactionRoleKey Key, IReadOnlyList<TransactionRecord> Records);
@@ -42,7 +44,8 @@ internal sealed record StoredTransactionRole(TransactionRoleKey Key, IReadOnlyLi
 /// <param name="logger">For records that cannot be read.</param>
 internal sealed class TransactionHostLeadershipListener(TransactionHost host, Zxid created, TransactionLogClient log, Action leaderAvailable, ILogger logger) : ILeadershipListener
 {
-    // The epochs of a tree that is deleted and created again restart, while participants elsewhere may still be in doubt about transactions of the old tree: no id of those may be allocated again.
+    // Derives the first sequence number of ids from the tree's identity. The epochs restart when a tree is deleted and created again, while
+    // participants elsewhere may still be in doubt about transactions of the old tree. The ids of those transactions must not be allocated again.
     private long FirstId => created == Zxid.Zero ? 0 : (long)(unchecked((ulong)created.Value * 0x9E3779B97F4A7C15) >> 25) << 24;
 
     /// <inheritdoc/>

@@ -124,8 +124,9 @@ internal sealed class SubmissionValidator(ParticipantRegistry kinds, EnsembleDir
 }
 
 /// <summary>
-/// Seals the ids of transactions: an HMAC-SHA256 under the ensemble's secret over the id and its deadline. Ids can be guessed. Without a seal, a client could submit another transaction under an existing id after
-/// the coordinator has lost its memory, and the participants of the first one would diverge.
+/// Seals (signs) the ids of transactions with an HMAC-SHA256 under the ensemble's secret over the id and its deadline.
+/// Ids can be guessed. Without a seal, a client could submit a different transaction under an existing id after the
+/// coordinator has lost its state, and the participants of the original transaction would diverge.
 /// </summary>
 /// <param name="secret">The ensemble's secret.</param>
 /// <param name="clusterId">The ensemble's name.</param>

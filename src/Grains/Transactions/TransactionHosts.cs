@@ -152,7 +152,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         }
     }
 
-    // The tree may be a new one with the same name. The replica notifies the host which leadership is valid.
+    // A re-created tree reuses the host of the earlier tree with the same name. The new replica notifies the host which leadership is valid.
     private void OnReplicaStarted(TreeHost tree, ReplicaHost replica)
     {
         if (StartHostOf(tree.Context.Tree) is { } host)
@@ -162,7 +162,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         }
     }
 
-    // A tree keeps its host until the silo stops; null after that.
+    // Returns the tree's host, and creates it on first use. A tree keeps its host until the silo stops; after that the result is null.
     private TransactionHost? StartHostOf(string tree)
     {
         lock (_gate)
@@ -210,7 +210,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     private bool OwnsSite(TransactionDelivery delivery, TransactionDescriptor? terms) =>
         delivery.Envelope.To.Kind is TransactionRoleKind.Acceptor or TransactionRoleKind.Leader && TransactionMessageRouter.SiteOf(delivery.Envelope.To.Number, terms) == _options.Self;
 
-    // If the participant's kind is unknown on this server, other servers may know it. So nothing is concluded from that.
+    // A participant whose kind is unknown on this server does not count as deleted, because other servers may know the kind.
     private async Task<string?> WhyGoneAsync(ParticipantId participant) => ParticipantRegistry.LogTreeOf(participant) is { } tree && await Existence.IsDeletedAsync(tree)
         ? $"tree {tree}, which keeps its records, does not exist"
         : null;

@@ -15,8 +15,9 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// Sends messages of transactions to the servers that host their receivers, in batches, and checks the batches of other servers. A coordinator is at the leader of its home tree, a participant at the leader of the
-/// tree that keeps its records, acceptors and Paxos Commit leaders at the servers that the transaction's terms name. Thread-safe.
+/// Sends the messages of transactions in batches to the servers that host their receivers, and checks the batches of other
+/// servers. A coordinator runs on the leader of its coordinator tree. A participant runs on the leader of the tree that stores
+/// its records. Acceptors and Paxos Commit leaders run on the servers that the transaction's descriptor names. Thread-safe.
 /// </summary>
 /// <param name="options">The server.</param>
 /// <param name="leaderOf">Returns the server that leads a tree, as far as this one knows.</param>
@@ -41,7 +42,7 @@ internal sealed class TransactionMessageRouter(
     private readonly IPeerLiveness _liveness = liveness;
     private readonly ILogger _logger = logger;
 
-    /// <summary>Returns the server of an acceptor, and of the Paxos Commit leader beside it.</summary>
+    /// <summary>Returns the server that hosts the acceptor and the Paxos Commit leader with the given number.</summary>
     public static ServerId? SiteOf(int number, TransactionDescriptor? terms) =>
         terms is not null && number >= 1 && number <= terms.Sites.Count ? new ServerId(terms.Sites[number - 1]) : null;
 
@@ -106,8 +107,8 @@ internal sealed class TransactionMessageRouter(
     }
 
     /// <summary>
-    /// The messages to one grain of one server. One batch is under way, and the messages that are sent in the meantime form the next one. A batch that cannot be delivered is lost: the roles repeat what they still
-    /// need.
+    /// Sends messages to one grain of one server. One batch is in transit at a time, and the messages that are queued in the meantime
+    /// form the next batch. A batch that cannot be delivered is dropped, and the roles repeat the messages that they still need.
     /// </summary>
     private sealed class Link(TransactionMessageRouter router, ServerId server, ICommitGrain grain, string name)
     {
@@ -217,7 +218,9 @@ internal interface ITransactionMessageRouter
 {
     /// <summary>Sends a message. Never waits, and may lose it.</summary>
     /// <param name="delivery">The message.</param>
-    /// <param name="terms">The transaction's terms, which name the servers of acceptors and Paxos Commit leaders; null when the sender does not know them.</param>
+    /// <param name="terms">
+    /// The transaction's descriptor, which names the servers of acceptors and Paxos Commit leaders; null when the sender does not know it.
+    /// </param>
     void Send(TransactionDelivery delivery, TransactionDescriptor? terms);
 }
 
@@ -226,7 +229,7 @@ internal interface ITransactionMessageRouter
 /// <param name="Envelope">The message with its sender and receiver.</param>
 internal sealed record TransactionDelivery(CommitProtocol Protocol, TransactionEnvelope Envelope);
 
-/// <summary>The bytes of a <see cref="CommitBatch"/>.</summary>
+/// <summary>Encodes and decodes the payload of a <see cref="CommitBatch"/>.</summary>
 internal static class CommitBatchCodec
 {
     private const int LengthSize = 4;
@@ -241,7 +244,7 @@ internal static class CommitBatchCodec
     }
 
     /// <summary>Reads a batch. Payloads are slices of it.</summary>
-    /// <exception cref="FormatException">The bytes are no such batch.</exception>
+    /// <exception cref="FormatException">The batch is malformed.</exception>
     public static TransactionDelivery[] Read(CommitBatch batch)
     {
         if (batch.Payload is null || batch.Payload.Length > CommitBatch.MaxPayload || batch.Count is < 0 or > CommitBatch.MaxCount)

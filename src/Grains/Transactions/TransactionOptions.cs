@@ -25,7 +25,10 @@ public sealed record TransactionOptions
     /// <summary>The maximum number of lines in all timelines; those of the oldest transactions are deleted first. Default 500,000.</summary>
     public int MaxTimelineLines { get; init; } = 500_000;
 
-    /// <summary>The allowed range of each option. A server's caller waits longer than that server waits for others.</summary>
+    /// <summary>
+    /// The allowed range of each option. <see cref="CallTimeout"/> must be below <see cref="TransactionSubmission.MaxWait"/>,
+    /// so that a server's caller waits longer than the server waits for other servers.
+    /// </summary>
     public static OptionRanges<TransactionOptions> Ranges { get; } = new(
         (nameof(MaxParties), o => o.MaxParties, 16, 10_000_000),
         (nameof(LogPatience), o => o.LogPatience, 100, 600_000),

@@ -4,7 +4,9 @@ using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Transactions;
 
-/// <summary>Returns the transactions of a host's participants to their resources, and lets the administrator decide for participants in doubt. Thread-safe.</summary>
+/// <summary>
+/// Lets the resources of a host's participants claim and query their transactions, and lets the administrator decide for participants in doubt. Thread-safe.
+/// </summary>
 internal sealed class TransactionParticipantService(TransactionHost host)
 {
     private const int ResolvePause = 20;

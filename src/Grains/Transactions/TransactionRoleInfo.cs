@@ -29,11 +29,11 @@ internal static class TransactionRoleInfo
             }
         }
 
-        // Only the coordinator of 2PC writes a decision without terms, if no participant needs the decision.
+        // A coordinator's records lack a descriptor only in 2PC, where the decision is written without one if no participant needs the decision.
         return key.Role.Kind == TransactionRoleKind.Coordinator ? CommitProtocol.TwoPhase : 0;
     }
 
-    /// <summary>Returns the transaction's terms, as far as a state machine knows them.</summary>
+    /// <summary>Returns the transaction's descriptor; null if the state machine does not know it.</summary>
     public static TransactionDescriptor? GetDescriptor(TransactionStateMachine? machine) => machine switch
     {
         CoordinatorStateMachine c => c.Descriptor,
@@ -42,7 +42,7 @@ internal static class TransactionRoleInfo
         _ => null,
     };
 
-    /// <summary>Whether a message creates a role that does not exist yet.</summary>
+    /// <summary>Whether a message creates its receiving role if that role does not exist yet.</summary>
     public static bool IsMadeFor(TransactionRoleKind kind, TransactionMessage message) => kind switch
     {
         TransactionRoleKind.Coordinator => message is not TransactionMessage.Ack,
@@ -61,7 +61,7 @@ internal static class TransactionRoleInfo
         _ => "being read",
     };
 
-    /// <summary>Returns the transaction's terms, if a message contains them.</summary>
+    /// <summary>Returns the transaction's descriptor; null if the message does not contain it.</summary>
     public static TransactionDescriptor? GetDescriptor(TransactionMessage message) => message switch
     {
         TransactionMessage.Prepare m => m.Descriptor,

@@ -8,7 +8,7 @@ namespace GrainKeeper.Grains.Transactions;
 /// <summary>Accepts transactions for a host's coordinators: allocates their ids, starts each once, and returns the outcomes to the callers. Thread-safe.</summary>
 internal sealed class TransactionSubmissionService(TransactionHost host)
 {
-    /// <summary>The maximum time for which callers are rejected if no other leader takes over after all, in milliseconds.</summary>
+    /// <summary>The maximum time in milliseconds for which callers are rejected after a drain. It matters if the leadership is not transferred after all.</summary>
     private const int MaxDrainTime = 2_000;
 
     private const int DrainPause = 5;
@@ -65,7 +65,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     }
 
     /// <summary>
-    /// Waits until the transactions that this host coordinates are decided: the next leader has no record of an undecided one, and aborts it. New callers are asked to try again in the meantime.
+    /// Waits until the transactions that this host coordinates are decided, because the next leader would have no
+    /// record of an undecided transaction and would abort it. New callers are asked to try again in the meantime.
     /// </summary>
     /// <param name="timeout">The maximum wait, in milliseconds.</param>
     public async Task DrainAsync(int timeout)
@@ -136,7 +137,7 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         return answer?.Status is TransactionStatus.Running or TransactionStatus.Unknown ? null : answer;
     }
 
-    /// <summary>Returns why a transaction without a coordinator here does not get one; null when it does.</summary>
+    /// <summary>Returns why this host must not create a coordinator for a transaction; null if it may.</summary>
     private TransactionAnswer? FindRefusal(TransactionId id, long until, HostIncarnation incarnation, TransactionIdAllocator ids)
     {
         if (IsDraining)
@@ -153,7 +154,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     }
 
     /// <summary>
-    /// Returns why a coordinator without records must not ask the acceptors or participants; null when it may. If they have forgotten their votes, it would report a committed transaction as aborted.
+    /// Returns why a coordinator without records must not ask the acceptors or participants for the outcome; null if it
+    /// may. If they have already forgotten their votes, the coordinator would report a committed transaction as aborted.
     /// </summary>
     private TransactionAnswer? FindRecoveryRefusal(CommitProtocol protocol, TransactionId id, long until, HostIncarnation incarnation, TransactionIdAllocator ids) => protocol switch
     {
@@ -168,7 +170,7 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     /// <summary>Returns which limit prevents another transaction; null if none does.</summary>
     private TransactionAnswer? FindOverload(TransactionId id, TransactionRequest request, HostIncarnation incarnation)
     {
-        // Full acceptors would ignore the votes of a new transaction, and the participants would keep their locks.
+        // Acceptors that have reached their limit of roles would ignore the votes of a new transaction, and the participants would keep their locks.
         if (request.Descriptor.Protocol == CommitProtocol.PaxosCommit && id.Incarnation == incarnation.Number && host.Context.CountAcceptorRoles?.Invoke() is { } kept && kept >= Options.MaxParties)
         {
             return TransactionAnswer.Of(

@@ -4,8 +4,9 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// Stores timelines by transaction, as text: the events themselves would keep the operations in memory. The total number of lines is limited, and the oldest transactions are deleted first; each transaction has its own limit, too.
-/// Timelines are kept longer than the state machines.
+/// Stores the timeline of each transaction: the events that <c>gk tx show</c> displays. Events are stored as text, because
+/// the event objects would keep the operations in memory. The total number of lines is limited, and the oldest transactions
+/// are deleted first; each transaction has its own limit, too. Timelines are kept longer than the state machines.
 /// </summary>
 /// <param name="server">This server.</param>
 /// <param name="host">The name of the host in lines: its tree, or empty.</param>

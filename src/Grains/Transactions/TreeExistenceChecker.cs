@@ -10,8 +10,8 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// Checks whether a tree exists. This server's copy of the root tree may be out of date and lack new trees, and a tree that does not run on this server may only not have been started yet. So the
-/// leader of the root tree is queried, and a quorum confirms its leadership after the query.
+/// Checks whether a tree exists. This server cannot decide that alone: its copy of the root tree may be out of date and lack new trees, and a tree that does
+/// not run here may just not have started yet. So the leader of the root tree is queried, and a quorum confirms its leadership after the query has arrived.
 /// </summary>
 /// <param name="self">This server.</param>
 /// <param name="trees">The trees that run on this server.</param>
@@ -48,7 +48,8 @@ internal sealed class TreeExistenceChecker(ServerId self, TreeHosts trees, IGrai
             : null;
     }
 
-    // Many callers query at the same time when a tree was deleted. Only one query is in progress. It may have started before a later caller arrived, so later callers share the next one.
+    // Many callers query at the same time when a tree was deleted, so only one query runs at a time. A running query may have
+    // started before a caller arrived, and its result may be too old for that caller. Such callers therefore share the next query.
     private Task<string[]?> AskAsync()
     {
         lock (_gate)

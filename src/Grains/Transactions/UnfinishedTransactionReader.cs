@@ -16,7 +16,7 @@ internal sealed class UnfinishedTransactionReader(LocalServer local, TreeHosts t
     /// <summary>The timeout of a query. A replica that takes longer is still reading its log.</summary>
     private static readonly TimeSpan QueryTimeout = TimeSpan.FromSeconds(1);
 
-    /// <summary>Returns all parties with pending work.</summary>
+    /// <summary>Returns all transaction roles with pending work.</summary>
     public async Task<LoggedTransactions> ListAsync(int limit, bool withPaths)
     {
         var (roles, standings, isCut) = (new List<TransactionSummary>(), new List<TreeStanding>(), false);
@@ -30,7 +30,10 @@ internal sealed class UnfinishedTransactionReader(LocalServer local, TreeHosts t
         return new LoggedTransactions([.. roles], [.. standings], isCut);
     }
 
-    /// <summary>Returns the records of one transaction in trees without a leader. No server drives its parties, and no other timeline contains their events from before this server started.</summary>
+    /// <summary>
+    /// Returns the records of one transaction in trees without a leader. No server runs the roles of such a tree, and
+    /// no other timeline contains their events from before this server started.
+    /// </summary>
     public async Task<IEnumerable<TransactionLine>> ShowAsync(TransactionId id) =>
         from found in await ViewAsync(10_000)
         where found.View is { Status.Serving: false }
@@ -93,10 +96,10 @@ internal sealed class UnfinishedTransactionReader(LocalServer local, TreeHosts t
     }
 }
 
-/// <summary>Answers the queries of all interfaces about the transactions that this server knows.</summary>
+/// <summary>Answers queries about the transactions that this server knows. All administrative interfaces share this class.</summary>
 internal sealed class TransactionQueries(TransactionHosts servers, UnfinishedTransactionReader logs)
 {
-    /// <summary>Returns the parties hosted on this server, unfinished ones first, then by age.</summary>
+    /// <summary>Returns the transaction roles hosted on this server, unfinished ones first, then by age.</summary>
     public async Task<TransactionSummary[]> ListAsync(int limit)
     {
         var lists = await Task.WhenAll(servers.Hosts.Select(h => h.ListAsync(limit)));
@@ -106,7 +109,7 @@ internal sealed class TransactionQueries(TransactionHosts servers, UnfinishedTra
     /// <summary>Returns the transactions in this server's copies of the logs.</summary>
     public Task<LoggedTransactions> ListLoggedAsync(int limit, bool withPaths) => logs.ListAsync(limit, withPaths);
 
-    /// <summary>Returns the timeline of a transaction as recorded by the parties on this server.</summary>
+    /// <summary>Returns the timeline of a transaction as recorded by the roles on this server.</summary>
     public async Task<TransactionLine[]> ShowAsync(string? transaction, bool withReasons)
     {
         if (!TransactionId.TryParse(transaction, out var id))

@@ -9,13 +9,16 @@ using GrainKeeper.Grains.Placement;
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>
-/// Finds a consistent cut of several trees while clients write: their leaders pause writes for some milliseconds and report their last transactions. A transaction over several trees is either in all of them or in none.
+/// Finds a consistent cut of several trees while clients write. The trees' leaders pause writes for some milliseconds and report their
+/// last transactions. In a consistent cut, a transaction over several trees is included either in all of these trees or in none.
 /// </summary>
 internal sealed class ConsistentCutFinder(TreeHosts trees, IGrainFactory grains)
 {
     private const int Attempts = 4;
 
-    /// <summary>The maximum time for a decision to reach the trees if no tree's log contains it, in ms.</summary>
+    /// <summary>
+    /// The maximum wait in ms for the decision of an open transaction, if the decision may be known only to acceptors and be missing from every tree's log.
+    /// </summary>
     private const int DecisionTimeout = 200;
 
     /// <summary>The maximum time for which writes are paused to complete running transactions, in ms; the pause itself ends a little later.</summary>

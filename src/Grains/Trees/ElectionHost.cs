@@ -36,7 +36,7 @@ internal sealed class ElectionHost : IPeerLinkListener, IAsyncDisposable
     private QuorumConfiguration _configuration;
 
     /// <param name="context">The tree.</param>
-    /// <param name="elected">Takes the leader and the ticket of the question.</param>
+    /// <param name="elected">Receives the elected leader, and the ticket of the request that started the election (see <see cref="Post"/>).</param>
     public ElectionHost(TreeContext context, Action<ServerId, long> elected)
     {
         _context = context;
@@ -46,7 +46,8 @@ internal sealed class ElectionHost : IPeerLinkListener, IAsyncDisposable
         var options = context.Options;
         _executor = new SerialExecutor(Tick, Fail);
 
-        // The election starts while the replica still loads and writes its own incarnation number. A number above the last one is sufficient, and the random part distinguishes starts that ended before the replica wrote its number.
+        // The election starts while the replica is still loading, possibly before the replica has stored its new incarnation number. Any number above the
+        // last stored one is sufficient. The random part distinguishes this start from earlier starts that ended before the replica stored its number.
         var started = IncarnationFile.After(IncarnationFile.Last(context.Directory), DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()) + RandomNumberGenerator.GetInt32(1, 1_000);
         _core = ElectionFactory.Create(
             options.ElectionAlgorithm, options.Self, _configuration = context.Ensemble.Quorum, options.Election, RandomNumberGenerator.GetInt32(int.MaxValue));
@@ -83,7 +84,10 @@ internal sealed class ElectionHost : IPeerLinkListener, IAsyncDisposable
 
     /// <summary>Passes an input of the tree's replica to the election. From any thread.</summary>
     /// <param name="input">The input.</param>
-    /// <param name="ticket">With <see cref="ElectionInput.StartLooking"/>: returned with the elected leader, so that a replica that has restarted ignores the answer to an earlier question.</param>
+    /// <param name="ticket">
+    /// With <see cref="ElectionInput.StartLooking"/>: identifies the request. The ticket is returned with the elected
+    /// leader, so that a replica that has restarted ignores the result of an earlier request.
+    /// </param>
     public void Post(ElectionInput input, long ticket) => _executor.Post(() =>
     {
         if (input is ElectionInput.StartLooking)

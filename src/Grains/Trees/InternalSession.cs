@@ -87,7 +87,7 @@ internal sealed class InternalSession : IConnectionSink, IAsyncDisposable
 
     void IConnectionSink.PauseReading(bool paused)
     {
-        // Few requests are in flight at the same time.
+        // Pausing is unnecessary, because only a few requests are in flight at the same time.
     }
 
     void IConnectionSink.Close(string reason)

@@ -25,7 +25,9 @@ internal sealed class RestoreBatch
     /// <summary>Whether the batch must not get further changes.</summary>
     public bool IsFull => _changes >= MaxChanges || _body.WrittenCount >= MaxBytes || Type != OpCode.Multi;
 
-    /// <summary>Whether a change of a node can be added. A large node needs a request of its own, which would otherwise exceed <c>jute.maxbuffer</c>.</summary>
+    /// <summary>
+    /// Whether a change of a node can be added. A large node needs a request of its own, because a shared request could exceed <c>jute.maxbuffer</c>.
+    /// </summary>
     public bool CanAdd(string path, ImportedNode node) => IsEmpty || _body.WrittenCount + path.Length + (node.Data?.Length ?? 0) + node.Acl!.Encoded.Length <= MaxBytes;
 
     /// <summary>Creates a request that replaces an ACL, which is impossible in a multi.</summary>

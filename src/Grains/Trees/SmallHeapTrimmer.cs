@@ -4,8 +4,9 @@ using GrainKeeper.Grains.Limits;
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>
-/// Makes the garbage collector return unused memory of a small heap to the system. The collector keeps empty regions for later use, and they count against the limit of a container: an allocation could fail, and stop the server, while
-/// half of the heap is free. A large heap fills so slowly that the regions are returned in time, and a full compacting collection would pause all clients.
+/// Makes the garbage collector return the unused memory of a small heap to the system. The collector keeps empty regions for later use, and
+/// they count against the limit of a container. An allocation could therefore fail, and stop the server, while half of the heap is free. Large
+/// heaps are not trimmed: they fill so slowly that the regions are returned in time, and a full compacting collection would pause all clients.
 /// </summary>
 internal sealed class SmallHeapTrimmer
 {

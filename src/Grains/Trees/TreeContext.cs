@@ -47,7 +47,7 @@ internal sealed record TreeContext(
     /// <summary>The clock for timestamps of the replica's transactions.</summary>
     public required WallClock Clock { get; init; }
 
-    /// <summary>The leader of the root tree while the ensemble follows ZooKeeper; otherwise null, or no longer active.</summary>
+    /// <summary>The proxy that leads the root tree while the ensemble follows ZooKeeper. At other times it is null or no longer active.</summary>
     public LeaderProxyHost? OutsideLeader { get; init; }
 
     /// <summary>The state of the pair of ensembles.</summary>
@@ -57,7 +57,8 @@ internal sealed record TreeContext(
     public PeerLinkSigner SignerOf(string kind) => new(Options.Replica.Secret, Options.ClusterId, Tree, kind);
 
     /// <summary>
-    /// Whether to accept messages of a server. It belongs to the ensemble, or it has passed the handshake because it is about to be added, or was removed and follows as a learner.
+    /// Whether to accept messages from a server. The server must belong to the ensemble or have passed the handshake.
+    /// The second case covers a server that is about to be added, and a removed server that follows as a learner.
     /// </summary>
     public bool IsPeer(ServerId server) => server != Self && (Ensemble.Quorum.Contains(server) || Liveness.IsUp(server));
 }
@@ -73,10 +74,13 @@ internal record TreeLoadContext(string Tree, Zxid Created, GrainKeeperServerOpti
     /// <summary>The directory of the tree's data.</summary>
     public string Directory { get; } = TreeDirectories.Of(Options.DataDirectory, Tree, Created);
 
-    /// <summary>Whether the tree was created after everything that this server had on disk, so that an empty directory has lost nothing.</summary>
+    /// <summary>Whether the tree was created after everything that this server had on disk. If so, an empty directory does not mean that data was lost.</summary>
     public bool IsNew { get; init; }
 
-    /// <summary>Whether this process has found data of the tree before, intact or damaged. The replica may have acknowledged writes and promised epochs, which an empty directory has lost. Set by a load, and read by the next one.</summary>
+    /// <summary>
+    /// Whether this process has found data of the tree before, intact or damaged. If so, an empty directory means that the
+    /// replica may have lost writes that it acknowledged and epochs that it promised. Set by one load, and read by the next.
+    /// </summary>
     public bool HadData { get; set; }
 
     public ServerId Self => Options.Self;

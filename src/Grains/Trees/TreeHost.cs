@@ -10,8 +10,8 @@ using GrainKeeper.Grains.Replicas;
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>
-/// One tree on this server: its replica and its election. Grains receive their calls and provide their schedulers. This class connects the two parts,
-/// because election and ZAB do not reference each other.
+/// One tree on this server: its replica and its election. This class connects the two parts, because the election and ZAB do not
+/// reference each other. Each part has a grain that receives its calls; the replica also runs on the scheduler of its grain.
 /// </summary>
 internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
 {
@@ -133,7 +133,10 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
         }
     }
 
-    /// <summary>Stops both parts after an activation has ended although the tree still runs, because neither works without the other. The next activations start them again.</summary>
+    /// <summary>
+    /// Stops both the replica and the election, because neither works without the other. Called when one of their
+    /// grains is deactivated while the tree still runs. The next activations start both again.
+    /// </summary>
     /// <remarks>Both grains may call this at the same time. No call completes before the replica has released its directory.</remarks>
     public async Task ResetAsync()
     {

@@ -209,7 +209,9 @@ public sealed record NodeChangeResult(ErrorCode? Error, bool IsSent)
 /// <param name="Status">The replica's status.</param>
 /// <param name="Report">The replica's counts, without lists.</param>
 /// <param name="Storage">The counters of its storage.</param>
-/// <param name="OldestInDoubt">The start of the oldest transaction of which a participant is in doubt, in milliseconds since the Unix epoch; null if no participant is in doubt.</param>
+/// <param name="OldestInDoubt">
+/// The start of the oldest transaction about which a participant is in doubt, in milliseconds since the Unix epoch; null if no participant is in doubt.
+/// </param>
 public sealed record TreeSample(ReplicaStatus Status, ReplicaReport Report, StorageMetrics Storage, long? OldestInDoubt)
 {
     /// <summary>The number of bytes by which the tree's data may still grow while this server leads it, before the servers run out of memory; negative if new data is already rejected.</summary>
@@ -219,7 +221,7 @@ public sealed record TreeSample(ReplicaStatus Status, ReplicaReport Report, Stor
     internal long? OldestEnlisted { get; init; }
 }
 
-/// <summary>Creates a session for a single request of a user without one.</summary>
+/// <summary>Runs a single request in a temporary session, on behalf of a user who has no session.</summary>
 internal static class OneShotRequest
 {
     /// <summary>Sends the request and waits for the result.</summary>

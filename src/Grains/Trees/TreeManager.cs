@@ -135,7 +135,10 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         _loop = Task.Run(RunAsync, CancellationToken.None);
     }
 
-    /// <summary>Returns the proxy that leads the root tree while the ensemble follows ZooKeeper. If the tree is starting concurrently, it sees all decisions that were stored before this call.</summary>
+    /// <summary>
+    /// Returns the proxy that leads the root tree while the ensemble follows ZooKeeper. If the root tree is starting
+    /// concurrently and is not found yet, it will see all migration decisions that were stored before this call.
+    /// </summary>
     public LeaderProxyHost? FindOutsideLeader()
     {
         lock (_gate)
@@ -158,7 +161,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
 
         if (loaded is not null)
         {
-            // The tree starts later, with the right data.
+            // The root tree has not started yet. Discard the preloaded data, so that the tree loads the right data when it starts.
             await loaded.DisposeAsync();
         }
 

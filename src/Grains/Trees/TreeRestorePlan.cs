@@ -6,13 +6,17 @@ using GrainKeeper.Storage.ZooKeeper;
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>
-/// Creates the requests that turn a tree into a snapshot's content. Does not change the ensemble's own nodes, the records of programs' transactions and the ephemeral nodes of live sessions, and does not delete their ancestors.
+/// Creates the requests that make a tree's content equal to a snapshot. The requests do not change the ensemble's own nodes, the records
+/// of programs' database transactions, or the ephemeral nodes of live sessions. They also do not delete the ancestors of these nodes.
 /// </summary>
 /// <param name="wanted">The content of the snapshot.</param>
 /// <param name="present">The current tree.</param>
 internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
 {
-    /// <summary>The maximum number of children to create and delete for the counters of sequential nodes, which can only be increased one by one.</summary>
+    /// <summary>
+    /// The maximum number of temporary children that are created and deleted to advance the counters of sequential
+    /// nodes. A counter can only be increased by one at a time.
+    /// </summary>
     private const int MaxCounterIncrements = 1_000_000;
 
     private const string Counter = "/.grainkeeper-restore";
@@ -48,7 +52,8 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
         }
     }
 
-    // An earlier state of the records can lack a decision that databases have already carried out.
+    // Whether the restore must leave a node unchanged. This includes the records of programs' database transactions,
+    // because an earlier state of them can lack a decision that the databases have already carried out.
     private static bool IsOwn(string path) => Array.IndexOf(_ownNodes, path) >= 0 || path.StartsWith("/zookeeper/trees/", StringComparison.Ordinal) || EnlistedTransactionRecord.IsOmitted("/", path);
 
     private static string PathOf(NodeRef node) => Encoding.UTF8.GetString(node.Path);

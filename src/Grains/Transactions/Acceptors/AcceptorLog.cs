@@ -10,8 +10,9 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Grains.Transactions.Acceptors;
 
 /// <summary>
-/// The log of this server's acceptor, on its own disk. It is one file of frames. A frame contains the operations that arrived together. It is written only when the previous one is durable, and is durable before its
-/// records are answered. When most records of a file are obsolete, the others are copied to a new file which replaces the old one by a rename.
+/// The log of this server's Paxos Commit acceptor, on the local disk. It is one file of frames, and a frame contains the operations that
+/// arrived together. A frame is written only when the previous frame is durable, and its writes are confirmed only when it is durable
+/// itself. When most records of the file are obsolete, the live records are copied to a new file, which replaces the old one by a rename.
 /// </summary>
 internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
 {
@@ -164,7 +165,8 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
         {
             if (!_file.TryWrite(taken.ConvertAll(t => t.Operation)))
             {
-                // The disk is full. An acceptor that does not answer delays one transaction; a server that stops affects all.
+                // The disk is full. Fail only these writes: an acceptor that does not answer delays one transaction,
+                // whereas stopping the server would affect all transactions.
                 Retain(taken);
                 return false;
             }
@@ -190,7 +192,7 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
         }
     }
 
-    /// <summary>Keeps the deletions of a failed write for the next one.</summary>
+    /// <summary>Queues the deletions of a failed write again, so that the next write includes them.</summary>
     private void Retain(List<(AcceptorLogOperation Operation, TaskCompletionSource<bool>? Done)> taken)
     {
         lock (_gate)
@@ -225,7 +227,8 @@ internal sealed class AcceptorDirectory(GrainKeeperServerOptions options)
 
     /// <summary>Returns the number of a new incarnation of the acceptor.</summary>
     /// <remarks>
-    /// Ballots contain this number, and no ballot may be reused. Versions that stored no number for the acceptor used its start time, shortly before or after the number of the root replica.
+    /// Ballots contain this number, and no ballot may be reused. Earlier versions stored no number for the acceptor, and used its start time
+    /// instead. That time is close to the incarnation number of the root tree's replica, so the new number is also kept above the replica's number.
     /// </remarks>
     public long NextIncarnation() => IncarnationFile.Next(
         _path,

@@ -60,7 +60,8 @@ internal sealed class AcceptorLogFile : IDisposable
             return Create(files, directory, identity, 1, []);
         }
 
-        // A process that was killed may have renamed this file, or written to it, without a flush. The acceptor answers from what it reads, so that must be durable.
+        // A process that was killed may have renamed this file, or written to it, without a flush. The acceptor's
+        // answers rely on the content that is read here, so make the file durable first.
         files.FlushDirectory(directory);
         DeleteOthers(files, directory, newest);
         var file = files.OpenWrite(PathOf(directory, newest));
@@ -204,7 +205,7 @@ internal sealed class AcceptorLogFile : IDisposable
             }
             else
             {
-                // A deletion has a key but no record: this one covers all records of the role.
+                // A deletion has a key but no record. It is encoded with an End record as a placeholder, and applies to all records of the role.
                 _frame.Append([2]);
                 TransactionRecordCodec.Encode(_frame, new KeyedTransactionRecord(operation.Key.Id, operation.Key.Role, new TransactionRecord.End()));
             }

@@ -7,8 +7,8 @@ namespace GrainKeeper.Grains.Transactions.Participants;
 /// The resource of a participant: a tree, a user's grain or a database. Every call may be repeated, also after a crash. A call that throws is repeated, except <see cref="PrepareAsync"/>: the participant then votes No.
 /// </summary>
 /// <remarks>
-/// Every call contains the incarnation of the host that makes it: the epoch of the log's leader, which increases with each incarnation. A call of an earlier incarnation may arrive after one of a later incarnation, and must
-/// not release what was prepared for that one.
+/// Every call contains the incarnation of the calling host, which is the epoch of the log's leader and increases with each incarnation. A call of an
+/// earlier incarnation may arrive after a call of a later incarnation. Such a late call must not release what the later incarnation has prepared.
 /// </remarks>
 internal interface IParticipantResource
 {

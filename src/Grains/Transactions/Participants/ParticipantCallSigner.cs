@@ -15,7 +15,10 @@ internal sealed class ParticipantCallSigner(ReadOnlyMemory<byte> secret, string 
     private const string Purpose = "GrainKeeper participant 1";
     private const string Keeping = "GrainKeeper keeping 1";
 
-    /// <summary>Creates the signed header of a call about a transaction, or about all if it is empty.</summary>
+    /// <summary>
+    /// Creates the signed header of a call about one transaction. If <paramref name="transaction"/> is empty, the call
+    /// concerns all transactions of the participant.
+    /// </summary>
     public ParticipantCall Call(string participant, string transaction, long incarnation = 0, Guid claimed = default) => new(participant, transaction, claimed, Sign(participant, transaction)) { Life = incarnation };
 
     /// <summary>Whether a call comes from a silo of the ensemble.</summary>

@@ -134,7 +134,7 @@ internal sealed partial class ParticipantAccessList
     private static partial Regex DigestEntry();
 }
 
-/// <summary>A kind of participants: all with a name that starts with it and a dot. Must be the same on all servers.</summary>
+/// <summary>A kind of participants: all participants whose name starts with the kind's name and a dot. Must be the same on all servers.</summary>
 /// <param name="Name">1 to 30 letters, digits and <c>-</c>.</param>
 /// <param name="LogTree">The tree that logs their votes and decisions. Its leader drives the participants.</param>
 /// <param name="Make">Creates the resource of such a participant.</param>
@@ -160,7 +160,7 @@ public static class TransactionParticipantExtensions
     /// <summary>Registers the grains of an interface as participants <c>kind.key</c>. Call it with the same arguments on all servers.</summary>
     /// <typeparam name="TGrain">The grains' interface.</typeparam>
     /// <param name="silo">The silo.</param>
-    /// <param name="kind">The kind: 1 to 30 letters, digits and <c>-</c>; not <c>tree</c>.</param>
+    /// <param name="kind">The kind: 1 to 30 letters, digits and <c>-</c>; neither <c>tree</c> nor <c>postgres</c>.</param>
     /// <param name="logTree">The tree that logs their votes and decisions. It must exist.</param>
     /// <param name="allow">The clients that may use such grains in transactions, besides the administrator: <c>digest:user:hash</c> as in ACLs, or <c>world:anyone</c>. None by default.</param>
     /// <exception cref="ArgumentException">A name or an identity is invalid.</exception>

@@ -7,13 +7,16 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Grains.Transactions.Participants;
 
 /// <summary>
-/// The base class of a user's grain that takes part in transactions. Implement <see cref="Validate"/>, <see cref="Apply"/> and, if validating changes something, <see cref="Undo"/>. The leader of the kind's tree calls this grain
-/// and keeps its votes, redo and undo data, and decisions in the tree's log. The host's grain storage contains the grain's state and the ids of the
-/// transactions in it. One transaction at a time locks the grain; others wait, and after a timeout receive the id of the transaction that holds the lock.
+/// The base class of a user's grain that takes part in transactions. Implement <see cref="Validate"/>, <see cref="Apply"/>
+/// and, if validating changes something, <see cref="Undo"/>. The grain's <see cref="Kind"/> is registered with a log tree. The
+/// leader of that tree calls the grain, and stores the grain's votes, redo and undo data, and decisions in the tree's log. The
+/// host's grain storage contains the grain's state and the ids of the transactions that the state includes. One transaction at
+/// a time locks the grain. Other transactions wait, and after a timeout receive the id of the transaction that holds the lock.
 /// </summary>
 /// <remarks>
-/// If the grain has two activations, only the one that claimed the participant last is valid: it has taken the locks of all prepared transactions, and has read the state after that. Writes of the other
-/// one fail because of the storage's etag. The storage must therefore check etags, as Orleans' own providers do.
+/// An activation claims the participant at the leader before it votes. If the grain has two activations, only the one that
+/// claimed last is valid: it holds the locks of all prepared transactions, and has read the state after its claim. Writes of the
+/// other activation fail because of the storage's etag. The storage must therefore check etags, as Orleans' own providers do.
 /// </remarks>
 /// <typeparam name="TState">The type of the state.</typeparam>
 /// <param name="storage">The grain's storage.</param>
@@ -37,7 +40,10 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     private ParticipantId _participant;
     private bool _claimed;
 
-    /// <summary>The held transaction, if it was prepared again after the last claim was sent. The answer to that claim is out of date for it.</summary>
+    /// <summary>
+    /// The transaction that holds the lock, if it was prepared again after the last claim was sent. The answer to that
+    /// claim is out of date for this transaction, and must not release its lock.
+    /// </summary>
     private string? _preparedAgain;
     private bool _hasFailedWrite;
 
@@ -50,7 +56,10 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     /// <summary>The transaction that has locked the grain, or null.</summary>
     protected string? Holder => _held.Keys.FirstOrDefault();
 
-    /// <summary>The redo data of a ReadOnly vote. 3PC and Paxos Commit log such a vote like a Yes, and a user's own redo data may be empty.</summary>
+    /// <summary>
+    /// The redo data that marks a ReadOnly vote. A marker is needed because 3PC and Paxos Commit log such a vote like a
+    /// Yes, and a user's own redo data may be empty.
+    /// </summary>
     private static ReadOnlySpan<byte> ReadOnlyRedo => "\0GrainKeeper: read only\0"u8;
 
     /// <inheritdoc/>
@@ -284,7 +293,8 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
         }
     }
 
-    // A server may stop after its call and before it records the answer. Only this refresh releases the lock in that case.
+    // Repeats the claim to learn which transactions have ended. A server may stop after it has asked this grain to
+    // prepare, and before it has logged the vote. Only this refresh releases the lock in that case.
     private async Task RefreshAsync()
     {
         if (_held.Count > 0)
@@ -326,7 +336,7 @@ public sealed record ParticipantVote
     public static ParticipantVote No(string reason) => new(VoteKind.No, reason, default, default);
 }
 
-/// <summary>The stored data of a participant's grain: its state, and the ids of the transactions in it, so that none is applied twice.</summary>
+/// <summary>The stored data of a participant's grain: its state, and the ids of the transactions that the state includes, so that none is applied twice.</summary>
 /// <typeparam name="TState">The user's state.</typeparam>
 [GenerateSerializer, Alias("gk.ParticipantRecord`1")]
 public sealed class ParticipantRecord<TState>

@@ -16,14 +16,15 @@ public static class PostgresConnectionString
         : $"needs the package {OptionalPackage.Postgres}, which this program does not have; {OptionalPackage.Remedy(OptionalPackage.Postgres)}";
 
     /// <summary>
-    /// Adds defaults to a connection string. With several hosts it selects the primary: Npgsql uses any host by default, including a standby, but does not accept this setting with a single host. It also disables
-    /// Kerberos encryption, which Npgsql requests by default and which needs a library that many machines do not have.
+    /// Adds defaults to a connection string. If the string names several hosts, the method selects the primary, because by
+    /// default Npgsql uses any host, including a standby. Npgsql does not accept this setting with a single host. The method also
+    /// disables Kerberos encryption, which Npgsql requests by default and which needs a library that many machines do not have.
     /// </summary>
     /// <exception cref="ArgumentException">It cannot be parsed.</exception>
     public static string Normalize(string text) => IPostgresPackage.Find()?.Normalize(text) ?? text;
 }
 
-/// <summary>The functions that need Npgsql. They are in a separate package, which contains it.</summary>
+/// <summary>The functions that need Npgsql. They are implemented in a separate package, which brings the dependency on Npgsql.</summary>
 internal interface IPostgresPackage
 {
     /// <summary>Returns what is wrong with a connection string, without the string itself; null if it is valid.</summary>

@@ -32,7 +32,10 @@ public sealed record PostgresOptions
     /// <summary>The age in milliseconds above which a prepared transaction causes a warning. 1,000 to 86,400,000; default 300,000.</summary>
     public int WarnAge { get; init; } = 300_000;
 
-    /// <summary>The age in milliseconds above which a prepared transaction of this ensemble is logged as an error if its log does not contain it. 0 to 86,400,000; default 60,000.</summary>
+    /// <summary>
+    /// The age in milliseconds above which an error is logged for a transaction that this ensemble has prepared in the
+    /// database, but that is missing from the log tree. 0 to 86,400,000; default 60,000.
+    /// </summary>
     public int OrphanAge { get; init; } = 60_000;
 
     /// <summary>The participant's id.</summary>
