@@ -186,6 +186,21 @@ public sealed partial class LockTests : RecipeTest
     }
 
     [Fact]
+    public async Task Semaphore_path_with_a_trailing_slash_names_the_same_semaphore()
+    {
+        var clients = await ConnectAsync(2);
+        var first = await SoonAsync(new DistributedSemaphore(clients[0], "/sem/", 1).AcquireAsync());
+
+        var second = new DistributedSemaphore(clients[1], "/sem", 1).AcquireAsync();
+        await Eventually.Is(() => Replica.Status.Ephemerals == 3, "a waiting client with a queue entry and a lease");
+        Assert.False(second.IsCompleted);
+
+        await first.DisposeAsync();
+        await using var held = await SoonAsync(second);
+        Assert.True(held.FencingToken > first.FencingToken);
+    }
+
+    [Fact]
     public async Task Semaphore_limits_holders_and_rejects_a_different_number_of_permits()
     {
         var clients = await ConnectAsync(6);

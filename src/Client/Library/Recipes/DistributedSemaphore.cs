@@ -27,7 +27,7 @@ public sealed class DistributedSemaphore
         _client = client;
         _path = Chroot.Node(path);
         _permits = permits;
-        _queue = new DistributedLock(client, path + "/queue");
+        _queue = new DistributedLock(client, _path + "/queue");
     }
 
     /// <summary>Waits for a permit. Clients acquire permits in the order of their requests.</summary>
@@ -48,7 +48,7 @@ public sealed class DistributedSemaphore
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {
-            throw new LockLostException($"the place in the queue of {_path} may be lost: no server has answered for too long, or its node was deleted");
+            throw new LockLostException($"the position in the queue of {_path} may be lost: no server has answered for too long, or its node was deleted");
         }
     }
 
