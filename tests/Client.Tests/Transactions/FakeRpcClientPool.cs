@@ -29,6 +29,9 @@ internal sealed class FakeRpcClientPool : IRpcClientPool
     /// <summary>Whether the connection ends when a server is asked for the transactions in its logs. Otherwise that call fails as on an earlier version.</summary>
     public bool LosesConnectionAtLogs { get; set; }
 
+    /// <summary>The server that answers the query of its logs with an error, over a connection that stays open; 0 for none.</summary>
+    public int FailsAtLogs { get; set; }
+
     /// <summary>The server that all servers name as the leader; 0 for none.</summary>
     public int Leader { get; set; } = 1;
 
@@ -88,7 +91,9 @@ internal sealed class FakeRpcClientPool : IRpcClientPool
 
         public Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof) =>
             Task.FromException<LoggedTransactions>(
-                servers.LosesConnectionAtLogs ? new ServerConnectionException("the connection was reset") : new ArgumentException("an earlier version does not know the method"));
+                servers.LosesConnectionAtLogs ? new ServerConnectionException("the connection was reset")
+                : servers.FailsAtLogs == server ? new ServerConnectionException("the call has timed out")
+                : new ArgumentException("an earlier version does not know the method"));
 
         public Task<DatabaseSummary[]> ListDatabases() => Task.FromResult<DatabaseSummary[]>(
         [

@@ -30,6 +30,17 @@ public sealed class TransactionClientTests
     }
 
     [Fact]
+    public async Task List_names_a_server_that_fails_to_list_its_logs_and_keeps_its_other_parties()
+    {
+        _servers.FailsAtLogs = 2;
+
+        var list = await Client.ListAsync();
+
+        Assert.Equal(new Dictionary<int, string> { [2] = "the transactions in its logs could not be listed: the call has timed out" }, list.Problems);
+        Assert.Equal([1, 2, 3], Assert.Single(list.Transactions).Parties.Select(p => p.Server).Order());
+    }
+
+    [Fact]
     public async Task Client_follows_the_redirect_to_the_leader_and_submits_all_settings()
     {
         var leader = _servers.SetLeader(2);

@@ -95,10 +95,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             {
                 // One entry more than requested shows whether the list is complete.
                 var (hosted, logged) = (grain.ListTransactions(limit + 1), LoggedAsync(grain, limit, transactionProof));
-                return (await hosted.ConfigureAwait(false), await logged.ConfigureAwait(false));
+                return (Hosted: await hosted.ConfigureAwait(false), Logged: await logged.ConfigureAwait(false));
             },
-            cancellationToken).ConfigureAwait(false);
-        return TransactionListMerger.Merge(answers, limit, problems);
+            cancellationToken,
+            problemOf: answer => answer.Logged.Problem).ConfigureAwait(false);
+        return TransactionListMerger.Merge(answers.Select(a => (a.Hosted, a.Logged.Transactions)), limit, problems);
     }
 
     /// <inheritdoc/>
@@ -162,7 +163,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <exception cref="InvalidOperationException">The client has no session.</exception>
     internal EnlistedTransactionCoordinator Coordinate(TransactionTicket? ticket, TransactionSettings settings) => _session is { } session
         ? new EnlistedTransactionCoordinator(session, ticket?.Id, settings.Timeout)
-        : throw new InvalidOperationException("connections can be enlisted only with a session, whose end shows that the program has died: begin the transaction with GrainKeeperClient.Transactions");
+        : throw new InvalidOperationException("enlisting a connection requires a session, which is used to detect a crash of the program: begin the transaction with GrainKeeperClient.Transactions");
 
     internal Chroot ChrootOf(string tree) => new(tree == _options.Tree ? _options.Servers.Chroot : string.Empty);
 
@@ -231,16 +232,22 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             : throw new TransactionRefusedException($"{wanted} acceptors were requested, but only {offered.Length} servers can be acceptors: reduce Acceptors");
     }
 
-    /// <returns>Null if the server is of an earlier version, which does not know the query.</returns>
-    private static async Task<LoggedTransactions?> LoggedAsync(ITransactionMonitor grain, int limit, TransactionProof[] transactionProof)
+    /// <summary>Queries the unfinished transactions in a server's logs.</summary>
+    /// <returns>The transactions, or the reason why the query failed. Both are null for version 0.1.0, which lacks the query.</returns>
+    private static async Task<(LoggedTransactions? Transactions, string? Problem)> LoggedAsync(ITransactionMonitor grain, int limit, TransactionProof[] transactionProof)
     {
         try
         {
-            return await grain.ListLogged(limit, transactionProof).ConfigureAwait(false);
+            return (await grain.ListLogged(limit, transactionProof).ConfigureAwait(false), null);
+        }
+        catch (ServerConnectionException e)
+        {
+            // Only the TCP transport throws this exception, and every server that supports that transport also supports the query.
+            return (null, $"the transactions in its logs could not be listed: {e.Message}");
         }
         catch (Exception e) when (e is not (OperationCanceledException or OutOfMemoryException))
         {
-            return null;
+            return (null, null);
         }
     }
 
@@ -267,7 +274,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
     private Task<IRpcClientLease> ConnectAsync(CancellationToken cancellationToken) => ServerSearch.FindAsync(_servers, _options.ConnectTimeout, cancellationToken);
 
-    private async Task<(IReadOnlyList<T> Answers, IReadOnlyDictionary<int, string> Problems)> AskAllAsync<T>(Func<ITransactionMonitor, Task<T>> call, CancellationToken cancellationToken)
+    private async Task<(IReadOnlyList<T> Answers, IReadOnlyDictionary<int, string> Problems)> AskAllAsync<T>(
+        Func<ITransactionMonitor, Task<T>> call, CancellationToken cancellationToken, Func<T, string?>? problemOf = null)
     {
         var access = await ConnectAsync(cancellationToken).ConfigureAwait(false);
         await using var accessEnd = access.ConfigureAwait(false);
@@ -280,9 +288,13 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
                 answers.Add(await asked.ConfigureAwait(false));
                 if (access.IsLost)
                 {
-                    // A call may consist of several queries. LoggedAsync treats a failed query as one that an earlier
+                    // A call may consist of several queries. LoggedAsync treats a failed grain call as one that an earlier
                     // server version does not support, so a lost connection would otherwise go unnoticed.
                     problems[server] = "the connection was lost, so the answer may be incomplete";
+                }
+                else if (problemOf?.Invoke(answers[^1]) is { } problem)
+                {
+                    problems[server] = problem;
                 }
             }
             catch (TimeoutException)
