@@ -13,6 +13,9 @@ internal sealed class AdvanceableTimeProvider : TimeProvider
     /// <summary>The current time in milliseconds, like <see cref="Environment.TickCount64"/>.</summary>
     internal long Milliseconds => GetTimestamp() / TimeSpan.TicksPerMillisecond;
 
+    /// <summary>Runs on the thread that creates a timer, so that a test can stall that thread.</summary>
+    internal Action? CreatingTimer { get; set; }
+
     /// <inheritdoc/>
     public override long GetTimestamp() => (Environment.TickCount64 * TimeSpan.TicksPerMillisecond) + Interlocked.Read(ref _ahead);
 
@@ -20,6 +23,7 @@ internal sealed class AdvanceableTimeProvider : TimeProvider
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
     {
         Assert.Equal(Timeout.InfiniteTimeSpan, period);
+        CreatingTimer?.Invoke();
         return new AdvanceableTimer(this, callback, state, dueTime);
     }
 

@@ -31,10 +31,12 @@ public sealed class ReconnectionTests : IAsyncLifetime
     {
         var states = new ConcurrentQueue<ClientState>();
         var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { StateChanged = states.Enqueue });
-        var before = SynchronizationContext.Current;
-        SynchronizationContext.SetSynchronizationContext(new DelayedSynchronizationContext());
-        var closed = client.DisposeAsync().AsTask();
-        SynchronizationContext.SetSynchronizationContext(before);
+        var closingThread = Environment.CurrentManagedThreadId;
+
+        // The client creates a timer after it has queued the close request. Stall it there, so that the connection ends before the client stops.
+        _replica.Clock.CreatingTimer = () => SpinWait.SpinUntil(() => Environment.CurrentManagedThreadId != closingThread || states.Count > 1, 200);
+        var closed = client.DisposeAsync();
+        _replica.Clock.CreatingTimer = null;
         await closed;
         await Eventually.Is(() => states.Contains(ClientState.Closed), "the last change of state");
         Assert.Equal([ClientState.Connected, ClientState.Closed], states);
@@ -417,11 +419,5 @@ public sealed class ReconnectionTests : IAsyncLifetime
         var there = (await client.GetChildrenAsync("/list")).Names;
         Assert.Empty(done.Except(there));
         Assert.InRange(there.Count, done.Count, done.Count + lost);
-    }
-
-    /// <summary>Delays the continuation of a caller that closes a client, as in a busy program.</summary>
-    private sealed class DelayedSynchronizationContext : SynchronizationContext
-    {
-        public override void Post(SendOrPostCallback d, object? state) => Task.Delay(200).ContinueWith(_ => d(state), TaskScheduler.Default);
     }
 }
