@@ -324,7 +324,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
             case TransactionEffect.Contradiction contradiction:
                 GrainKeeperMetrics.TransactionContradicted();
                 Logger.LogError(
-                    "Transaction {Id}: {Role} has decided {Own}, but {Other} reports {Decision}. The participants disagree for good, and an operator must repair them: compare what they hold (docs/use/transactions-in-doubt.md)",
+                    "Transaction {Id}: {Role} has decided {Own}, but {Other} reports {Decision}. The participants are permanently inconsistent, and an operator must repair them: compare their data (docs/use/transactions-in-doubt.md)",
                     key.Id,
                     key.Role,
                     contradiction.Own,
@@ -390,10 +390,10 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     private async Task ReadAsync()
     {
         IReadOnlyList<TransactionRecord>? records;
-        while ((records = await ReadRecordsAsync().ConfigureAwait(AfterStep)) is null && !IsRemoved)
+        for (var pause = ReadPause; (records = await ReadRecordsAsync().ConfigureAwait(AfterStep)) is null && !IsRemoved; pause = Math.Min(pause * 2, MaxRetryPause))
         {
-            // This server may have lost the leadership without knowing it yet.
-            await Task.Delay(ReadPause, host.Stopping).ConfigureAwait(EvenIfStopping);
+            // This server may have lost the leadership without knowing it yet, or the resource is unavailable.
+            await Task.Delay(pause, host.Stopping).ConfigureAwait(EvenIfStopping);
         }
 
         if (IsRemoved)
@@ -420,25 +420,28 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         }
     }
 
-    /// <returns>Null when the log does not answer.</returns>
+    /// <summary>Reads the role's records. If a restarting participant has no prepared record, also releases the locks of its resource.</summary>
+    /// <returns>Null if either step has failed, so that both must be repeated.</returns>
     private async Task<IReadOnlyList<TransactionRecord>?> ReadRecordsAsync()
     {
-        IReadOnlyList<TransactionRecord>? records = null;
+        var failure = "its records cannot be read";
         try
         {
-            records = await incarnation.Log.ReadAsync(incarnation.Number, key).WaitAsync(LogPatience);
+            var records = await incarnation.Log.ReadAsync(incarnation.Number, key).WaitAsync(LogPatience);
             if (IsRestarting && key.Role.Kind == TransactionRoleKind.Participant && records?.Any(r => r is TransactionRecord.Prepared) == false && Resource is { } resource)
             {
                 // The earlier state machine may have prepared the resource. Its locks must be released before a new one prepares again, or the release would free the new locks.
+                failure = "its locks cannot be released";
                 await resource.UndoAsync(key.Id, incarnation.Number, ReadOnlyMemory<byte>.Empty);
             }
+
+            return records;
         }
         catch (Exception e)
         {
-            Logger.LogWarning("Transaction {Id}: the records of {Role} cannot be read: {Problem}", key.Id, key.Role, e.Message);
+            Logger.LogWarning("Transaction {Id}: {Role} cannot start yet, because {Failure}: {Problem}", key.Id, key.Role, failure, e.Message);
+            return null;
         }
-
-        return records;
     }
 
     private async Task<TransactionInput?> PrepareAsync(TransactionEffect.Prepare prepare)
@@ -488,7 +491,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         }
         catch (Exception e)
         {
-            Logger.LogDebug(e, "Transaction {Id}: the resource that did not prepare does not release its locks either", key.Id);
+            Logger.LogDebug(e, "Transaction {Id}: a resource failed to prepare, and then failed to release its locks", key.Id);
         }
     }
 

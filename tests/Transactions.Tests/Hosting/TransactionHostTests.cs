@@ -252,6 +252,26 @@ public sealed class TransactionHostTests
         }
     }
 
+    [Theory]
+    [InlineData(CommitProtocol.TwoPhase)]
+    [InlineData(CommitProtocol.ThreePhase)]
+    [InlineData(CommitProtocol.PaxosCommit)]
+    public async Task Participant_that_lost_its_prepared_record_repeats_a_failed_release_of_its_locks(CommitProtocol protocol)
+    {
+        await using var rig = new TransactionHostHarness();
+        var writes = 0;
+        rig.LogOf("a").Trouble = _ => Interlocked.Increment(ref writes) == 1 ? LogFault.LostAndUnknown : LogFault.None;
+        rig.Account("a").Failures = 2;
+        var id = await rig.AllotAsync();
+
+        var answer = await rig.RunAsync(id, TransactionHostHarness.Request(protocol, ("a", -30), ("b", 30)));
+        await rig.WaitUntilIdleAsync();
+
+        Assert.Equal([$"prepare {id}", $"undo {id}"], rig.Account("a").Calls.Take(2));
+        Assert.Equal(TransactionStatus.Aborted, answer.Status);
+        Assert.Equal([(100, null), (100, null), (100, null)], TransactionHostHarness.Accounts.Select(a => (rig.Account(a).Balance, rig.Account(a).Holder)));
+    }
+
     [Fact]
     public async Task Participant_keeps_its_records_while_it_cannot_read_them_after_a_failed_write()
     {
