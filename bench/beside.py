@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Measures the latency of small requests while many clients write large values, or while large subtrees are removed.
 
-A few sessions set and get a small node each, one request at a time: alone, beside the crowd or the removals, and beside processes that only burn processor time, which shows the machine's own share.
+A few sessions each set and get a small node, one request at a time. They run in three phases: alone, during the large writes or removals,
+and beside processes that only use processor time. The last phase shows how much of the delay is caused by competition for processors.
 Prints one line of JSON for each phase, with times in milliseconds. Servers that support only ZooKeeper's protocol, including ZooKeeper, are measured without removals."""
 import argparse
 import json

@@ -102,8 +102,8 @@ def curve_lines(runs, curve, notes, folder):
 def curves_text(runs, notes, folder):
     found = [curve_lines(runs, curve, notes, folder) for curve in CURVES.values() if curve.name in runs]
     heads = ['curve', 'operation', 'first', 'last', 'steepest power', 'power of the work', 'linear']
-    return ("## Curves\n\nProcessor time of GrainKeeper's servers per operation. It is linear or better if it never grows with a higher power of x than the work of an operation (+ 0.15).\n\n"
-            + environment_text(runs, CURVES) + '\n' + table(heads, [line for lines, _ in found for line in lines]) + '\n' + '\n'.join(plot for _, plot in found if plot))
+    return ("## Curves\n\nProcessor time of GrainKeeper's servers per operation. A curve is linear or better if its steepest exponent exceeds that of the operation's work by at most 0.15.\n\n"
+            + table(heads, [line for lines, _ in found for line in lines]) + '\n' + '\n'.join(plot for _, plot in found if plot))
 
 
 def troubles(runs):
@@ -116,9 +116,9 @@ def troubles(runs):
     return list(dict.fromkeys(found))
 
 
-def environment_text(runs, rows):
-    """When and where the rows of a table were measured: one paragraph for each machine."""
-    lines = [line for line in runs.lines() if line['row'] in rows]
+def environment_text(runs):
+    """Describes when and where the rows were measured: one paragraph for each machine."""
+    lines = list(runs.lines())
     machines = {}
     for environment in (e for e in runs.environments if any(line['run'] == e['run'] for line in lines)):
         machines.setdefault((environment['cpu'], environment['cpus'], environment['kernel']), []).append(environment)
@@ -137,12 +137,12 @@ def machine_text(environments, lines):
     versions += [last['etcd']] if ETCD not in last['missing'] else ['etcd was not measured']
     others = [line['figures']['other_cores'] for line in lines if 'other_cores' in line.get('figures', {})]
     busy = f' Other processes used {median(others):.2f} cores, at most {max(others):.2f}.' if others else ''
-    quick = '**From quick runs, which only show that everything works: these figures are no measurement.**\n\n' if any(e['quick'] for e in environments) else ''
+    quick = '**From quick runs, which only show that everything works: these figures are not measurements.**\n\n' if any(e['quick'] for e in environments) else ''
     dates = first['date'] if first['date'] == last['date'] else f'{first["date"]} to {last["date"]}'
     flush = last['flush']
     return (f'{quick}Measured {dates}. {". ".join(versions)}.\n'
             f'Machine: {last["cpu"]}, {last["cpus"]} processors, {last["memory_gb"]} GiB, Linux {last["kernel"]}; all servers and the load generator on it.{busy} '
-            f'One append with fdatasync: p50 {flush["p50_us"]} µs, p99 {flush["p99_us"]} µs. Every write is flushed before it is acknowledged, by all. tickTime {last["tick_ms"]} ms.\n')
+            f'One append with fdatasync: p50 {flush["p50_us"]} µs, p99 {flush["p99_us"]} µs. All systems flush each write before they acknowledge it. tickTime {last["tick_ms"]} ms.\n')
 
 
 def write_report(runs, out, notes_path):
@@ -151,18 +151,17 @@ def write_report(runs, out, notes_path):
     notes = Notes(notes_path, out)
     for heading in sorted(notes.unused()):
         print(f'notes.md has a note for {heading!r}, which is no row', file=sys.stderr)
-    parts = ['# Results\n\nWritten by `bench/run`; `results.jsonl` has all runs with their commands and further figures. The names of rows link to notes.\n']
+    parts = ['# Results\n\nWritten by `bench/run`; `results.jsonl` has all runs with their commands and further figures. The names of rows link to notes.\n', environment_text(runs)]
     if any(name in runs for name in OPERATIONS):
         parts += [
             '## Operations on three servers\n\n'
             'Requests per second, and for watches the time in µs until the last watcher is notified of a change. The floor is a C program that only receives, forwards, flushes and replies. '
-            '`16x32`: 16 sessions with 32 requests in flight each. Values have 128 B. Medians; ratios are of speed, of runs one right after the other, with the lowest and the highest. '
+            '`16x32`: 16 sessions with 32 requests in flight each. Values have 128 B. Figures are medians. Ratios compare the speed of consecutive runs, with their range in parentheses. '
             'Bold: the goal, a share of the floor, is missed.\n',
-            environment_text(runs, OPERATIONS),
             operations_table(runs, OPERATIONS, notes),
             'p50, p99, and processor time of all servers per request, in µs:\n', latency_table(runs)]
     if any(name in runs for name in ROWS):
-        parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper. Bold: missed.\n', environment_text(runs, ROWS), goals_table(runs, notes)]
+        parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper. Bold: missed.\n', goals_table(runs, notes)]
     if any(name in runs for name in CURVES):
         parts.append(curves_text(runs, notes, out))
     failed = troubles(runs)
