@@ -26,24 +26,12 @@ public sealed class DocumentationTests
 
     private static IEnumerable<ConfigurationKey> Keys => KeyCatalogue.Tables.SelectMany(t => t.Keys);
 
-    [Theory]
-    [InlineData(KeyDocumentation.OfKeys)]
-    [InlineData(KeyDocumentation.OfForeignKeys)]
-    public void Documented_tables_of_keys_match_key_catalogue(string page)
-    {
-        if (Environment.GetEnvironmentVariable("WRITE_PAGES") == "1")
-        {
-            File.WriteAllText(Path.Combine(Repository.Root, page), KeyDocumentation.UpdateTables(page, Repository.Read(page)));
-        }
-
-        var written = Repository.Read(page);
-        Assert.True(written == KeyDocumentation.UpdateTables(page, written), $"{page} differs from src/Server/Configuration. Update its tables with: WRITE_PAGES=1 dotnet test tests/Silo.Tests -c Release --filter tables_of_keys");
-    }
+    [Fact]
+    public void Documented_tables_of_keys_match_key_catalogue() =>
+        Assert.All(KeyDocumentation.OfKeys.Concat(KeyDocumentation.OfIgnoredKeys), t => t.AssertIsUpToDate("Silo.Tests"));
 
     [Fact]
-    public void Every_alert_is_described_in_operations_guide() => Assert.Equal(
-        Repository.Read("docs/use/monitoring/alerts.yml").Split('\n').Where(l => l.Contains("- alert: ", StringComparison.Ordinal)).Select(l => l.Split(": ")[1].Trim()),
-        Repository.Read("docs/use/operations.md").Split('\n').Where(l => l.StartsWith("| `GrainKeeper", StringComparison.Ordinal)).Select(l => l.Split('`')[1]));
+    public void Documented_table_of_alarms_matches_the_rules() => AlertDocumentation.Table.AssertIsUpToDate("Silo.Tests");
 
     [Theory]
     [MemberData(nameof(Numbers))]

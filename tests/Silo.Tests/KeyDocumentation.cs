@@ -2,42 +2,25 @@ using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Tests;
 
-/// <summary>
-/// Generates the tables of configuration keys in the pages. Each table is below the heading that the program defines for it. The rest of a
-/// page is written manually.
-/// </summary>
+/// <summary>Generates the manual's tables of configuration keys.</summary>
 internal static class KeyDocumentation
 {
-    public const string OfKeys = "docs/use/configuration.md";
-    public const string OfForeignKeys = "docs/use/zookeeper-keys.md";
+    /// <summary>The tables of the keys that have an effect.</summary>
+    public static IEnumerable<GeneratedTable> OfKeys => KeyCatalogue.Tables.Select(t => new GeneratedTable(
+        "docs/use/configuration.md",
+        t.Heading,
+        ["key", "meaning", "range", "default"],
+        t.Keys.Select(k => new[] { Code(k.Names), k.Meaning, k.Range, k.Default == "none" ? string.Empty : k.Default })));
 
-    /// <summary>Returns the page with updated tables.</summary>
-    public static string UpdateTables(string page, string text) => TablesOf(page).Aggregate(text, (t, table) => Replace(t, table.Heading, table.Rows));
+    /// <summary>The tables of ZooKeeper's keys that have no effect.</summary>
+    public static IEnumerable<GeneratedTable> OfIgnoredKeys =>
+        [TableOf("Keys that concern clients", IgnoredZooKeeperKeys.OfClients), TableOf("Keys that concern servers", IgnoredZooKeeperKeys.OfServers)];
 
-    private static IEnumerable<(string Heading, IEnumerable<string> Rows)> TablesOf(string page) => page == OfKeys
-        ? KeyCatalogue.Tables.Select(t => (t.Heading, RowsOf(t)))
-        : [("Keys that concern clients", RowsOf(IgnoredZooKeeperKeys.OfClients)), ("Keys that concern servers", RowsOf(IgnoredZooKeeperKeys.OfServers))];
-
-    private static IEnumerable<string> RowsOf(KeyTable table) =>
-    [
-        "| key | meaning | range | default |", "|---|---|---|---|",
-        .. table.Keys.Select(k => $"| {Code(k.Names)} | {k.Meaning} | {k.Range} | {(k.Default == "none" ? string.Empty : k.Default + " ")}|"),
-    ];
-
-    private static IEnumerable<string> RowsOf(IEnumerable<IgnoredZooKeeperKeys> groups) =>
-        ["| key | behaviour and alternative |", "|---|---|", .. groups.Select(g => $"| {Code(g.Keys)} | {g.ActualBehavior}{(g.Alternative == "no action needed" ? string.Empty : "; " + g.Alternative)} |")];
+    private static GeneratedTable TableOf(string heading, IEnumerable<IgnoredZooKeeperKeys> groups) => new(
+        "docs/use/zookeeper-keys.md",
+        heading,
+        ["key", "behaviour and alternative"],
+        groups.Select(g => new[] { Code(g.Keys), g.Alternative == "no action needed" ? g.ActualBehavior : $"{g.ActualBehavior}; {g.Alternative}" }));
 
     private static string Code(IEnumerable<string> names) => string.Join(", ", names.Select(n => $"`{n}`"));
-
-    private static string Replace(string text, string heading, IEnumerable<string> rows)
-    {
-        var lines = text.Split('\n').ToList();
-        var begin = lines.FindIndex(l => l.TrimStart('#') == " " + heading);
-        Assert.True(begin >= 0, $"the page needs the heading '{heading}' with a table below it");
-        var first = lines.FindIndex(begin, l => l.StartsWith("| key |", StringComparison.Ordinal));
-        var last = lines.FindIndex(first, l => !l.StartsWith('|'));
-        lines.RemoveRange(first, last - first);
-        lines.InsertRange(first, rows);
-        return string.Join('\n', lines);
-    }
 }

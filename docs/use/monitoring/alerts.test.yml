@@ -38,30 +38,129 @@ tests:
         values: '1x20 0x20 1x40'
     alert_rule_test:
       - { eval_time: 5m, alertname: GrainKeeperDatabasePrepared, exp_alerts: [] }
-      - { eval_time: 7m, alertname: GrainKeeperDatabasePrepared, exp_alerts: [{ exp_labels: { severity: warn, participant: postgres.a, instance: i }, exp_annotations: { summary: "postgres.a has held a prepared transaction for minutes" } }] }
+      - eval_time: 7m
+        alertname: GrainKeeperDatabasePrepared
+        exp_alerts:
+          - exp_labels: { severity: warn, participant: postgres.a, instance: i }
+            exp_annotations:
+              summary: "postgres.a has held a prepared transaction for minutes"
+              description: "a database has held the locks of a prepared transaction for more than 5 minutes"
+              remedy: "run `gk tx databases`"
+              manual: "docs/use/transactions-postgres.md"
       - { eval_time: 14m, alertname: GrainKeeperDatabasePrepared, exp_alerts: [] }
       - { eval_time: 5m, alertname: GrainKeeperUnfinished, exp_alerts: [] }
-      - { eval_time: 7m, alertname: GrainKeeperUnfinished, exp_alerts: [{ exp_labels: { severity: warn, tree: root, ensemble: x }, exp_annotations: { summary: "A program's transaction has not finished in its databases for 6m 0s, and may hold locks there" } }] }
-      - { eval_time: 12m, alertname: GrainKeeperUnfinished, exp_alerts: [{ exp_labels: { severity: warn, database: "db1:5432/orders" }, exp_annotations: { summary: "A program's transaction has not finished in db1:5432/orders for 10m 0s, and may hold locks there" } }] }
+      - eval_time: 7m
+        alertname: GrainKeeperUnfinished
+        exp_alerts:
+          - exp_labels: { severity: warn, tree: root, ensemble: x }
+            exp_annotations:
+              summary: "A program's transaction has not finished in its databases for 6m 0s, and may hold locks there"
+              description: "a transaction over a program's own databases still holds locks"
+              remedy: "run `gk tx list`"
+              manual: "docs/use/transactions-in-doubt.md#locks-in-a-programs-own-databases"
+      - eval_time: 12m
+        alertname: GrainKeeperUnfinished
+        exp_alerts:
+          - exp_labels: { severity: warn, database: "db1:5432/orders" }
+            exp_annotations:
+              summary: "A program's transaction has not finished in db1:5432/orders for 10m 0s, and may hold locks there"
+              description: "a transaction over a program's own databases still holds locks"
+              remedy: "run `gk tx list`"
+              manual: "docs/use/transactions-in-doubt.md#locks-in-a-programs-own-databases"
       - { eval_time: 17m, alertname: GrainKeeperUnfinished, exp_alerts: [] }
-      - { eval_time: 7m, alertname: GrainKeeperContradiction, exp_alerts: [{ exp_labels: { severity: page, instance: i }, exp_annotations: { summary: "Participants of a transaction disagree for good" } }] }
+      - eval_time: 7m
+        alertname: GrainKeeperContradiction
+        exp_alerts:
+          - exp_labels: { severity: page, instance: i }
+            exp_annotations:
+              summary: "Participants of a transaction have different outcomes"
+              description: "participants have different outcomes"
+              remedy: "repair the data manually"
+              manual: "docs/use/transactions-in-doubt.md#when-participants-disagree"
       - { eval_time: 80m, alertname: GrainKeeperContradiction, exp_alerts: [] }
-      - { eval_time: 7m, alertname: GrainKeeperStranger, exp_alerts: [{ exp_labels: { severity: warn, instance: i }, exp_annotations: { summary: "A process without the secret claims to be a server to i" } }] }
+      - eval_time: 7m
+        alertname: GrainKeeperStranger
+        exp_alerts:
+          - exp_labels: { severity: warn, instance: i }
+            exp_annotations:
+              summary: "A process without the secret claims to be a server to i"
+              description: "a process without the secret claims to be a server"
+              remedy: "restrict the ports; compare the servers' secrets"
       - { eval_time: 30m, alertname: GrainKeeperStranger, exp_alerts: [] }
       - { eval_time: 5m, alertname: GrainKeeperIrreplaceable, exp_alerts: [] }
-      - { eval_time: 7m, alertname: GrainKeeperIrreplaceable, exp_alerts: [{ exp_labels: { severity: warn, tree: root, instance: a }, exp_annotations: { summary: "If a fails, tree root has no leader: the witness has dropped what the other servers lack" } }] }
+      - eval_time: 7m
+        alertname: GrainKeeperIrreplaceable
+        exp_alerts:
+          - exp_labels: { severity: warn, tree: root, instance: a }
+            exp_annotations:
+              summary: "If a fails, tree root has no leader: the witness has dropped writes that the other servers lack"
+              description: "if the leader fails, no other server can lead: they lack writes that the witness has dropped"
+              remedy: "start the others; do not restart the leader until one has caught up"
+              manual: "docs/use/witness.md"
       - { eval_time: 4m, alertname: GrainKeeperElections, exp_alerts: [] }
-      - { eval_time: 8m, alertname: GrainKeeperElections, exp_alerts: [{ exp_labels: { severity: warn, tree: root, ensemble: x }, exp_annotations: { summary: "Tree root changes its leader repeatedly" } }] }
+      - eval_time: 8m
+        alertname: GrainKeeperElections
+        exp_alerts:
+          - exp_labels: { severity: warn, tree: root, ensemble: x }
+            exp_annotations:
+              summary: "Tree root changes its leader repeatedly"
+              description: "leaders are lost repeatedly"
+              remedy: "check their disks, processors and network"
       - { eval_time: 30m, alertname: GrainKeeperElections, exp_alerts: [] }
-      - { eval_time: 8m, alertname: GrainKeeperRestarts, exp_alerts: [{ exp_labels: { severity: warn, job: grainkeeper, instance: a }, exp_annotations: { summary: "a restarts repeatedly" } }] }
+      - eval_time: 8m
+        alertname: GrainKeeperRestarts
+        exp_alerts:
+          - exp_labels: { severity: warn, job: grainkeeper, instance: a }
+            exp_annotations:
+              summary: "a restarts repeatedly"
+              description: "a process stops repeatedly"
+              remedy: "follow the `FATAL` lines of its log"
       - { eval_time: 60m, alertname: GrainKeeperRestarts, exp_alerts: [] }
-      - { eval_time: 9m, alertname: GrainKeeperLearnerBehind, exp_alerts: [{ exp_labels: { severity: warn, tree: root, server: "2", instance: a }, exp_annotations: { summary: "Server 2 is behind in tree root" } }] }
+      - eval_time: 9m
+        alertname: GrainKeeperLearnerBehind
+        exp_alerts:
+          - exp_labels: { severity: warn, tree: root, server: "2", instance: a }
+            exp_annotations:
+              summary: "Server 2 is behind in tree root"
+              description: "a server cannot keep up"
+              remedy: "check its disk and processor: under full load the others wait for it"
       - { eval_time: 15m, alertname: GrainKeeperLearnerBehind, exp_alerts: [] }
-      - { eval_time: 13m, alertname: GrainKeeperMemory, exp_alerts: [{ exp_labels: { severity: warn, instance: a }, exp_annotations: { summary: "a uses 90% of its memory" } }] }
+      - eval_time: 13m
+        alertname: GrainKeeperMemory
+        exp_alerts:
+          - exp_labels: { severity: warn, instance: a }
+            exp_annotations:
+              summary: "a uses 90% of its memory"
+              description: "the process needs nearly all memory"
+              remedy: "add memory"
+              manual: "docs/use/overload.md#capacity-for-data"
       - { eval_time: 20m, alertname: GrainKeeperMemory, exp_alerts: [] }
-      - { eval_time: 8m, alertname: GrainKeeperNoRoom, exp_alerts: [{ exp_labels: { severity: page, tree: root, instance: a }, exp_annotations: { summary: "a has no room left for more data in tree root" } }] }
+      - eval_time: 8m
+        alertname: GrainKeeperNoRoom
+        exp_alerts:
+          - exp_labels: { severity: page, tree: root, instance: a }
+            exp_annotations:
+              summary: "a has no capacity left for more data in tree root"
+              description: "new data is refused for lack of memory or disk space"
+              remedy: "delete nodes, or add capacity"
+              manual: "docs/use/overload.md#capacity-for-data"
       - { eval_time: 20m, alertname: GrainKeeperNoRoom, exp_alerts: [] }
-      - { eval_time: 8m, alertname: GrainKeeperStandbyBehind, exp_alerts: [{ exp_labels: { severity: warn, tree: root, instance: b }, exp_annotations: { summary: "The standby's copy of tree root is 60000 ms old" } }] }
+      - eval_time: 8m
+        alertname: GrainKeeperStandbyBehind
+        exp_alerts:
+          - exp_labels: { severity: warn, tree: root, instance: b }
+            exp_annotations:
+              summary: "The standby's copy of tree root is 60000 ms old"
+              description: "the standby's copy is older than 10 s"
+              remedy: "check the network and the standby's disks"
+              manual: "docs/use/standby.md"
       - { eval_time: 15m, alertname: GrainKeeperStandbyBehind, exp_alerts: [] }
-      - { eval_time: 8m, alertname: GrainKeeperStandbyAway, exp_alerts: [{ exp_labels: { severity: warn, tree: root, instance: a }, exp_annotations: { summary: "No standby copies tree root" } }] }
+      - eval_time: 8m
+        alertname: GrainKeeperStandbyAway
+        exp_alerts:
+          - exp_labels: { severity: warn, tree: root, instance: a }
+            exp_annotations:
+              summary: "No standby copies tree root"
+              description: "no standby copies the tree"
+              remedy: "start the standby, or run `gk standby detach`"
       - { eval_time: 15m, alertname: GrainKeeperStandbyAway, exp_alerts: [] }

@@ -12,7 +12,7 @@ internal static class DigestCommand
         var user = new Argument<string>("user") { Description = "The user's name", DefaultValueFactory = _ => "super" };
         var output = OutputFormat.Make();
         var command = new Command(
-            "digest", "Print USER:DIGEST for a password, for the servers' DigestAuthenticationProvider.superDigest and for ACLs such as digest:USER:DIGEST:cdrwa. Prompts for the password, or reads it from standard input") { user, output };
+            "digest", "Print USER:DIGEST for a password. Use it for the servers' DigestAuthenticationProvider.superDigest and for ACLs such as digest:USER:DIGEST:cdrwa. Prompts for the password, or reads it from standard input") { user, output };
         command.SetAction(async (parsed, token) =>
         {
             var name = parsed.GetValue(user)!;

@@ -17,7 +17,7 @@ internal static class QuotaCommands
     {
         var path = context.PathArgument("The root of the subtree");
         var count = Limit("--nodes", "-n", "Soft limit of nodes, including the subtree's root; when it is exceeded, the servers log a warning");
-        var bytes = Limit("--bytes", "-b", "Soft limit of data in bytes, such as 10M; when it is exceeded, the servers log a warning", NumberUnit.Bytes);
+        var bytes = Limit("--bytes", "-b", "Soft limit of data in bytes, such as 10M (1K is 1,024); when it is exceeded, the servers log a warning", NumberUnit.Bytes);
         var countHard = Limit("--nodes-hard", "-N", "Hard limit of nodes; servers with enforceQuota=true reject writes that exceed it");
         var bytesHard = Limit("--bytes-hard", "-B", "Hard limit of data in bytes; servers with enforceQuota=true reject writes that exceed it", NumberUnit.Bytes);
         var output = OutputFormat.Make();

@@ -60,7 +60,7 @@ internal static class ReconfigCommands
         var version = new Option<string?>("--version-is", "-v") { Description = "Change the list only if it has this version, which 'gk config' prints in its last line" };
         var yes = Confirmation.Option();
         var output = OutputFormat.Make();
-        var command = new Command("reconfig", "Add and remove servers while the ensemble runs, and wait until new servers serve; requires the administrator's credentials") { add, remove, members, file, version, yes, output };
+        var command = new Command("reconfig", "Add and remove servers while the ensemble runs, and wait until new servers serve. Retries while too few of the new servers run; requires the administrator's credentials") { add, remove, members, file, version, yes, output };
         command.SetAction(async (parsed, token) =>
         {
             if (parsed.GetValue(members) is not null && parsed.GetValue(file) is not null)

@@ -10,7 +10,7 @@ internal static class DeletionCommands
     /// <summary>Limits the size of messages: a request contains the path of each node, and its answer one result per node.</summary>
     private const int DefaultBatch = 500;
 
-    /// <summary>Nodes that the servers maintain. They are rejected first, because otherwise the nodes below them would be deleted before the servers refuse.</summary>
+    /// <summary>Nodes that the servers maintain. The command rejects them before it starts. Otherwise it would delete their descendants before the servers refuse the node itself.</summary>
     private static readonly string[] _permanent = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config", "/zookeeper/trees"];
 
     internal static IEnumerable<Command> All(CommandContext context) => [Delete(context), DeleteAll(context)];
@@ -19,7 +19,7 @@ internal static class DeletionCommands
     {
         var path = context.PathArgument();
         var version = NodeCommands.VersionOption();
-        var recursive = new Option<bool>("--recursive", "-r") { Description = "Also delete all nodes below; asks for confirmation" };
+        var recursive = new Option<bool>("--recursive", "-r") { Description = "Also delete all nodes below, in several transactions unless --limit is given; asks for confirmation" };
         var limit = new Option<int?>("--limit")
         {
             Description = "With -r: delete all nodes in one transaction, or none if there are more than this, 1 to 100000", CustomParser = NumberParser.OptionalBetween(1, IGrainKeeperClient.MaxDeletedNodes),

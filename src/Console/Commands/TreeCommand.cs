@@ -19,7 +19,7 @@ internal static class TreeCommand
         var each = new Option<int>("--each", "-n") { Description = "Maximum number of children shown per node, 1 to 10000", DefaultValueFactory = _ => 50, CustomParser = NumberParser.Between(1, 10_000) };
         var maxOption = new Option<int>("--most") { Description = "Maximum number of nodes in total, 1 to 100000", DefaultValueFactory = _ => 2_000, CustomParser = NumberParser.Between(1, 100_000) };
         var output = OutputFormat.Make();
-        var command = new Command("tree", "Draw the nodes below a node with their sizes, and count the nodes that are omitted") { path, depth, each, maxOption, output };
+        var command = new Command("tree", "Draw the nodes below a node with their sizes. Omitted nodes are counted") { path, depth, each, maxOption, output };
         command.SetAction((parsed, token) =>
         {
             var limits = new Limits(parsed.GetValue(depth), parsed.GetValue(each), parsed.GetValue(maxOption));

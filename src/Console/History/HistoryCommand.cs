@@ -23,7 +23,7 @@ internal static class HistoryCommand
         var recursive = new Option<bool>("--recursive", "-r") { Description = "Also list the changes of all nodes below" };
         var maxOption = new Option<int>("--most", "-n") { Description = "Maximum number of changes, of which the last are shown, 1 to 100000", DefaultValueFactory = _ => 100, CustomParser = NumberParser.Between(1, 100_000) };
         var output = OutputFormat.Make();
-        var command = new Command("history", "List the changes of a node with session, time, old and new data, as far back as the servers' log reaches. The audit log (audit.enable) contains the identities of each session") { path, recursive, maxOption, output };
+        var command = new Command("history", "List the changes of a node with session, time, old and new data. The list reaches back as far as the servers' log. The audit log (audit.enable) contains the identities of each session") { path, recursive, maxOption, output };
         command.SetAction((parsed, token) => context.WithClientAsync(
             parsed,
             async client =>
