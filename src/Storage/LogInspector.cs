@@ -235,7 +235,7 @@ public static class LogDump
         LogInspectionItem.Entry e => Text($"offset {e.Offset} zxid {e.Zxid} {e.Kind} {e.Length} bytes {e.Summary?.Text}"),
         LogInspectionItem.Mark m => Text($"offset {m.Offset} mark: everything before it was durable"),
         LogInspectionItem.End e => Text($"end of records at offset {e.Offset}"),
-        LogInspectionItem.Torn t => Text($"TORN {t.File} at offset {t.Offset}: {t.What}; never confirmed, the next start cuts it off"),
+        LogInspectionItem.Torn t => Text($"TORN {t.File} at offset {t.Offset}: {t.What}; never acknowledged; the next start truncates it"),
         LogInspectionItem.Damage d => Text($"DAMAGED {d.File} at offset {d.Offset}: {d.What}"),
         _ => throw new System.Diagnostics.UnreachableException(),
     };

@@ -340,7 +340,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
     {
         _logger.LogError(
             cause,
-            "The disk of {Directory} has no space for a snapshot: it is abandoned, and the next scheduled one tries again. Free space soon: without snapshots the log is never purged, and this server stops when the log has no room",
+            "The disk of {Directory} has no space for a snapshot: it is abandoned, and the next scheduled one tries again. Free space soon: without snapshots the log is never purged, and this server stops when no space is left for the log",
             _options.Directory);
         snapshot.Abandon();
         Try(snapshot.Dispose);

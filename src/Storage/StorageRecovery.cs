@@ -56,9 +56,9 @@ internal sealed class StorageRecovery
         if (DamagedReplicaQuarantine.IsEmptied(_files, directory))
         {
             throw new WrongDirectoryException(
-                $"the files in {directory} were deleted while the server ran. If all other voting servers run with intact data, this replica takes a copy from the leader by itself. " +
+                $"the files in {directory} were deleted while the server ran. If all other voting servers run with intact data, this replica copies the leader's data automatically. " +
                 $"To put the files back, stop the server first, and delete '{FileNames.Lost}' when all are complete. " +
-                "If another server is down for good or damaged too, see accept-loss (docs/use/operations.md)",
+                "If another server is permanently down or also damaged, see accept-loss (docs/use/operations.md)",
                 isDamaged: true);
         }
 

@@ -114,7 +114,7 @@ internal sealed class GatewayClient : IAsyncDisposable
             var cause = e is OrleansLifecycleCanceledException ? new TimeoutException("The Orleans client did not start in time.", e) : e;
             var problem = cause is TimeoutException or OperationCanceledException
                 ? $"no gateway of ensemble '{cluster}' answered within {ConnectTimeout.TotalSeconds:0} s: the port is of another kind, or a machine is overloaded"
-                : $"the port is neither a gateway of ensemble '{cluster}' nor any other of its ports without TLS ({ServerConnectionException.OneLine(cause.Message)})";
+                : $"the port is not a gateway port of ensemble '{cluster}', nor another plaintext port of that ensemble ({ServerConnectionException.OneLine(cause.Message)})";
             throw new ServerConnectionException(problem, cause);
         }
     }

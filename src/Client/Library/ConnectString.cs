@@ -100,12 +100,12 @@ public sealed record ConnectString(IReadOnlyList<ServerEndpoint> Servers, string
         if (rest.AsSpan(0, rest.IndexOf('/', StringComparison.Ordinal) is >= 0 and var slash ? slash : rest.Length).Contains('@'))
         {
             // The text may hold a password, so the message does not repeat it.
-            throw new FormatException($"'{scheme}://…@…' holds credentials: write host:port alone, and pass the credentials separately (Credentials, --auth or GK_AUTH)");
+            throw new FormatException($"'{scheme}://…@…' contains credentials: write only host:port, and pass the credentials separately (Credentials, --auth or GK_AUTH)");
         }
 
         return scheme.ToUpperInvariant() is "TCP" or "ZK" or "ZOOKEEPER"
             ? rest
-            : throw new FormatException($"'{text}' begins with {scheme}://: write host:port alone; TLS has settings of its own (Tls, --tls)");
+            : throw new FormatException($"'{text}' begins with {scheme}://: write only host:port; TLS has separate settings (Tls, --tls)");
     }
 
     private static ServerEndpoint ParseServer(string text)

@@ -40,7 +40,7 @@ public sealed class TreeDirectory
         }
         catch (QuotaExceededException)
         {
-            throw new QuotaExceededException($"tree '{name}' is not created: the leading server has no capacity for another one. Raise its limit of open files (ulimit -n, LimitNOFILE) or of trees (maxTrees), or delete trees", path);
+            throw new QuotaExceededException($"tree '{name}' was not created: the leader has no capacity for another one. Raise its limit of open files (ulimit -n, LimitNOFILE) or of trees (maxTrees), or delete trees", path);
         }
     }
 
@@ -75,7 +75,7 @@ public sealed class TreeDirectory
         catch (NotEmptyException)
         {
             throw new NotEmptyException(
-                $"tree '{name}' is not deleted: it has unfinished transactions (check the list of transactions; wait for them, or resolve those in doubt), or its node {path} has children", path);
+                $"tree '{name}' was not deleted: it has unfinished transactions (check the list of transactions; wait for them, or resolve those in doubt), or its node {path} has children", path);
         }
     }
 

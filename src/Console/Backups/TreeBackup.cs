@@ -58,7 +58,7 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
             }
         }
 
-        // Nodes that were created during the copy. A node without a recorded kind is older; it is missing from the copy because it is ephemeral.
+        // Write the nodes that were created during the copy. A node without a recorded kind was created earlier, so it can be missing from the copy only if it is ephemeral.
         foreach (var created in _changed.Values.Where(c => c is { Exists: true, Kind: not (null or NodeKind.Ephemeral) }).OrderBy(c => c.Path, StringComparer.Ordinal))
         {
             await WriteNodeAsync(output, ExportNode.Of(created.Path, DetailsOf(created)), token);

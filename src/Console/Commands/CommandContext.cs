@@ -109,7 +109,7 @@ internal sealed class CommandContext
     /// <summary>Returns the absolute path of an argument. In a shell, relative paths start at the current node.</summary>
     internal string PathOf(ParseResult parsed, Argument<string> path) => Resolve(parsed.GetValue(path)!);
 
-    /// <summary>Returns the path of a node to create. A trailing slash is kept: below it a sequential node is named by its number alone.</summary>
+    /// <summary>Returns the path of a node to create. A trailing slash is kept, so that the name of a sequential node can consist of only its number.</summary>
     internal string NewPathOf(ParseResult parsed, Argument<string> path) =>
         PathOf(parsed, path) is var node && Shell is not null && node.Length > 1 && parsed.GetValue(path)!.EndsWith('/') ? node + "/" : node;
 
@@ -178,7 +178,7 @@ internal sealed class CommandContext
     /// <summary>Opens a session with the identities of the command line.</summary>
     internal async Task<GrainKeeperClient> ConnectAsync(ParseResult parsed, GrainKeeperClientOptions options, CancellationToken token)
     {
-        // Servers that accept only authenticated clients close a connection whose first request is another one.
+        // Servers that accept only authenticated clients close a connection that does not begin with credentials.
         var credentials = Credentials(parsed);
         var client = GrainKeeperClient.Start(options with { Credentials = credentials });
         try

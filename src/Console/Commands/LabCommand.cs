@@ -22,7 +22,7 @@ internal static class LabCommand
     private static Command List(CommandContext context)
     {
         var output = OutputFormat.Make();
-        var command = new Command("list", "List the built-in scenarios, in the order of a course") { output };
+        var command = new Command("list", "List the built-in scenarios, in the recommended order") { output };
         command.SetAction(parsed =>
         {
             if (OutputFormat.IsJson(parsed, output))

@@ -33,7 +33,7 @@ internal static class NodeCommands
             var mode = ModeOf(parsed.GetValue(ephemeral), parsed.GetValue(sequential), parsed.GetValue(container), parsed.GetValue(ttl) is not null);
             if (parsed.GetValue(missing) && (parsed.GetValue(sequential) || parsed.GetValue(ephemeral)))
             {
-                throw new UsageException("--if-missing is for nodes that remain under their name: omit it, or --ephemeral and --sequential");
+                throw new UsageException("--if-missing cannot be combined with --ephemeral or --sequential: omit one of them");
             }
 
             var timeToLive = parsed.GetValue(ttl) is { } ms ? TimeSpan.FromMilliseconds(ms) : (TimeSpan?)null;
@@ -141,7 +141,7 @@ internal static class NodeCommands
         return command;
     }
 
-    // In a shell an empty path means the current node. Changes reject it, because it usually comes from an unset variable.
+    // In a shell an empty path means the current node. Commands that change nodes reject it, because it usually comes from an unset variable.
     internal static string NodeToChange(CommandContext context, ParseResult parsed, Argument<string> path) =>
         parsed.GetValue(path) is { Length: 0 } ? throw new UsageException("the path is empty: name the node") : context.PathOf(parsed, path);
 

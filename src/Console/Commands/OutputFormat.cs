@@ -98,7 +98,7 @@ internal static class ResultJson
         DateTimeOffset time => JsonValue.Create(time),
         ReadOnlyMemory<byte> bytes => JsonValue.Create(Convert.ToBase64String(bytes.Span)),
         IEnumerable several => new JsonArray([.. several.Cast<object?>().Select(NodeOf)]),
-        _ when value.GetType().Namespace?.StartsWith("System", StringComparison.Ordinal) == true => throw new InvalidOperationException($"{value.GetType()} has no form in JSON here: give it one"),
+        _ when value.GetType().Namespace?.StartsWith("System", StringComparison.Ordinal) == true => throw new InvalidOperationException($"{value.GetType()} cannot be written as JSON: add a case for this type"),
         _ => ObjectOf(value),
     };
 

@@ -45,7 +45,7 @@ internal static class StatusCommand
         terminal.Render(new Markup($"trees: {string.Join(", ", report.Trees.Select(Name))}\n"));
         foreach (var obstacle in rows.Select(r => r.KeeperFeaturesObstacle).OfType<string>().Distinct(StringComparer.Ordinal))
         {
-            terminal.Render(new Markup(Markup.Escape($"ClickHouse is served as by ZooKeeper, without the features of ClickHouse Keeper: {obstacle}") + "\n"));
+            terminal.Render(new Markup(Markup.Escape($"ClickHouse gets only ZooKeeper's operations, not the extensions of ClickHouse Keeper: {obstacle}") + "\n"));
         }
 
         string Name(string tree) => damaged.Contains(tree)

@@ -20,7 +20,7 @@ internal static class TreesCommand
 
     /// <summary>The error of a client that may not change the list of trees.</summary>
     internal static UnauthorizedAccessException AdministratorRequired() => new(
-        "only the administrator may create and delete trees: put digest:USER:PASSWORD into the variable GK_AUTH. Its digest, which 'gk digest USER' makes, is the servers' DigestAuthenticationProvider.superDigest");
+        "only the administrator may create and delete trees: put digest:USER:PASSWORD into the variable GK_AUTH. The servers' DigestAuthenticationProvider.superDigest must be the digest of these credentials ('gk digest USER')");
 
     private static Command List(CommandContext context)
     {

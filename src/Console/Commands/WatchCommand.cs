@@ -10,7 +10,7 @@ namespace GrainKeeper.Console.Commands;
 internal static class WatchCommand
 {
     /// <summary>The message for a watch in a shell that would end with its command.</summary>
-    internal const string SeparateSession = "no watch is set, because with these options the command has a session of its own: omit them, or start a shell with them";
+    internal const string SeparateSession = "no watch is set, because with these options the command uses a separate session: omit them, or start a shell with them";
 
     private static readonly TimeSpan _pipeCheckInterval = TimeSpan.FromSeconds(0.5);
 

@@ -72,7 +72,7 @@ internal static class RestoreCommand
             {
                 if (EnlistedTransactionRecord.IsOmitted(node, change.Path))
                 {
-                    // An earlier state can lack a decision that databases have already carried out.
+                    // Transaction records are never restored, because an earlier version may lack a decision that databases have already applied.
                     AddAncestors(ancestors, change.Path);
                     continue;
                 }

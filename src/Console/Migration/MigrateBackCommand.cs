@@ -31,7 +31,7 @@ internal static class MigrateBackCommand
     {
         var from = new Option<string?>("--from") { Description = "The dataDir (dataLogDir if set) of a stopped server" };
         var to = new Option<string?>("--to") { Description = "ZooKeeper's dataDir, in which the files are written" };
-        var undo = new Option<bool>("--undo") { Description = "Stay: give the clients passwords of this ensemble again, and refuse ZooKeeper's after the longest session timeout" };
+        var undo = new Option<bool>("--undo") { Description = "Cancel the return: give the clients this ensemble's session passwords again, and refuse ZooKeeper's passwords after the longest session timeout" };
         var output = OutputFormat.Make("text");
         var command = new Command(
             "back", "Go back to ZooKeeper with all sessions. Without options, prepares the clients of the running servers. With --from and --to, writes ZooKeeper's files from the data of a stopped server") { from, to, undo, output };
@@ -42,7 +42,7 @@ internal static class MigrateBackCommand
             {
                 (null, null, var isUndone) => await PrepareAsync(context, parsed, isUndone, isJson, token),
                 ({ } source, { } target, false) => await ExportAsync(context, source, target, isJson),
-                _ => throw new UsageException("give --from and --to to write files, --undo to stay, or none of them to prepare the clients"),
+                _ => throw new UsageException("give --from and --to to write files, --undo to cancel the return, or none of them to prepare the clients"),
             };
         });
         return command;
@@ -107,7 +107,7 @@ internal static class MigrateBackCommand
 
                 if (isUndone)
                 {
-                    // Clients that are not connected now have ZooKeeper's passwords until they return or their sessions expire.
+                    // Disconnected clients keep ZooKeeper's passwords until they reconnect or their sessions expire.
                     await context.Terminal.Error.WriteLineAsync(string.Create(CultureInfo.InvariantCulture, $"gk: waiting {client.SessionTimeout.TotalSeconds:0} s, the longest session timeout, until ZooKeeper's passwords can be refused"));
                     await Task.Delay(client.SessionTimeout, token);
                     await ChangeAsync(context, parsed, client, ZooKeeperPasswordUse.Refused, needsAllServers: false, token);

@@ -75,7 +75,7 @@ internal static class MigrateCheckCommand
         CheckReconfig(support, report);
         if (members.Any(m => m.Client is not null))
         {
-            report.Warning("ZooKeeper's server lines have client ports, by which Curator replaces its connect string: build its clients with ensembleTracker(false)");
+            report.Warning("ZooKeeper's server lines have client ports, and Curator replaces its connect string with them: build its clients with ensembleTracker(false)");
         }
 
         if (maxNodes > 0)
@@ -187,7 +187,7 @@ internal static class MigrateCheckCommand
 
             if (status is null || port == 0)
             {
-                report.Warning($"new server {server.Id} {(status is null ? $"does not run: {reason}" : "has no clientPort, which the move needs also if clients use the secureClientPort")}");
+                report.Warning($"new server {server.Id} {(status is null ? $"does not run: {reason}" : "has no clientPort, which the migration needs even if clients use the secureClientPort")}");
             }
             else if (status.MaxSessionTimeout < timeout)
             {

@@ -79,7 +79,7 @@ internal static class MigrateCompareCommand
             found.AddRange(comparison.Differences.Select(d => $"server {server.Id}: {d}"));
             if (comparison.Changing > 0)
             {
-                await context.Terminal.Error.WriteLineAsync($"gk: {comparison.Changing} nodes were changed all the time, and could not be compared");
+                await context.Terminal.Error.WriteLineAsync($"gk: {comparison.Changing} nodes could not be compared, because they changed during every attempt");
             }
         }
 

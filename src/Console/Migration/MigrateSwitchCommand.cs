@@ -24,9 +24,9 @@ internal static class MigrateSwitchCommand
     internal static Command Make(CommandContext context)
     {
         var auth = MigrationSource.AuthOption();
-        var stopped = new Option<bool>("--stopped") { Description = "ZooKeeper's servers are stopped for good: continue with what the new servers have" };
+        var stopped = new Option<bool>("--stopped") { Description = "ZooKeeper's servers are stopped permanently: continue with the data that the new servers have" };
         var yes = Confirmation.Option();
-        var command = new Command("switch", "Move all clients from ZooKeeper to the new servers, which it replaces. Either it is complete, or nothing has changed") { auth, stopped, yes };
+        var command = new Command("switch", "Replace ZooKeeper with the new servers, and move all clients to them. The switch either completes or changes nothing") { auth, stopped, yes };
         command.SetAction(async (parsed, token) =>
         {
             await using var client = MigrationProgress.Connect(context, parsed);
@@ -107,7 +107,7 @@ internal static class MigrateSwitchCommand
             (progress, var isJoined) = await MigrationProgress.WaitAsync(client, terminal, p => p.HasReached(MigrationState.Joined), switchTimeout, token);
             if (!isJoined && !isFollowing && await FindServingAsync(progress, token) is null)
             {
-                throw new IOException($"the new servers cannot join ZooKeeper, which may wait for them since an earlier switch. {Remedy(progress)}");
+                throw new IOException($"the new servers cannot join ZooKeeper, which may still be waiting for them after an interrupted switch. {Remedy(progress)}");
             }
 
             if (!isJoined)
@@ -179,7 +179,7 @@ internal static class MigrateSwitchCommand
     private static async Task<int> FinishAsync(Terminal terminal, MigrationClient client, MigrationProgress progress, bool isSure, CancellationToken token)
     {
         var last = OutputFormat.Zxid(progress.SourceZxid);
-        if (!await Confirmation.AskAsync(terminal, isSure, $"the new servers continue after {last}, the last transaction that they know. They have all of ZooKeeper's only if it had a leader, and no server was behind, before you stopped it. All ZooKeeper servers must be stopped, and never start again with their client ports", token))
+        if (!await Confirmation.AskAsync(terminal, isSure, $"the new servers continue after {last}, the last transaction that they know. They have all of ZooKeeper's transactions only if ZooKeeper had a leader, and no server was behind, before you stopped it. All ZooKeeper servers must be stopped, and must never start again with their client ports", token))
         {
             return ExitCode.Failed;
         }
@@ -207,7 +207,7 @@ internal static class MigrateSwitchCommand
         }
     }
 
-    /// <summary>Returns to following, as before the command.</summary>
+    /// <summary>Abandons the switch: the new servers follow ZooKeeper again, as before the command.</summary>
     private static async Task<int> AbandonAsync(Terminal terminal, MigrationClient client, string[] source, string reason, CancellationToken token)
     {
         await terminal.Error.WriteLineAsync($"gk: {reason}");
@@ -243,7 +243,7 @@ internal static class MigrateSwitchCommand
     private static int Report(Terminal terminal, MigrationProgress progress)
     {
         MigrateFollowCommands.Print(terminal, progress);
-        terminal.Line("Stop and disable ZooKeeper's servers, and keep their data until you are sure that you do not go back.");
+        terminal.Line("Stop and disable ZooKeeper's servers, and keep their data until you are sure that you will not go back.");
         return ExitCode.Ok;
     }
 }

@@ -70,7 +70,7 @@ internal sealed class TreeSurvey
 
         if (_foreign is not null)
         {
-            yield return $"{_foreign} exists, but this product has a node of its own there: delete it";
+            yield return $"{_foreign} exists, but GrainKeeper reserves this path: delete it";
         }
     }
 

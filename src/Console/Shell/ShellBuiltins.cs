@@ -58,7 +58,7 @@ internal static class ShellBuiltins
         var path = context.PathArgument("The node's path; it need not exist");
         var mode = new Option<string>("--mode", "-m") { Description = "PERSISTENT: the node and its children; PERSISTENT_RECURSIVE: everything below", DefaultValueFactory = _ => "PERSISTENT_RECURSIVE" };
         mode.AcceptOnlyFromAmong("PERSISTENT", "PERSISTENT_RECURSIVE");
-        var command = new Command("addWatch", "The same as watch -r, without -r with --mode PERSISTENT") { path, mode };
+        var command = new Command("addWatch", "The same as 'watch -r'; with --mode PERSISTENT the same as 'watch'") { path, mode };
         command.SetAction((parsed, token) => context.OperateAsync(
             parsed,
             (client, limited) => WatchCommand.AddShellWatchAsync(

@@ -12,10 +12,10 @@ namespace GrainKeeper.Console.Standby;
 /// <summary>The commands that make an ensemble the standby of another one, and switch between the two.</summary>
 internal static class StandbyCommands
 {
-    /// <summary>The delay above which no switch begins, in ms: clients would wait for too long.</summary>
+    /// <summary>The maximum replication delay for a switch, in ms. Writes are paused until the standby has caught up.</summary>
     private const long MaxDelay = 1_000;
 
-    /// <summary>Milliseconds. The servers measure the time themselves.</summary>
+    /// <summary>Milliseconds added to the wait for the end of a lease. Safety does not depend on it, because the servers check the lease themselves.</summary>
     private const int LeaseMargin = 500;
 
     private const int KeyLength = 32;
@@ -59,7 +59,7 @@ internal static class StandbyCommands
                         return ExitCode.Failed;
                     }
 
-                    // The answer may have taken minutes, and the pair needs epochs above all that were used.
+                    // The user may have taken minutes to confirm. Read the epochs again, because the pair must start above every epoch used so far.
                     await own.RefreshAsync(token);
                     await source.RefreshAsync(token);
                     RequireFollowable(own, source, replace: true);
@@ -136,7 +136,7 @@ internal static class StandbyCommands
 
             if (!report.Serves)
             {
-                // It would serve its trees until it learns that its ensemble has become a standby.
+                // A server that is not synchronized would serve its trees until it learns that its ensemble has become a standby.
                 throw new GrainKeeperException(ErrorCode.SystemError, $"server {server.Server.Id} ({server.Server.Host}) does not serve yet: check 'gk status'");
             }
         }
@@ -167,7 +167,8 @@ internal static class StandbyCommands
         await own.SendToLeaderAsync(new StandbyRequest { Action = StandbyAction.Authorize }, token);
         try
         {
-            // The followed ensemble begins, because it serves with and without a standby. An interrupt between the two requests would leave half a pair.
+            // The active ensemble is changed first, because it serves with or without a standby.
+            // The requests cannot be cancelled: an interrupt between them would pair only one of the ensembles.
             await source.SendToLeaderAsync(RequestOf(record with { IsSecond = false, NeedsCopy = false }), CancellationToken.None);
             await own.SendToLeaderAsync(RequestOf(record), CancellationToken.None);
         }
@@ -179,12 +180,12 @@ internal static class StandbyCommands
                 throw;
             }
 
-            throw new GrainKeeperException(e.Code, $"{e.Message}. An ensemble may wait for the other one now: 'gk standby detach' ends that, in each of them", inner: e);
+            throw new GrainKeeperException(e.Code, $"{e.Message}. One ensemble may now be waiting for the other: run 'gk standby detach' in both", inner: e);
         }
     }
 
-    /// <summary>Ends a pair that has perhaps begun.</summary>
-    /// <returns>Whether the ensemble certainly does not belong to it.</returns>
+    /// <summary>Removes an ensemble from a pair whose creation may have failed halfway.</summary>
+    /// <returns>True if the ensemble certainly does not belong to the pair.</returns>
     private static async Task<bool> TryEndAsync(StandbyConnection ensemble, long pair)
     {
         using var limit = new CancellationTokenSource(_commandTimeout);
@@ -205,7 +206,7 @@ internal static class StandbyCommands
             }
             catch (Exception e) when (e is GrainKeeperException or OperationCanceledException)
             {
-                // Perhaps the next leader accepts it.
+                // Retry: the next leader may accept the request.
             }
 
             await Task.Delay(_pause, CancellationToken.None);
@@ -258,7 +259,7 @@ internal static class StandbyCommands
     {
         var from = report.IsActive ? report.Name : report.RemoteName;
         var to = report.IsActive ? report.RemoteName : report.Name;
-        var state = report.IsActive ? report.IsStandbyConnected ? "the standby copies, but does not answer this command" : "the standby does not answer"
+        var state = report.IsActive ? report.IsStandbyConnected ? "the standby is copying, but does not answer this command" : "the standby does not answer"
             : !report.IsComplete ? "the first copy is in progress"
             : report.ContactAge is < 0 or > 2 * MaxDelay ? $"no contact since {Time(report.LastContact)}; everything acknowledged before {Time(report.CompleteUntil)} is here"
             : report.Delay < 0 ? "the standby begins to copy"
@@ -272,7 +273,7 @@ internal static class StandbyCommands
     private static Command Switch(CommandContext context)
     {
         var yes = Confirmation.Option();
-        var command = new Command("switch", "Make the standby active, without losing anything. Writes wait for some round trips") { yes };
+        var command = new Command("switch", "Make the standby active without data loss. Writes pause for a few round trips") { yes };
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
@@ -290,7 +291,7 @@ internal static class StandbyCommands
                 throw new GrainKeeperException(ErrorCode.SystemError, $"{changed.Name}: {changed.ServerListProblem}");
             }
 
-            // The operator may have to switch back.
+            // Check that the credentials are also valid at the standby, because the operator may have to switch back.
             await standby.SendToLeaderAsync(new StandbyRequest { Action = StandbyAction.Authorize }, token);
             if (!await Confirmation.AskAsync(context.Terminal, parsed.GetValue(yes), $"this makes {after.Name} active; the clients of {before.Name} must connect to it", token))
             {
@@ -308,7 +309,7 @@ internal static class StandbyCommands
     private static Command Promote(CommandContext context)
     {
         var stopped = new Option<string?>("--stopped") { Description = "States that all servers of the named ensemble are stopped, or cut off from clients until they follow this one; for scripts" };
-        var command = new Command("promote", "Make this standby active although the other ensemble is lost. States what may be missing before it asks") { stopped };
+        var command = new Command("promote", "Make this standby active after the loss of the other ensemble. Shows which writes may be missing, then asks for confirmation") { stopped };
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
@@ -344,19 +345,19 @@ internal static class StandbyCommands
             var generation = own.Servers.Max(s => s.Report?.NextGeneration ?? 0);
             foreach (var server in ready.OrderBy(s => s == leader.Server))
             {
-                // The leader last: it steps down, and the next one needs the votes of the others.
+                // The leader receives the request last, because it then steps down, and the next leader needs the votes of the other servers.
                 await own.SendAsync(server, new StandbyRequest { Action = action, Number = number, Generation = generation }, token);
             }
 
             await AwaitServiceAsync(own, token);
-            context.Terminal.Line($"{leader.Name} leads. When {leader.RemoteName} returns, it follows, and keeps what only it has in alone-*.jsonl");
+            context.Terminal.Line($"{leader.Name} leads. When {leader.RemoteName} returns, it becomes the standby, and saves the writes that were not copied in alone-*.jsonl");
             return ExitCode.Ok;
         });
         return command;
     }
 
-    /// <summary>States what a promotion may lose.</summary>
-    /// <returns>Whether that is known.</returns>
+    /// <summary>Prints which writes a promotion may lose.</summary>
+    /// <returns>False if the extent of the loss is unknown.</returns>
     private static bool DescribeLoss(Terminal terminal, StandbyReport leader)
     {
         if (leader.IsActive)
@@ -377,7 +378,7 @@ internal static class StandbyCommands
         }
 
         terminal.Line($"{leader.Name} has every write acknowledged before {Time(leader.CompleteUntil)}. Last contact with {leader.RemoteName}: {Time(leader.LastContact)}.");
-        terminal.Line($"If {leader.RemoteName} stopped then, at most {FormatBound(leader.LastContact - leader.CompleteUntil)} s of writes are missing; else also what it acknowledged later.");
+        terminal.Line($"If {leader.RemoteName} stopped then, at most {FormatBound(leader.LastContact - leader.CompleteUntil)} s of writes are missing. Otherwise its later writes are missing too.");
         return true;
     }
 
@@ -396,7 +397,7 @@ internal static class StandbyCommands
     private static Command Detach(CommandContext context)
     {
         var yes = Confirmation.Option();
-        var command = new Command("detach", "End the pair. A standby becomes an independent ensemble, with what it has copied") { yes };
+        var command = new Command("detach", "End the pair. A standby becomes an independent ensemble, with the data that it has copied") { yes };
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
@@ -412,7 +413,7 @@ internal static class StandbyCommands
 
             if (active?.Leader is { Pair: var pair } && pair == leader.Pair)
             {
-                // First, because it depends on the permission of the standby.
+                // Detach the active ensemble first, because it needs the standby's permission to serve while the pair exists.
                 await active.SendToLeaderAsync(RequestOf(null), token);
             }
 

@@ -48,7 +48,7 @@ public readonly record struct TransactionId(string Home, long Incarnation, long 
     /// <exception cref="FormatException">The text is not a valid id.</exception>
     public static TransactionId Parse(string text) => TryParse(text, out var id)
         ? id
-        : throw new FormatException($"'{text}' is no transaction id: it reads home:incarnation:sequence, for example root:7:42");
+        : throw new FormatException($"'{text}' is not a transaction id: the format is home:incarnation:sequence, for example root:7:42");
 
     /// <summary>Validates the id.</summary>
     /// <exception cref="FormatException">A part is out of range. The message contains the id and the ranges.</exception>

@@ -188,7 +188,7 @@ public static class TransactionRecordCodec
                 var votes = r.Votes(atLeast: 1);
                 record = Array.TrueForAll(votes, v => v.Participant < terms.Participants.Count && v.Ballot == votes[0].Ballot)
                     ? new TransactionRecord.Accepted(terms, votes)
-                    : throw r.CreateError("votes", "one is of no participant, or of another ballot");
+                    : throw r.CreateError("votes", "a vote belongs to an unknown participant or to another ballot");
                 break;
             default:
                 throw r.CreateError("type", $"{(int)tag} is unknown");

@@ -428,7 +428,7 @@ public sealed class ZooKeeperLeaderProxy
 
         if (epoch.Value < 0 || epoch.Value >= _options.MaxEpoch)
         {
-            throw new NotTransferableException($"ZooKeeper's epoch is {epoch}, at most {_options.MaxEpoch} are possible: too few would be left for this ensemble");
+            throw new NotTransferableException($"ZooKeeper's epoch is {epoch}, at most {_options.MaxEpoch} are possible: too few epochs would be left for this ensemble");
         }
 
         _epoch = epoch;
@@ -461,7 +461,7 @@ public sealed class ZooKeeperLeaderProxy
             _toSend.Add(txn);
             if (_source == Connection.ReceivingTail && _bytesInTransit > _options.MaxTailBytes)
             {
-                throw new NotTransferableException($"more than {_options.MaxTailBytes} bytes were written while the state was copied: a copy needs a time with fewer writes");
+                throw new NotTransferableException($"more than {_options.MaxTailBytes} bytes were written while the state was copied: copy it when there are fewer writes");
             }
         }
 

@@ -21,7 +21,7 @@ public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISas
         // exchanges, so it always sends a new challenge.
         0 => new SaslAnswer(Encoding.ASCII.GetBytes($"realm=\"{DigestMd5Users.Realm}\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess")),
         1 => Check(token),
-        _ => Fail("the exchange was over"),
+        _ => Fail("the exchange has already ended"),
     };
 
     private static SaslAnswer Fail(string reason) => new(Failure: reason);

@@ -87,9 +87,9 @@ public abstract record StandbyQuestion(long Pair, int Generation)
             2 => new Copy(pair, generation, reader.Fixed64("copy"), Number(ref reader, "index"), Zxid(ref reader)),
             3 => new Position(pair, generation),
             4 => new Permission(pair, generation, Zxid(ref reader), Number(ref reader, "promotion")),
-            _ => throw new FormatException($"question {kind} of another ensemble is not known: run the same version in both ensembles"),
+            _ => throw new FormatException($"request type {kind} of another ensemble is not known: run the same version in both ensembles"),
         };
-        reader.ExpectEnd("a question of another ensemble");
+        reader.ExpectEnd("a request of another ensemble");
         return question;
     }
 

@@ -159,7 +159,7 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
         {
             if (learners[i].SnapshotAwaitedSince is { } since && now.Monotonic - since > Options.SyncTimeout)
             {
-                peer.Restart($"server {learners[i].Id} needs a state that holds this server's whole log, and no quorum forms without it", effects);
+                peer.Restart($"server {learners[i].Id} needs a snapshot that covers this server's whole log, and no quorum is possible without that server", effects);
                 return;
             }
         }

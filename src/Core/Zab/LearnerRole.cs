@@ -333,7 +333,7 @@ internal sealed class LearnerRole : PeerRole
         if (m.KeepUpTo > History.LastLogged || m.KeepUpTo < History.OldestLogged || m.KeepUpTo < History.LastCommitted)
         {
             LeaveForFault(
-                $"it asks to cut after {m.KeepUpTo}, but the log reaches from {History.OldestLogged} to {History.LastLogged} and is committed up to "
+                $"it asks to truncate after {m.KeepUpTo}, but the log reaches from {History.OldestLogged} to {History.LastLogged} and is committed up to "
                     + $"{History.LastCommitted}",
                 effects);
             return;

@@ -190,7 +190,7 @@ internal sealed class LearnerTable(ZabPeer peer)
         _lost.Add(server);
         if (!Configurations.IsQuorumWithout(_lost))
         {
-            peer.Leave($"servers {string.Join(", ", _lost.Order())} are gone: no quorum can join in {peer.Phase}");
+            peer.Leave($"servers {string.Join(", ", _lost.Order())} have disconnected: no quorum can join in {peer.Phase}");
         }
     }
 

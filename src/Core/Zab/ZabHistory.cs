@@ -128,8 +128,8 @@ internal sealed class ZabHistory
     /// <returns>Whether the application has applied truncated transactions. Only a restart can then make its state match the log.</returns>
     public bool Truncate(Zxid keepUpTo, List<Effect> effects)
     {
-        Invariant.That(keepUpTo >= LastCommitted, $"cutting the log after {keepUpTo} would lose transactions committed up to {LastCommitted}");
-        Invariant.That(keepUpTo >= OldestLogged, $"the log begins after {OldestLogged} and cannot be cut after {keepUpTo}");
+        Invariant.That(keepUpTo >= LastCommitted, $"truncating the log after {keepUpTo} would lose transactions committed up to {LastCommitted}");
+        Invariant.That(keepUpTo >= OldestLogged, $"the log begins after {OldestLogged} and cannot be truncated after {keepUpTo}");
         RecentLog.CutAfter(keepUpTo);
         Configurations.Cut(keepUpTo);
         _disk.Cut(keepUpTo);

@@ -35,8 +35,8 @@ public static class GrainKeeperMetrics
 
     static GrainKeeperMetrics()
     {
-        _meter.CreateObservableGauge("grainkeeper.databases.prepared", () => Prepared(p => (long)p.Count), "{txn}", "Transactions that are prepared in a database that this server drives");
-        _meter.CreateObservableGauge("grainkeeper.databases.prepared.age", () => Prepared(p => p.Oldest), "ms", "Age of the oldest of them");
+        _meter.CreateObservableGauge("grainkeeper.databases.prepared", () => Prepared(p => (long)p.Count), "{txn}", "Transactions that are prepared in a database that this server manages");
+        _meter.CreateObservableGauge("grainkeeper.databases.prepared.age", () => Prepared(p => p.Oldest), "ms", "Age of the oldest prepared transaction");
 
         // Initialized to 0, so that the first contradiction shows as an increase.
         _contradictions.Add(0);

@@ -201,7 +201,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
 
     [LoggerMessage(
         LogLevel.Warning,
-        "Closed the connection of client {Client}: {Bytes} bytes were held for it, which has neither sent nor read data for {Idle} ms. All clients together held {Held} of {Limit} bytes (clientMemory). "
+        "Closed the connection of client {Client}: {Bytes} bytes were buffered for it, and it has neither sent nor read data for {Idle} ms. All clients together held {Held} of {Limit} bytes (clientMemory). "
         + "It must read its replies and events, and complete its requests; if it does, raise clientMemory or add memory. {Closed} connections were closed for this reason since the start")]
     private partial void LogClosed(string client, long bytes, long idle, long held, long limit, long closed);
 

@@ -236,7 +236,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
                     : [$"{copied.LargestPath} has {copied.LargestBytes} bytes, more than a request may have here ({_maxFrame}): raise jute.maxbuffer on all servers"];
                 break;
             case LeaderProxyEffect.SwitchCommitted(var zxid):
-                _logger.LogWarning("ZooKeeper's ensemble has ended with transaction {Zxid}, and this one continues", zxid);
+                _logger.LogWarning("ZooKeeper's last transaction was {Zxid}; this ensemble has taken over", zxid);
                 SwitchCommitted?.Invoke(zxid);
                 break;
             case LeaderProxyEffect.Ended:

@@ -295,7 +295,7 @@ internal sealed class MigrationManager(
         return !status.Serving ? $"this ensemble does not serve at server {local.Id}, so it is unknown what would be replaced: start all servers, and repeat the command"
             : unfinished > 0 ? "transactions are unfinished in this ensemble: 'gk tx list' shows them"
             : !replaces && (status.Nodes > SystemNodes || status.Sessions > 0)
-                ? $"this ensemble has {status.Nodes - SystemNodes} nodes and {status.Sessions} sessions of its own: follow only replaces them with --replace"
+                ? $"this ensemble has {status.Nodes - SystemNodes} nodes and {status.Sessions} sessions of its own: add --replace to replace them"
             : null;
     }
 
@@ -321,7 +321,7 @@ internal sealed class MigrationManager(
     {
         if (store.Record is not { IsActive: true } record)
         {
-            return "this ensemble does not follow ZooKeeper: 'gk migrate follow' first";
+            return "this ensemble does not follow ZooKeeper: run 'gk migrate follow' first";
         }
 
         // After an interrupted switch, ZooKeeper may have no leader until the new servers join again.
@@ -369,7 +369,7 @@ internal sealed class MigrationManager(
         var complete = known.Where(s => HasAll(last, s.Last, s.Epoch)).Select(s => s.Server).ToList();
         if (!ensemble.Quorum.IsQuorum(complete))
         {
-            return $"{complete.Count} of {ensemble.Quorum.Participants.Count} servers have transaction {last}, which is no majority: start ZooKeeper again until the others have it, too";
+            return $"{complete.Count} of {ensemble.Quorum.Participants.Count} servers have transaction {last}, which is not a majority: start ZooKeeper again until the others have it, too";
         }
 
         await AdoptAsync(r => r is { IsActive: true } ? r with { Number = r.Number + 1, State = MigrationState.Completed } : null);
@@ -576,7 +576,7 @@ internal sealed class MigrationManager(
         catch (Exception e)
         {
             // The server is starting or down: it learns the decision with the next attempt.
-            logger.LogDebug("Server {Peer} does not take the state of the migration: {Reason}", peer, e.Message);
+            logger.LogDebug("Server {Peer} did not accept the state of the migration: {Reason}", peer, e.Message);
         }
 
         return null;

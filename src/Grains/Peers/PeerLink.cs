@@ -270,7 +270,7 @@ internal sealed partial class PeerLink : IAsyncDisposable
 
                 if (elapsed >= _options.ConnectTimeout)
                 {
-                    return $"it is down since {elapsed} ms or more";
+                    return $"it has been down for at least {elapsed} ms";
                 }
 
                 await PauseAsync(delay);

@@ -216,7 +216,7 @@ internal sealed class ReplicaEffectExecutor(
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            var problem = $"what only this ensemble has cannot be saved, so nothing is copied yet: {e.Message}";
+            var problem = $"the transactions that the other ensemble lacks cannot be saved, so copying has not started: {e.Message}";
             logger.LogError("Tree {Tree}: {Problem}", context.Tree, problem);
             return new ReplicaInput.AloneSaved(save.Ticket, problem);
         }

@@ -139,7 +139,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     /// <summary>Makes the standby active. Writes to all trees wait until the switch is decided.</summary>
     private async Task<string?> SwitchAsync(ReplicaHost root, long number)
     {
-        _logger.LogWarning("The administrator makes the standby ensemble active: writes wait");
+        _logger.LogWarning("The administrator is switching to the standby ensemble: writes are paused");
         var decided = root.Standby.CommandAsync(new StandbyCommand.Switch(number), SwitchTimeout);
         ListedTree[] others = [.. _trees.All.Where(t => !t.Context.IsRoot).Select(t => new ListedTree(t.Context.Tree, t.Context.Created))];
         var closed = await Task.WhenAll(others.Select(t => AskLeaderAsync(t.Name, StandbyAction.Close, number)));
@@ -262,7 +262,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
                 Incomplete = reason,
 
                 // After a restart, the servers no longer know whether a tree was copied as a whole.
-                Inconsistency = trees.Count == 0 ? string.Empty : "it is unknown whether one tree is newer than others: transactions over several trees may be half done",
+                Inconsistency = trees.Count == 0 ? string.Empty : "it is unknown whether one tree is newer than others: transactions over several trees may be partially applied",
             };
         }
 
@@ -270,7 +270,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         return root with
         {
             CompleteUntil = complete,
-            Inconsistency = complete >= copied ? string.Empty : "one tree was copied as a whole, and is newer than others: transactions over several trees may be half done",
+            Inconsistency = complete >= copied ? string.Empty : "one tree was copied as a whole, and is newer than others: transactions over several trees may be partially applied",
         };
     }
 

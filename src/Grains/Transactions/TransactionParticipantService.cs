@@ -26,7 +26,7 @@ internal sealed class TransactionParticipantService(TransactionHost host)
         var isKnown = incarnation.Claims.TryGetValue(participant, out var claimed);
         if (!fresh && isKnown && claimed != activation)
         {
-            return ParticipantClaimResult.Of(TransactionStatus.Refused, "another activation of the grain has claimed since");
+            return ParticipantClaimResult.Of(TransactionStatus.Refused, "another activation of the grain has claimed the participant in the meantime");
         }
 
         if (incarnation.RolesOf(participant).FirstOrDefault(r => r.IsRestarting) is { } restarting)
@@ -106,7 +106,7 @@ internal sealed class TransactionParticipantService(TransactionHost host)
             return TransactionAnswer.Of(TransactionStatus.NotLeader, id.ToString(), $"this server is still reading its records of {id}: ask again");
         }
 
-        host.Context.Logger.LogWarning("Transaction {Id}: the administrator decides {Decision} for {Participant}. If the protocol decides otherwise, the participants disagree for good", id, decision, participant);
+        host.Context.Logger.LogWarning("Transaction {Id}: the administrator decides {Decision} for {Participant}. If the protocol decides otherwise, the participants become permanently inconsistent", id, decision, participant);
         role.Step(new TransactionInput.Resolve(decision));
         return null;
     }

@@ -21,7 +21,7 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
     public async Task<RestoreReport> RunAsync(string tree, Stream snapshot, CancellationToken cancellationToken)
     {
         var wanted = await Task.Factory.StartNew(() => Read(snapshot), cancellationToken, TaskCreationOptions.LongRunning, TaskScheduler.Default);
-        var present = await trees.CopyAsync(tree, cancellationToken) ?? throw new IOException($"tree {tree} is not served here at present: try again, or another server");
+        var present = await trees.CopyAsync(tree, cancellationToken) ?? throw new IOException($"tree {tree} is not served here at present: try again, or use another server");
         var plan = new TreeRestorePlan(wanted, present.Tree);
         await using var session = new InternalSession();
         await session.BeginAsync(sink => trees.OpenInternal(tree, sink), cancellationToken);
@@ -56,7 +56,7 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
     {
         if (await request.Outcome.WaitAsync(cancellationToken) is not ErrorCode.Ok and var error)
         {
-            throw new ImportException($"a change of {request.First} or of nodes after it was rejected: {error}. Keep clients away, and restore again: completed changes are skipped");
+            throw new ImportException($"a change of {request.First} or of nodes after it was rejected: {error}. Stop the clients, and restore again: completed changes are skipped");
         }
     }
 }

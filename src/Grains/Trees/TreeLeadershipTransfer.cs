@@ -58,7 +58,7 @@ internal static class SuccessorSelector
     public static ServerId? Choose(ServerId? wanted, QuorumConfiguration configuration, IReadOnlyList<LearnerPosition> learners, IEnumerable<ServerId> leaders, out string problem)
     {
         var ready = learners.Where(l => l.IsSynchronized && configuration.CanLead(l.Server)).ToList();
-        var names = ready.Count == 0 ? "no other server can at the moment" : $"server {string.Join(" or ", ready.Select(l => l.Server.Value).Order())} can";
+        var names = ready.Count == 0 ? "no other server can lead at the moment" : $"server {string.Join(" or ", ready.Select(l => l.Server.Value).Order())} can";
         if (wanted is { } server)
         {
             problem = ready.Exists(l => l.Server == server) ? string.Empty

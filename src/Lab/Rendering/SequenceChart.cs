@@ -221,7 +221,7 @@ internal sealed class SequenceChart
         var to = _geometry.X(leg.To);
         var (direction, end) = (Math.Sign(to - from), y + 7);
         _svg.Open("g");
-        var fate = leg.LostBecause is not null ? $"lost: {leg.LostBecause}" : leg.ArrivedAt is { } arrived ? $"arrives at {TraceRowText.Time(arrived)}" : "still under way at the end";
+        var fate = leg.LostBecause is not null ? $"lost: {leg.LostBecause}" : leg.ArrivedAt is { } arrived ? $"arrives at {TraceRowText.Time(arrived)}" : "still in transit at the end";
         _svg.Title($"{leg.From} → {leg.To}: {leg.Label} ({fate})");
         if (leg.LostBecause is not null)
         {

@@ -109,7 +109,7 @@ internal sealed class GrainKeeperGrainStorage(
         if (options.EnforceSingleActivation)
         {
             throw new OrleansException(
-                $"The state {stateName} of grain {grainId} cannot be changed: the provider {name} has the option {nameof(options.EnforceSingleActivation)}, so only an activation of this grain can do so that is registered in a grain directory of GrainKeeper with the same Client options. A stateless worker is not registered, and a grain with another [GrainDirectory] elsewhere: store its state with a provider without this option");
+                $"The state {stateName} of grain {grainId} cannot be changed: the provider {name} has the option {nameof(options.EnforceSingleActivation)}, which requires the activation to be registered in a grain directory of GrainKeeper with the same Client options. A stateless worker is not registered, and a grain with another [GrainDirectory] is registered elsewhere: store its state with a provider without this option");
         }
 
         if (Interlocked.Exchange(ref _warned, 1) == 0)

@@ -78,7 +78,7 @@ internal static class SaslKeys
 
         if (Jaas.Names.All(values.Has))
         {
-            values.Warn(Jaas.OtherName!, $"has no effect beside {Jaas}", "remove one of them");
+            values.Warn(Jaas.OtherName!, $"has no effect together with {Jaas}", "remove one of them");
         }
 
         return ReadFile(values, key, values.Text(key)!);

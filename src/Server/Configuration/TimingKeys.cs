@@ -105,7 +105,7 @@ internal static class TimingKeys
         var ticks = limit.Read(values);
         if (ms is not null && ticks is not null)
         {
-            values.Warn(limit, $"has no effect beside {direct}", "remove one of them");
+            values.Warn(limit, $"has no effect together with {direct}", "remove one of them");
         }
 
         var period = ms ?? ticks * tick ?? direct.DefaultValue!.Value;

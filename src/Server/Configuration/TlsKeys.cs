@@ -181,7 +181,7 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
             // If both keys are set, ZooKeeper uses the password file, but earlier versions of GrainKeeper used the password key. So the password key
             // is used if it opens the certificate file, and the password file otherwise.
             var isValid = file is null || FindLoadProblem(file, password) is null;
-            values.Warn(isValid ? PasswordPath : Password, $"has no effect beside {(isValid ? Password : PasswordPath)}", "remove one of them");
+            values.Warn(isValid ? PasswordPath : Password, $"has no effect together with {(isValid ? Password : PasswordPath)}", "remove one of them");
             if (isValid)
             {
                 return password;

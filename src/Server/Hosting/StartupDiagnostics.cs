@@ -44,7 +44,7 @@ internal static class StartupDiagnostics
                 $"server {configuration.Self} cannot open one of its ports: {OneLine(cause.Message)}; check that its line {configuration.SelfEntry} names an address of this machine and free ports",
                 error),
             UnauthorizedAccessException or IOException => new ServerStartException(
-                ExitCodes.CannotStart, $"server {configuration.Self} cannot use its files: {OneLine(cause.Message)}; check owner, rights and space of {configuration.DataDirectory}", error),
+                ExitCodes.CannotStart, $"server {configuration.Self} cannot use its files: {OneLine(cause.Message)}; check the owner, permissions and free space of {configuration.DataDirectory}", error),
             _ => new ServerStartException(ExitCodes.CannotStart, $"server {configuration.Self} cannot start: {cause.GetType().Name}: {OneLine(cause.Message)}", error),
         };
     }
@@ -163,7 +163,7 @@ internal static class ServerLock
         {
             throw new ServerStartException(
                 ExitCodes.CannotStart,
-                $"{subject} cannot use the directory {directory}: {e.Message.TrimEnd('.')}; check its path, owner and rights{(IsHome(directory) ? ", and ProtectHome= of its systemd unit, which hides home directories" : string.Empty)}",
+                $"{subject} cannot use the directory {directory}: {e.Message.TrimEnd('.')}; check its path, owner and permissions{(IsHome(directory) ? ", and ProtectHome= of its systemd unit, which hides home directories" : string.Empty)}",
                 e);
         }
     }

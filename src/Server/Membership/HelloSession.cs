@@ -16,7 +16,7 @@ internal sealed class HelloSession
 {
     private const string TooOld = "it runs a release that cannot exchange data with this one: upgrade it to version 0.2.0 first";
 
-    private const string KnowsNoWitness = "it runs version 0.2.0 or earlier, which knows no witness: upgrade it, or remove the witness from the server list until all servers are upgraded";
+    private const string KnowsNoWitness = "it runs version 0.2.0 or earlier, which does not support witnesses: upgrade it, or remove the witness from the server list until all servers are upgraded";
 
     private readonly PeerTracker _peers;
     private readonly HelloConnection _connection;

@@ -138,7 +138,7 @@ internal sealed class PostgresFinisher(PostgresOptions options, PrimaryConnectio
             GrainKeeperMetrics.TransactionContradicted();
             logger.LogError(
                 "The decision of transaction {Id} is {Decision}, but its part in {Database} is {Status} ({Gid}): it was finished manually, or the database was restored or failed over to a standby without it. " +
-                "The participants disagree for good, and only an administrator can resolve this: compare their data (docs/use/transactions-in-doubt.md)",
+                "The participants are permanently inconsistent, and only an administrator can resolve this: compare their data (docs/use/transactions-in-doubt.md)",
                 mark.Id,
                 commit ? Decision.Commit : Decision.Abort,
                 options,

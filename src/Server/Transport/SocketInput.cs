@@ -412,7 +412,7 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         var cause = new SocketException((int)error);
         return error switch
         {
-            SocketError.OperationAborted => new ConnectionAbortedException("the connection was closed on this side", cause),
+            SocketError.OperationAborted => new ConnectionAbortedException("the connection was closed locally", cause),
             SocketError.ConnectionReset or SocketError.Shutdown or SocketError.TimedOut or SocketError.NetworkUnreachable or SocketError.HostUnreachable =>
                 new ConnectionResetException(cause.Message, cause),
             _ => new IOException(cause.Message, cause),

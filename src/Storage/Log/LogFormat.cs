@@ -129,7 +129,7 @@ internal readonly record struct LogSegmentHeader(ulong Salt, long Sequence, Zxid
         header = default;
         if (input.Length < LogFormat.HeaderSize)
         {
-            return $"the segment's header is cut short: {input.Length} of {LogFormat.HeaderSize} bytes";
+            return $"the segment's header is truncated: {input.Length} of {LogFormat.HeaderSize} bytes";
         }
 
         if (!input[..8].SequenceEqual(LogFormat.Magic))

@@ -111,7 +111,7 @@ internal sealed class CheckedJuteStream(Stream input, string file)
         {
             if (AtEnd)
             {
-                throw Damage("the file ends in the middle");
+                throw Damage("the file ends unexpectedly");
             }
 
             var part = _buffer.AsSpan(_start, Math.Min(target.Length, _end - _start));

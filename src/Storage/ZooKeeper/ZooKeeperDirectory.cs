@@ -7,7 +7,7 @@ namespace GrainKeeper.Storage.ZooKeeper;
 /// <summary>Reads the files of a ZooKeeper server: the newest valid snapshot and the log after it.</summary>
 internal sealed class ZooKeeperDirectory
 {
-    private const string Elsewhere = "Take the data directory of another server, or a copy made before";
+    private const string Elsewhere = "Use the data directory of another server, or an earlier copy";
     private readonly List<string> _warnings = [];
     private readonly List<(long Zxid, string File)> _snapshots;
     private readonly List<(long Zxid, string File)> _logs;
@@ -50,7 +50,7 @@ internal sealed class ZooKeeperDirectory
             {
                 throw new ImportException(
                     $"the snapshot holds changes up to zxid 0x{tree.NewestZxid:x}, but the log in {_directory} ends at {Last}: transactions are missing. " +
-                    "Name the log directory with --log-dir when it is another (dataLogDir), or: " + Elsewhere);
+                    "If ZooKeeper has a separate dataLogDir, name it with --log-dir. Otherwise: " + Elsewhere);
             }
 
             if (tree.Nodes.FirstOrDefault(n => n.Value is { Acl: null, Owner.Kind: not NodeKind.Ephemeral }).Key is not { } guarded)

@@ -127,7 +127,7 @@ public static class ZooKeeperExport
 
         if (largest > UsualFrame)
         {
-            yield return $"set jute.maxbuffer to more than {largest} on every ZooKeeper server and client: the largest node has so many bytes";
+            yield return $"set jute.maxbuffer to more than {largest} on every ZooKeeper server and client: that is the size of the largest node in bytes";
         }
 
         if (trees > 0)

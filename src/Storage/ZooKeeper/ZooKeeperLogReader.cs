@@ -58,7 +58,7 @@ internal sealed class ZooKeeperLogReader : IDisposable
         if (FindRecord(_offset + 1) is { } following)
         {
             throw new DamagedFileException(
-                _file, _offset, $"the record is incomplete, but another one follows at offset {following}. Take the data directory of another server, or a copy made before");
+                _file, _offset, $"the record is incomplete, but another one follows at offset {following}. Use the data directory of another server, or an earlier copy");
         }
 
         // ZooKeeper preallocates its files with zeros, which are not a record.

@@ -51,11 +51,11 @@ public sealed class ClientSettingsTests
     [InlineData("SessionTimeout", "10000", "Keeper:SessionTimeout is '10000', which has no unit")]
     [InlineData("ConnectTimeout", "soon", "Keeper:ConnectTimeout is 'soon', which is not a time: write for example 30s, 500ms, 5m or 00:00:30")]
     [InlineData("ConnectTimeout", "99999999999999d", "which is not a time")]
-    [InlineData("MaxOutstanding", "50k", "Keeper:MaxOutstanding is '50k', which is not a whole number: write digits alone, for example 50000")]
+    [InlineData("MaxOutstanding", "50k", "Keeper:MaxOutstanding is '50k', which is not a whole number: write only digits, for example 50000")]
     [InlineData("Tls", "maybe", "Keeper:Tls is 'maybe': write true or false")]
     [InlineData("Tls:TrustFile", "ca.pem", "Keeper:Tls has parts (TrustFile), but is one value: write it as \"Tls\": \"…\", and its files as TlsTrustFile")]
     [InlineData("ReadConsistency", "strong", "Keeper:ReadConsistency is 'strong': write Eventual or Sequential or Linearizable")]
-    [InlineData("Credentials", "digest:a:secret,digest:b:secret", "Keeper:Credentials has several identities in one text: write a list")]
+    [InlineData("Credentials", "digest:a:secret,digest:b:secret", "Keeper:Credentials has several identities in one string: write a list")]
     [InlineData("Credentials:0:Scheme", "digest", "Keeper:Credentials:0 has parts (Scheme)")]
     public void Unreadable_value_is_refused_with_its_key_and_the_way_to_write_it(string key, string value, string expected)
     {

@@ -78,7 +78,7 @@ public sealed class StandbyTests
         var reader = new TestClient(ensemble[1]).Connect(password: StandbySession.Password.ToArray(), readOnly: true);
         ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.StandbyEnded()));
         ensemble.Elect(3);
-        Assert.Equal("a leader is found", reader.CloseReason);
+        Assert.Equal("a leader was elected", reader.CloseReason);
         Assert.Equal("/a", new TestClient(ensemble[1]).Connect().Create("/a"));
         Assert.Empty(ensemble[1].TreeHashes);
     }

@@ -41,7 +41,7 @@ public class KeeperReadTests
         _ensemble.Follower.Step(new ReplicaInput.OutdatedServersChanged([new ServerId(3)]));
         Assert.Null(ReadFlags(_client));
         Assert.Equal(ErrorCode.NoNode, _client.Get("/keeper/api_version").Error);
-        Assert.Equal("not every server knows them; upgrade server 3", _ensemble.Follower.Core.Status.KeeperFeaturesObstacle);
+        Assert.Equal("not every server supports them; upgrade server 3", _ensemble.Follower.Core.Status.KeeperFeaturesObstacle);
 
         _ensemble.Follower.Step(new ReplicaInput.OutdatedServersChanged([]));
         Assert.NotNull(ReadFlags(_client));

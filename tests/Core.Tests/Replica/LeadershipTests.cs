@@ -203,7 +203,7 @@ public class LeadershipTests
         var stays = new TestClient(ensemble[1]).Connect(readOnly: true);
         ensemble[2].Restart();
         ensemble.Elect(2);
-        Assert.Equal("a leader is found", stays.CloseReason);
+        Assert.Equal("a leader was elected", stays.CloseReason);
         var again = new TestClient(ensemble[1]).Connect(session: client.SessionId, password: client.Password, readOnly: true);
         Assert.Equal((client.SessionId, 0), (again.SessionId, again.ConnectResponse[^1]));
     }

@@ -71,7 +71,7 @@ public sealed class DigestMd5Tests
         var exchange = new DigestMd5Exchange(Users, Nonce);
         exchange.Answer([]);
         Assert.Equal("bob", exchange.Answer(Encoding.UTF8.GetBytes(OfJava)).Name);
-        Assert.Equal("the exchange was over", exchange.Answer(Encoding.UTF8.GetBytes(OfJava)).Failure);
+        Assert.Equal("the exchange has already ended", exchange.Answer(Encoding.UTF8.GetBytes(OfJava)).Failure);
 
         Assert.Equal("the response has more than 4096 bytes", Respond(OfPureSasl + new string(' ', 4_000)).Failure);
     }

@@ -110,7 +110,7 @@ public sealed class DiscoveryTests
         Assert.Equal("Leading/Discovery", leader.State);
         leader.Receive(1, new ZabMessage.Leaving("it follows another server"));
         Assert.Equal("Looking/Election", leader.State);
-        Assert.Equal("servers 1, 2, 4 are gone: no quorum can join in Discovery", leader.LastReason);
+        Assert.Equal("servers 1, 2, 4 have disconnected: no quorum can join in Discovery", leader.LastReason);
     }
 
     [Fact]

@@ -56,7 +56,7 @@ internal sealed class SettingReader
 
         if (!string.IsNullOrWhiteSpace(found.Value))
         {
-            Refuse(key, $"is given as a text and as a list: remove one of them. The environment variable {(Path is null ? string.Empty : Path.Replace(":", "__", StringComparison.Ordinal) + "__")}{key}__0 replaces the first value of the list");
+            Refuse(key, $"is given both as a string and as a list: remove one of them. The environment variable {(Path is null ? string.Empty : Path.Replace(":", "__", StringComparison.Ordinal) + "__")}{key}__0 replaces the first value of the list");
             return [];
         }
 
@@ -98,7 +98,7 @@ internal sealed class SettingReader
             return value;
         }
 
-        Refuse(key, $"is '{text}', which is not a whole number: write digits alone, for example 50000");
+        Refuse(key, $"is '{text}', which is not a whole number: write only digits, for example 50000");
         return null;
     }
 

@@ -52,7 +52,7 @@ internal sealed class HostLookup(Func<IPAddress[]> resolve, TimeSpan freshness)
         }
         catch (TimeoutException e)
         {
-            throw new TimeoutException($"no name server has answered for {timeout.TotalSeconds:0} s; the answer will be used when it comes", e);
+            throw new TimeoutException($"no name server has answered for {timeout.TotalSeconds:0} s; a late answer will still be used", e);
         }
     }
 

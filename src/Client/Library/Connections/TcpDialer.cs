@@ -199,7 +199,7 @@ internal sealed class ServerDialer(GrainKeeperClientOptions options, Func<GrainK
         await TcpRpcClient.TryOpenAsync(_sockets, endpoint, cancellationToken).ConfigureAwait(false) ?? await Gateways().OpenRpcClientAsync(endpoint, cancellationToken).ConfigureAwait(false);
 
     private IServerDialer Gateways() => _gateways ??= orleans?.Invoke(options)
-        ?? throw new ServerConnectionException("the peer closed the connection at once: it is not a GrainKeeper server, or one of the first release. To connect to that release, add the package GrainKeeper.Client.Orleans to the program, or run gk on .NET");
+        ?? throw new ServerConnectionException("the peer closed the connection at once: it is not a GrainKeeper server, or it runs version 0.1.0. To connect to that version, add the package GrainKeeper.Client.Orleans to the program, or run gk on .NET");
 
     /// <summary>Detects at run time whether the program references the package <c>GrainKeeper.Client.Orleans</c>.</summary>
     private static class OrleansPackage

@@ -132,7 +132,7 @@ internal sealed class TcpRpcClient : IServerRpcClient
         }
         catch (OperationCanceledException)
         {
-            throw new ServerConnectionException("the connection was closed on this side");
+            throw new ServerConnectionException("the connection was closed locally");
         }
         finally
         {

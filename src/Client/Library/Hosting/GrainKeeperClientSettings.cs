@@ -119,7 +119,7 @@ public sealed class GrainKeeperClientSettings
         {
             if (credentials.Contains(",digest:", StringComparison.Ordinal) || credentials.Contains(";digest:", StringComparison.Ordinal))
             {
-                values.Refuse(nameof(Credentials), "has several identities in one text: write a list with one scheme:credentials in each value");
+                values.Refuse(nameof(Credentials), "has several identities in one string: write a list with one scheme:credentials in each value");
             }
 
             Credentials.Add(credentials);

@@ -84,7 +84,7 @@ internal sealed partial class ClientSession
         if (!Watches.Deliver(change, callback => _callbacks.TryAddOneTime(() => callback(change)), withoutQuorum ? null : callback => _callbacks.TryAdd(() => callback(change))))
         {
             throw new ServerConnectionException(
-                $"{_options.MaxPendingEvents} watch events wait for their callbacks, which are too slow: move their work to other threads, or raise MaxPendingEvents");
+                $"{_options.MaxPendingEvents} watch events are queued because their callbacks are too slow: move their work to other threads, or raise MaxPendingEvents");
         }
     }
 }

@@ -26,7 +26,7 @@ internal sealed partial class ClientSession
         await Task.WhenAny(seeking, reading).ConfigureAwait(false);
         await end.CancelAsync().ConfigureAwait(false);
         await Task.WhenAll(seeking, reading).ContinueWith(static _ => { }, CancellationToken.None, TaskContinuationOptions.None, TaskScheduler.Default).ConfigureAwait(false);
-        _requests.Disconnected("a server with a quorum is tried");
+        _requests.Disconnected("the client is switching to a server with a quorum");
         _answerAge = null;
         if (reading.IsFaulted && seeking.IsCompletedSuccessfully)
         {

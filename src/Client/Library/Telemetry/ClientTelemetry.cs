@@ -36,7 +36,7 @@ public static class ClientTelemetry
         Meter.CreateObservableGauge(
             "grainkeeper.client.transactions.unfinished", () => ByDatabase(u => u.Count), "{transaction}", "Transactions over programs' own connections that have not finished in a database, and may hold locks there; tag database");
         Meter.CreateObservableGauge(
-            "grainkeeper.client.transactions.age", () => ByDatabase(u => Math.Max(0, (DateTimeOffset.UtcNow - u.Since).TotalSeconds)), "s", "The age of the oldest of them; tag database");
+            "grainkeeper.client.transactions.age", () => ByDatabase(u => Math.Max(0, (DateTimeOffset.UtcNow - u.Since).TotalSeconds)), "s", "The age of the oldest unfinished transaction; tag database");
     }
 
     /// <summary>Whether any listener observes operations.</summary>

@@ -67,7 +67,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
                     await RecoverAsync(database, ended, cancellationToken).ConfigureAwait(false);
                     if (problem is not null)
                     {
-                        logger.LogInformation("Transactions in {Database} are finished again", database.Name);
+                        logger.LogInformation("Recovery of transactions in {Database} has resumed", database.Name);
                         problem = null;
                     }
                 }

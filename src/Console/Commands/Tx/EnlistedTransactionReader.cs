@@ -13,18 +13,18 @@ namespace GrainKeeper.Console.Commands.Tx;
 /// <summary>Reads transactions over programs' own database connections. Their records are nodes of the selected tree, below the chroot. Presents them like those of the servers.</summary>
 internal static class EnlistedTransactionReader
 {
-    /// <summary>The server of parties that run in programs and databases.</summary>
+    /// <summary>The server id shown for parties that run in programs and databases.</summary>
     internal const int NoServer = -1;
 
     private const int MaxNameLength = 255;
 
-    // The servers have just answered, so a session takes only milliseconds unless the tree has no leader.
+    // The servers have just answered, so opening a session takes only milliseconds unless the tree has no leader.
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(5);
 
-    // Shorter than the whole timeout, because the client's own error has the reason of each server.
+    // Expires before _timeout, so that the user sees the client's error, which states why each server failed.
     private static readonly TimeSpan _connectTimeout = TimeSpan.FromSeconds(4);
 
-    /// <summary>Lists the transactions. Those that have finished remain recorded for some time, and under load outnumber the others.</summary>
+    /// <summary>Lists the transactions. Finished transactions remain recorded for some time, and under load they outnumber the unfinished ones.</summary>
     /// <returns>The transactions, and whether there are more than the limit.</returns>
     internal static async Task<(IReadOnlyList<TransactionInfo> Transactions, bool IsCut)> ListAsync(GrainKeeperClient client, int limit, bool includesFinished, CancellationToken token)
     {
@@ -33,7 +33,7 @@ internal static class EnlistedTransactionReader
     }
 
     /// <summary>Runs a query with a session. Writes a message if it fails: the rest of the result does not depend on it.</summary>
-    /// <returns>Whether it succeeded, or the servers accept no session without credentials from this caller, who may not need it.</returns>
+    /// <returns>True on success. Also true if the servers require credentials and the caller has none, because such a caller may not need this query.</returns>
     internal static async Task<bool> TryAsync(CommandContext context, ParseResult parsed, Func<GrainKeeperClient, CancellationToken, Task> query, CancellationToken token)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
@@ -66,7 +66,7 @@ internal static class EnlistedTransactionReader
         return isRefused;
     }
 
-    /// <summary>Finds a transaction and its past, also after its record was removed.</summary>
+    /// <summary>Finds a transaction and its history, even after its record was removed.</summary>
     /// <param name="terminal">Shows the progress.</param>
     /// <param name="client">The session.</param>
     /// <param name="id">The name of its record; null to search for it.</param>
@@ -101,7 +101,7 @@ internal static class EnlistedTransactionReader
         }
         catch (Exception e) when (e is UnimplementedException or IOException)
         {
-            await terminal.Error.WriteLineAsync($"gk: the past of {id ?? transaction} is incomplete: {e.Message}");
+            await terminal.Error.WriteLineAsync($"gk: the history of {id ?? transaction} is incomplete: {e.Message}");
         }
 
         return history.Id is null || (current is null && history.Lines.Count == 0) ? null : history;
@@ -145,7 +145,7 @@ internal static class EnlistedTransactionReader
     }
 }
 
-/// <summary>The past of a transaction over a program's own database connections, from the changes of its record.</summary>
+/// <summary>The history of a transaction over a program's own database connections, from the changes of its record.</summary>
 /// <param name="id">The name of its record; null if the record is found by the transaction's id.</param>
 /// <param name="transaction">The id that its program received; null if it is found by the record's name.</param>
 /// <param name="current">The present record; null if it was removed.</param>
@@ -215,7 +215,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         }
     }
 
-    /// <summary>Adds what the last change means on its own. The owner's node is deleted together with the decision, or without one.</summary>
+    /// <summary>Adds the event for a deletion of the owner's node that no decision has followed. Call it after the last change.</summary>
     internal void Complete()
     {
         if (_ownerDeleted is { } change)

@@ -64,7 +64,7 @@ internal static class TxResolveCommand
         var unlisted = known!.Participants.Except(known.Parties.Select(p => p.Party), StringComparer.Ordinal).ToList();
         if (list.IsCut && unlisted.Count > 0)
         {
-            // Servers omit the latest finished parties first, and these know the decision.
+            // A truncated list may omit finished parties, which know the decision, so check the timeline too.
             var timeline = await client.ShowAsync(resolveArguments.Id, token);
             if (FindOtherDecision(timeline.Lines, resolveArguments.Decision) is { } other)
             {
@@ -85,7 +85,7 @@ internal static class TxResolveCommand
         return await DecideAsync(context, client, doubtful, resolveArguments, json, token);
     }
 
-    /// <summary>Returns the line of a timeline in which a party decides otherwise, or null.</summary>
+    /// <summary>Returns the line of a timeline in which a party makes the opposite decision, or null.</summary>
     internal static TransactionLine? FindOtherDecision(IEnumerable<TransactionLine> lines, Decision decision) =>
         lines.FirstOrDefault(l => l.What.StartsWith($"decides {(decision == Decision.Commit ? Decision.Abort : Decision.Commit)}", StringComparison.Ordinal));
 

@@ -80,7 +80,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     public void Serve(LeaderLink leader, Now now)
     {
         // Read-only sessions end: their clients reconnect and get a session that can write.
-        Stop("a leader is found", now);
+        Stop("a leader was elected", now);
         Leader = leader;
         foreach (var client in _connections.TakeAwaitingLeader())
         {

@@ -20,8 +20,8 @@ internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, b
     private static ReadOnlySpan<byte> VersionPath => "/keeper/api_version"u8;
 
     /// <summary>Why the features are not offered, with the remedy; null if they are.</summary>
-    public string? Obstacle => host.OutdatedServers.Count > 0 ? $"not every server knows them; upgrade server {string.Join(", ", host.OutdatedServers.Order())}"
-        : state.Tree.TryFind(Top, out _) ? "the tree has a node /keeper, where ClickHouse looks for them; delete it if no program uses it"
+    public string? Obstacle => host.OutdatedServers.Count > 0 ? $"not every server supports them; upgrade server {string.Join(", ", host.OutdatedServers.Order())}"
+        : state.Tree.TryFind(Top, out _) ? "the tree has a node /keeper, where ClickHouse looks for the feature flags; delete it if no program uses it"
         : null;
 
     /// <summary>The features as bits; feature 0 is the highest bit of the first byte. Features 0 to 13 are set, but feature 12 only if TTL nodes are enabled.</summary>

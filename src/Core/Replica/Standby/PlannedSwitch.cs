@@ -26,7 +26,7 @@ internal sealed class PlannedSwitch(long number, long ticket, long until)
     public bool IsDecided { get; set; }
 
     /// <summary>Returns the error of a switch that has timed out at a monotonic time; otherwise null.</summary>
-    public string? FindTimeout(long now) => now >= Until ? $"the standby did not have everything within {MaxTime} ms: nothing has changed" : null;
+    public string? FindTimeout(long now) => now >= Until ? $"the standby did not catch up within {MaxTime} ms: nothing has changed" : null;
 
     /// <summary>Returns an error if the root tree lists a tree that is not among <see cref="ClosedTrees"/>; otherwise null.</summary>
     public string? FindOpenTree(ReplicaState root, ServerId leader) => TreeList.Of(root).Find(t => !ClosedTrees!.Contains(t)) is { Name: { } open }

@@ -585,7 +585,7 @@ internal sealed class StandbyCoordinator
         _source.Flush(_now.Monotonic, IsHolding, _effects);
         if (_source.NeedsNewEpoch)
         {
-            Leave("the standby has used greater epochs: a new one is needed");
+            Leave("the standby has used greater epochs: a new epoch is needed");
         }
 
         _commands.OnCopied(_source.StandbyCommitted, _peer.LastProposed);
@@ -635,7 +635,7 @@ internal sealed class StandbyCoordinator
         var isPromoted = !_isRoot && record.LastPromotion > OwnGeneration;
         if ((isPromoted || (_isRoot && record.LastPromotion > 0)) && _peer.CurrentEpoch < record.PromotionEpoch(record.LastPromotion))
         {
-            Leave("another ensemble was replaced, and may have used greater epochs: a new one is needed");
+            Leave("another ensemble was replaced, and may have used greater epochs: a new epoch is needed");
             return;
         }
 

@@ -470,7 +470,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
                     _copy = null;
                     peer.CompleteCopiedState(_effects);
                     CopiedAt = _now.Monotonic;
-                    MustStepDown = "it has copied the state of the other ensemble, and brings it to the other servers as their next leader";
+                    MustStepDown = "this server has copied the state of the other ensemble, and will send it to the other servers as their next leader";
                     return;
                 }
             }

@@ -70,7 +70,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         LastQuestionAt = now;
         if (_waiting.Count + _reads.Count >= MaxWaiting)
         {
-            Answer(ticket, new StandbyAnswer.Refused(0, null, $"{MaxWaiting} questions are waiting: try again later"));
+            Answer(ticket, new StandbyAnswer.Refused(0, null, $"{MaxWaiting} requests are waiting: try again later"));
         }
         else if (!TryAnswer(ticket, question, now))
         {

@@ -168,7 +168,7 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     private string Check(ParticipantCall call) =>
         _signer.IsProven(call) && call.Participant == _participant.Name && TransactionId.TryParse(call.Transaction, out _)
             ? call.Transaction
-            : throw new UnauthorizedAccessException($"the call does not prove that a server of this ensemble makes it for {_participant}: clients submit transactions instead");
+            : throw new UnauthorizedAccessException($"the call has no proof that a server of this ensemble sent it to {_participant}: clients submit transactions instead");
 
     private async Task FinishAsync(string id, Action<TState> change)
     {

@@ -77,12 +77,12 @@ internal static class EnsembleDiagnostics
         var (name, other) = (pair.Name, pair.RemoteName);
         var delay = pair.Delay < 0 ? string.Empty : string.Create(CultureInfo.InvariantCulture, $", {pair.Delay / 1_000.0:0.0} s behind");
         var summary = !pair.IsActive ? $" {name} is the standby of {other}{delay}." : $" {other} is its standby.";
-        var finding = pair.ServerListProblem.Length > 0 ? new Finding(HealthLevel.Weakened, $"Neither 'gk standby switch' nor a restart of all servers is possible: {pair.ServerListProblem}.", "See the manual of standby ensembles.")
+        var finding = pair.ServerListProblem.Length > 0 ? new Finding(HealthLevel.Weakened, $"Neither 'gk standby switch' nor a restart of all servers is possible: {pair.ServerListProblem}.", "See docs/use/standby.md.")
             : !pair.IsActive && (pair.ContactAge is < 0 or > LongSilence) ? new Finding(
                 HealthLevel.Weakened, $"{name} has no contact with {other}: {(pair.Problem.Length > 0 ? pair.Problem : "it does not answer")}.", $"Repair the connection. If {other} is lost, 'gk standby promote' makes {name} active.")
             : pair.IsActive && !pair.Serves ? new Finding(
                 HealthLevel.Down, $"{name} waits until a majority of {other}'s servers permits it to serve{(pair.Problem.Length > 0 ? ": " + pair.Problem : string.Empty)}.", $"Start {other}, or repair the connection. If it is lost, run 'gk standby promote'.")
-            : pair.IsActive && !pair.IsStandbyConnected ? new Finding(HealthLevel.Weakened, $"The standby {other} copies nothing.", "Start its servers, or repair the connection. 'gk standby status' there states the reason.")
+            : pair.IsActive && !pair.IsStandbyConnected ? new Finding(HealthLevel.Weakened, $"The standby {other} is not copying.", "Start its servers, or repair the connection. 'gk standby status' there states the reason.")
             : null;
         return (summary, finding);
     }
