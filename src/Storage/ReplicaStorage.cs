@@ -17,7 +17,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
 {
     private const int ReaderJobs = 1024;
     private static readonly TimeSpan CloseLimit = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan Quick = TimeSpan.FromMilliseconds(2);
+    private static readonly TimeSpan FastFlushLimit = TimeSpan.FromMilliseconds(2);
 
     private readonly StorageOptions _options;
     private readonly IFileSystem _files;
@@ -79,7 +79,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
     public bool HasPendingWritesOnCallingThread => Thread.CurrentThread == _writer ? _queue.Bytes > 0 : _queue.IsTakenByCallingThread;
 
     /// <summary>Whether the last flush was so fast that waking the writer thread would add considerably to the duration of the next flush.</summary>
-    public bool IsFlushFast => _engine.Log.Statistics.Last < Quick;
+    public bool IsFlushFast => _engine.Log.Statistics.Last < FastFlushLimit;
 
     /// <summary>Whether so much data is queued that <see cref="Execute"/> may block.</summary>
     public bool IsBusy => _queue.Bytes > _options.MaxQueuedBytes / 8;

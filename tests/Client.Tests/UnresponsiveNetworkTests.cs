@@ -84,7 +84,7 @@ public sealed class UnresponsiveNetworkTests
         await using var client = await GrainKeeperClient.ConnectAsync(
             silo.ClientOptions with { Servers = ConnectString.Parse($"localhost:{way.Port}"), SessionTimeout = 2 * TcpLiveness.LossTimeout });
         await client.CreateAsync("/large", new byte[20_000]);
-        way.IsNarrow = true;
+        way.DropsLargePackets = true;
         Assert.Equal(20_000, (await client.GetDataAsync("/large").WaitAsync(TimeSpan.FromSeconds(60))).Data.Length);
     }
 

@@ -10,7 +10,7 @@ internal sealed class TreeSurvey
     internal const int SampleSize = 100_000;
 
     /// <summary>The default of <c>jute.maxbuffer</c> in bytes.</summary>
-    private const int UsualFrame = 0xfffff;
+    private const int DefaultMaxFrame = 0xfffff;
 
     /// <summary>The maximum of <c>jute.maxbuffer</c> in GrainKeeper, in bytes.</summary>
     private const int MaxFrameSize = 33_488_896;
@@ -82,7 +82,7 @@ internal sealed class TreeSurvey
             yield return $"{_unreadableCount} nodes, for example {_unreadable}, could not be checked, nor those below them: use --source-auth";
         }
 
-        if (_largest.Bytes is > UsualFrame and <= MaxFrameSize)
+        if (_largest.Bytes is > DefaultMaxFrame and <= MaxFrameSize)
         {
             yield return $"{_largest.Path} has {_largest.Bytes} bytes: set jute.maxbuffer on the new servers to the value that ZooKeeper has";
         }

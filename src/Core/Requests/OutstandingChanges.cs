@@ -79,7 +79,7 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
         _order.Add(new Change(view.Zxid, path, owner));
         if (owner != 0)
         {
-            RingOf(owner).Add(path);
+            QueueOf(owner).Add(path);
         }
     }
 
@@ -370,7 +370,7 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
     private bool IsOwned(ReadOnlySpan<byte> path, long sessionId) =>
         TryGet(path, out var view) && view.Kind == NodeKind.Ephemeral && view.Lifetime == sessionId;
 
-    private Deque<ReadOnlyMemory<byte>> RingOf(long sessionId)
+    private Deque<ReadOnlyMemory<byte>> QueueOf(long sessionId)
     {
         if (!_createdBy.TryGetValue(sessionId, out var deque))
         {

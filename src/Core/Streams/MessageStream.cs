@@ -50,7 +50,7 @@ public sealed class MessageStream
     internal int PeerNumber { get; set; }
 
     /// <summary>Whether this stream is in the multiplexer's queue of streams that have data to send.</summary>
-    internal bool HasTurn { get; set; }
+    internal bool IsScheduled { get; set; }
 
     internal void Add<T>(T message, Action<IBufferWriter<byte>, T> encode) => _filling.Add(message, encode);
 

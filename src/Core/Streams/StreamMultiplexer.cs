@@ -230,7 +230,7 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
 
         while (written < about && _turns.TryDequeue(out var stream))
         {
-            stream.HasTurn = false;
+            stream.IsScheduled = false;
             if (stream.PeerNumber == 0 || stream.Waiting == 0)
             {
                 // The stream was lost while it waited for its turn.
@@ -386,9 +386,9 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
 
     private void GiveTurn(MessageStream stream)
     {
-        if (!stream.HasTurn)
+        if (!stream.IsScheduled)
         {
-            stream.HasTurn = true;
+            stream.IsScheduled = true;
             _turns.Enqueue(stream);
         }
     }

@@ -30,7 +30,7 @@ public ref struct TxnReader
         }
 
         var type = (OpCode)(sbyte)_reader.Byte("transaction type");
-        if (TxnWriter.IsOfServers(type) != (format == TxnWriter.CommitFormat))
+        if (TxnWriter.IsInternalType(type) != (format == TxnWriter.CommitFormat))
         {
             throw new FormatException($"a transaction of type {(int)type} is not of format {format}");
         }

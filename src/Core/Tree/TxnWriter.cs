@@ -26,7 +26,7 @@ public readonly struct TxnWriter(IBufferWriter<byte> output)
     /// <summary>Starts a transaction.</summary>
     public void Begin(in TxnHeader header)
     {
-        _writer.Byte(header.CachesReply ? ResultFormat : IsOfServers(header.Type) ? CommitFormat : Format);
+        _writer.Byte(header.CachesReply ? ResultFormat : IsInternalType(header.Type) ? CommitFormat : Format);
         _writer.Byte((byte)(sbyte)header.Type);
         _writer.Fixed64(header.SessionId);
         _writer.Signed(header.Cxid);
@@ -178,7 +178,7 @@ public readonly struct TxnWriter(IBufferWriter<byte> output)
     /// <summary>Completes the transaction.</summary>
     public void End() => _writer.Byte(0);
 
-    internal static bool IsOfServers(OpCode type) => type is OpCode.CommitRecord or OpCode.CommitForget or OpCode.CommitFinish or OpCode.CommitBarrier or OpCode.StandbyChange;
+    internal static bool IsInternalType(OpCode type) => type is OpCode.CommitRecord or OpCode.CommitForget or OpCode.CommitFinish or OpCode.CommitBarrier or OpCode.StandbyChange;
 
     /// <summary>Whether a transaction of this type may contain several operations, or none.</summary>
     internal static bool IsList(OpCode type) => type is OpCode.Multi or OpCode.CommitFinish;

@@ -204,7 +204,7 @@ internal sealed class LeaderRole : PeerRole
         if (_learnerHealth.TrySendHeartbeat(now, effects))
         {
             Broadcast.ClearMessages();
-            Confirmation.AskOnceMore(effects);
+            Confirmation.AskRemainingVoters(effects);
             _learnerHealth.CheckTimeouts(now, effects);
         }
     }

@@ -36,7 +36,7 @@ internal sealed class LeadershipConfirmation(ZabPeer peer, LearnerTable learners
     /// Called with each heartbeat while a round is in progress. Asks the voters that were not asked yet and counts the answers again, because a
     /// reconfiguration may have changed the voters or the quorum since the round began.
     /// </summary>
-    public void AskOnceMore(List<Effect> effects)
+    public void AskRemainingVoters(List<Effect> effects)
     {
         if (IsUnderWay)
         {

@@ -31,7 +31,7 @@ internal sealed class ReplicaConnection(
     public string? Certificate => certificate;
 
     /// <summary>The credentials that the client has already proven elsewhere; null if it must authenticate here.</summary>
-    public Credentials? Who { get; init; }
+    public Credentials? VerifiedCredentials { get; init; }
 
     /// <summary>The client's SASL exchange; null until the client starts one.</summary>
     public ISaslExchange? Proof { get; set; }

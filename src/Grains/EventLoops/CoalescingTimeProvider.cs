@@ -230,13 +230,13 @@ internal static class ThreadPoolGuardTimer
     {
         if (ThreadPoolStarvationGuard.TakeOver())
         {
-            Timer.Change(ThreadPoolStarvationGuard.Calm, canWait: true);
+            Timer.Change(ThreadPoolStarvationGuard.IdleInterval, canWait: true);
         }
     }
 
     private static void CheckThreadPool()
     {
         var next = ThreadPoolStarvationGuard.OfProcess.CheckForStarvation(Environment.TickCount64);
-        Timer.Change(next, canWait: next == ThreadPoolStarvationGuard.Calm);
+        Timer.Change(next, canWait: next == ThreadPoolStarvationGuard.IdleInterval);
     }
 }

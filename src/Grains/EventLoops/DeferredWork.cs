@@ -12,7 +12,7 @@ namespace GrainKeeper.Grains.EventLoops;
 public static class DeferredWork
 {
     /// <summary>Milliseconds for which a thread performs no disk writes after it has fallen behind with the work of several event loops.</summary>
-    private const int SeveralFor = 100;
+    private const int DiskWriteCooldown = 100;
 
     [ThreadStatic]
     private static List<AsyncSignal>? _signals;
@@ -99,7 +99,7 @@ public static class DeferredWork
         }
 
         // This thread also stops writing to disk for a while, because one event loop must not wait for the disk writes of another.
-        _noWriteBefore = Environment.TickCount64 + SeveralFor;
+        _noWriteBefore = Environment.TickCount64 + DiskWriteCooldown;
         return true;
     }
 

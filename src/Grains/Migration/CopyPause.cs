@@ -11,7 +11,7 @@ internal sealed class CopyPause(Func<long> clock)
     private const int MaxLength = 60_000;
 
     /// <summary>After this many ms without a failure, the pause is reset to the shortest one. The time is long because a copy may run for a long time before it fails.</summary>
-    private const int Memory = 3_600_000;
+    private const int ResetInterval = 3_600_000;
 
     private readonly Lock _gate = new();
     private int _length;
@@ -35,7 +35,7 @@ internal sealed class CopyPause(Func<long> clock)
         lock (_gate)
         {
             var now = clock();
-            _length = _length == 0 || now - _end > Memory ? MinLength : Math.Min(2 * _length, MaxLength);
+            _length = _length == 0 || now - _end > ResetInterval ? MinLength : Math.Min(2 * _length, MaxLength);
             _end = now + _length;
         }
     }

@@ -240,7 +240,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
                 SwitchCommitted?.Invoke(zxid);
                 break;
             case LeaderProxyEffect.Ended:
-                _replica!.EndStandby();
+                _replica!.StopFollowingZooKeeper();
                 _isActive = false;
                 Ended?.Invoke();
                 break;

@@ -616,7 +616,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         {
             case ReplicaEvent.ClientConnected(var connection):
                 Clients.Add(connection);
-                Step(new ReplicaInput.ConnectionOpened(connection.Id, connection.Address, connection.Certificate, connection.KeptResults, connection.Who));
+                Step(new ReplicaInput.ConnectionOpened(connection.Id, connection.Address, connection.Certificate, connection.KeptResults, connection.VerifiedCredentials));
                 break;
             case ReplicaEvent.ClientActive(var connection):
                 Step(new ReplicaInput.ClientFrames(connection, []));

@@ -102,7 +102,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
     public void DeliverFromOutside(ServerId leader, ZabEnvelope envelope) => _loop.Post(new ReplicaInput.Zab(new ZabInput.MessageReceived(leader, envelope)));
 
     /// <summary>Reports that the replica no longer follows a leader outside of this ensemble. It then takes part in elections.</summary>
-    public void EndStandby() => _loop.Post(new ReplicaInput.StandbyEnded());
+    public void StopFollowingZooKeeper() => _loop.Post(new ReplicaInput.StandbyEnded());
 
     /// <summary>Opens a client connection. Callers within the server can pass credentials that are already verified. Returns null while the replica is not loaded.</summary>
     public IReplicaConnection? Open(IPAddress address, string? certificate, IConnectionSink sink, int keptResults = 0, Credentials? caller = null)
@@ -112,7 +112,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
             return null;
         }
 
-        var connection = new ReplicaConnection(_loop, ConnectionIdGenerator.Next(), address, certificate, keptResults, sink, _context.Memory.Large, _maxQueued) { Who = caller };
+        var connection = new ReplicaConnection(_loop, ConnectionIdGenerator.Next(), address, certificate, keptResults, sink, _context.Memory.Large, _maxQueued) { VerifiedCredentials = caller };
         return _loop.Post(new ReplicaEvent.ClientConnected(connection)) ? connection : null;
     }
 

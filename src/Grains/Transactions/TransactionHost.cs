@@ -216,7 +216,7 @@ internal sealed class TransactionHost : IAsyncDisposable
         var isCoordinator = key.Role.Kind == TransactionRoleKind.Coordinator;
         if (!Context.Owns(delivery, TransactionRoleInfo.GetDescriptor(message))
             || (isCoordinator && (id.Incarnation > incarnation.Number || incarnation.Ids?.MayStart(id) == true))
-            || !TransactionRoleInfo.IsMadeFor(key.Role.Kind, message))
+            || !TransactionRoleInfo.IsCreatedBy(key.Role.Kind, message))
         {
             return;
         }

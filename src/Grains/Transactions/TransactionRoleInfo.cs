@@ -43,7 +43,7 @@ internal static class TransactionRoleInfo
     };
 
     /// <summary>Whether a message creates its receiving role if that role does not exist yet.</summary>
-    public static bool IsMadeFor(TransactionRoleKind kind, TransactionMessage message) => kind switch
+    public static bool IsCreatedBy(TransactionRoleKind kind, TransactionMessage message) => kind switch
     {
         TransactionRoleKind.Coordinator => message is not TransactionMessage.Ack,
         TransactionRoleKind.Participant => true,

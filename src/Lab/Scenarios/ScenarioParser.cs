@@ -252,7 +252,7 @@ public sealed class ScenarioParser
     private (string From, string To) Direction(ScenarioTokenizer reader)
     {
         var from = ScenarioNames.Name(reader, "process or client", _cast.EndpointNames);
-        reader.Demand("->");
+        reader.Expect("->");
         return (from, ScenarioNames.Name(reader, "process or client", _cast.EndpointNames));
     }
 
@@ -272,7 +272,7 @@ public sealed class ScenarioParser
     private ScenarioCommand.Connect ReadConnect(ScenarioTokenizer reader)
     {
         var client = ScenarioNames.Name(reader, "client", _cast.Clients);
-        reader.Demand("to");
+        reader.Expect("to");
         return new ScenarioCommand.Connect(client, ScenarioNames.Name(reader, "server", _cast.ServerNames), reader.Skip("read-only"));
     }
 

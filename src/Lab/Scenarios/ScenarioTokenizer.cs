@@ -67,7 +67,7 @@ internal sealed class ScenarioTokenizer(int line, string text)
         return false;
     }
 
-    internal void Demand(string expected)
+    internal void Expect(string expected)
     {
         if (!Skip(expected))
         {

@@ -15,12 +15,12 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     /// <summary>The maximum number of threads: each takes memory, and the garbage collector has to stop all of them.</summary>
     public const int MaxThreads = 1_000;
 
-    /// <summary>Milliseconds between two checks while no work is queued. <see cref="Quick"/> applies while work is queued.</summary>
-    public const int Calm = 250;
-    private const int Quick = 100;
+    /// <summary>Milliseconds between two checks while no work is queued. <see cref="BusyInterval"/> applies while work is queued.</summary>
+    public const int IdleInterval = 250;
+    private const int BusyInterval = 100;
 
     /// <summary>Work items that take more than this many milliseconds on average count as blocking.</summary>
-    private const int Long = 10;
+    private const int BlockingThreshold = 10;
 
     /// <summary>
     /// In each step, the pool grows by twice its current size or by this number, whichever is larger, but by no more than the number of queued work items.
@@ -58,7 +58,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
 
     /// <summary>Checks the pool once.</summary>
     /// <param name="now">The monotonic time in ms.</param>
-    /// <returns>Milliseconds until the next check; <see cref="Calm"/> while no work item is queued.</returns>
+    /// <returns>Milliseconds until the next check; <see cref="IdleInterval"/> while no work item is queued.</returns>
     public int CheckForStarvation(long now)
     {
         lock (_gate)
@@ -74,7 +74,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
         if (current.PendingWorkItems == 0 || !AreBlocked(before, current, elapsed))
         {
             Release(current, now);
-            return current.PendingWorkItems == 0 ? Calm : Quick;
+            return current.PendingWorkItems == 0 ? IdleInterval : BusyInterval;
         }
 
         var min = (int)Math.Min(MaxThreads, current.Threads + Math.Min(current.PendingWorkItems, Math.Max(MinGrowth, 2 * current.Threads)));
@@ -86,7 +86,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
         }
 
         _unblockedSince = now + Timeout;
-        return Quick;
+        return BusyInterval;
     }
 
     private string Describe() => Volatile.Read(ref _isHeld)
@@ -97,7 +97,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     private bool AreBlocked(ThreadPoolStatistics before, ThreadPoolStatistics current, long elapsed)
     {
         var done = current.CompletedWorkItems - before.CompletedWorkItems;
-        return done < before.PendingWorkItems && done * Long < before.Threads * elapsed && current.CpuTime - before.CpuTime < elapsed * processors * 4 / 5 && (current.Threads >= MaxThreads || areAsleep());
+        return done < before.PendingWorkItems && done * BlockingThreshold < before.Threads * elapsed && current.CpuTime - before.CpuTime < elapsed * processors * 4 / 5 && (current.Threads >= MaxThreads || areAsleep());
     }
 
     private void Release(ThreadPoolStatistics current, long now)

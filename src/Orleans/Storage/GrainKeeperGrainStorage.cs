@@ -23,7 +23,7 @@ internal sealed class GrainKeeperGrainStorage(
     /// The bytes reserved for the parts of a request other than the state: two paths, an ACL and numbers. A request
     /// that also checks the activation's registration needs twice as many.
     /// </summary>
-    private const int BesideState = 1024;
+    private const int RequestOverhead = 1024;
 
     private readonly NodeTable _table = new(nodes, $"storage-{NodeNameEncoder.Of(name)}");
 
@@ -43,7 +43,7 @@ internal sealed class GrainKeeperGrainStorage(
     {
         var writer = WriterOf<T>(stateName, grainId);
         var data = options.GrainStorageSerializer.Serialize(grainState.State).ToMemory();
-        var max = nodes.MaxRequestSize - (writer is null ? BesideState : 2 * BesideState);
+        var max = nodes.MaxRequestSize - (writer is null ? RequestOverhead : 2 * RequestOverhead);
         if (data.Length > max)
         {
             throw new OrleansException(

@@ -22,9 +22,9 @@ internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<C
     /// The capacity is low when it is less than the memory divided by this number, and also small compared to the data of the trees. Without the
     /// second condition, a server with a small disk would always report low capacity.
     /// </summary>
-    private const int Little = 32;
+    private const int LowMemoryDivisor = 32;
 
-    private const int LittleOfTrees = 8;
+    private const int LowDataDivisor = 8;
     private const long LittleBytes = 64L << 20;
 
     private const int Interval = 10_000;
@@ -58,7 +58,7 @@ internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<C
     {
         var samples = trees.Trees.Select(trees.GetLatestSample).OfType<TreeSample>().ToArray();
         var capacity = samples.Select(t => t.DataCapacity).DefaultIfEmpty(long.MaxValue).Min();
-        _problem = capacity >= Math.Min(memory / Little, Math.Max(LittleBytes, samples.Sum(t => t.Status.DataBytes) / LittleOfTrees))
+        _problem = capacity >= Math.Min(memory / LowMemoryDivisor, Math.Max(LittleBytes, samples.Sum(t => t.Status.DataBytes) / LowDataDivisor))
             ? null
             : $"the servers have capacity for {Math.Max(0, capacity) >> 20} MB more data in memory and on disk, and refuse requests that need more (SystemError). Delete unused nodes, free disk space, or enlarge the disks or the memory (docs/use/overload.md)";
         if (_problem is { } problem && now >= _logAfter)

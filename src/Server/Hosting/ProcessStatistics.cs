@@ -18,7 +18,7 @@ internal sealed class ProcessStatistics(Func<(TimeSpan Used, long Now)> time, in
     /// After each interval, the reported value is at least this fraction of the previous one, so that a single quiet interval does not make Orleans
     /// place new work on this silo.
     /// </summary>
-    private const float Memory = 0.8f;
+    private const float DecayFactor = 0.8f;
 
     private readonly Lock _gate = new();
     private (TimeSpan Used, long Now) _last = time();
@@ -52,8 +52,8 @@ internal sealed class ProcessStatistics(Func<(TimeSpan Used, long Now)> time, in
             {
                 _load = Math.Clamp((float)((current.Used - _last.Used).TotalMilliseconds * 100 / elapsed / processors), 0, 100);
                 _last = current;
-                _smoothLoad = Math.Max(_load, _smoothLoad * Memory);
-                _smoothMemory = Math.Max(taken, _smoothMemory * Memory);
+                _smoothLoad = Math.Max(_load, _smoothLoad * DecayFactor);
+                _smoothMemory = Math.Max(taken, _smoothMemory * DecayFactor);
             }
 
             var smoothTaken = Math.Clamp((long)_smoothMemory, taken, max);

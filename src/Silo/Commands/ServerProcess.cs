@@ -182,8 +182,8 @@ internal sealed class SupervisedChild(ServerConfiguration configuration, IGrainF
 {
     /// <summary>The prefix of a status line, <c>@status ROLE PHASE LEADER EPOCH</c>. LEADER is 0 when there is no leader.</summary>
     public const string StatusPrefix = "@status ";
-    private static readonly TimeSpan Quick = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan Calm = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan StartingInterval = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan ServingInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
 
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
@@ -234,7 +234,7 @@ internal sealed class SupervisedChild(ServerConfiguration configuration, IGrainF
                 // The replica is starting or stopping. The next iteration tries again.
             }
 
-            await Task.Delay(serves ? Calm : Quick, stoppingToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.Delay(serves ? ServingInterval : StartingInterval, stoppingToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 }

@@ -203,7 +203,7 @@ internal static partial class NativeMethods
     private const int OpenFilesOnLinux = 7;
 
     /// <summary>The maximum number of open files and connections of the process; <see cref="int.MaxValue"/> if unknown.</summary>
-    public static unsafe int MostOpenFiles
+    public static unsafe int MaxOpenFiles
     {
         get
         {

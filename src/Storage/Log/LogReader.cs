@@ -30,11 +30,11 @@ internal sealed class LogReader(IFileSystem files, LogCatalog catalog, ILogger l
                 }
             }
 
-            return IsVoid(leases) ? null : txns;
+            return IsInvalidated(leases) ? null : txns;
         }
         catch (StorageException e)
         {
-            if (!IsVoid(leases))
+            if (!IsInvalidated(leases))
             {
                 logger.LogCritical(
                     e, "The log cannot be read after zxid {After}; learners that need it get a snapshot. Check the disk of this server", after);
@@ -118,7 +118,7 @@ internal sealed class LogReader(IFileSystem files, LogCatalog catalog, ILogger l
         }
     }
 
-    private bool IsVoid(IReadOnlyList<LeasedSegment> leases)
+    private bool IsInvalidated(IReadOnlyList<LeasedSegment> leases)
     {
         lock (catalog.Gate)
         {

@@ -44,7 +44,7 @@ internal sealed class SnapshotStore(
         _snapshots.Add(new SnapshotInfo(path, zxid, end));
         _snapshots.Sort((a, b) => a.Zxid.CompareTo(b.Zxid));
         Volatile.Write(ref _written, _written + 1);
-        Counted();
+        UpdateCounters();
     }
 
     /// <summary>
@@ -75,7 +75,7 @@ internal sealed class SnapshotStore(
         if (tainted.Length > 0)
         {
             files.FlushDirectory(options.Directory);
-            Counted();
+            UpdateCounters();
         }
     }
 
@@ -88,7 +88,7 @@ internal sealed class SnapshotStore(
         }
 
         _snapshots.Clear();
-        Counted();
+        UpdateCounters();
     }
 
     /// <summary>
@@ -161,7 +161,7 @@ internal sealed class SnapshotStore(
     {
         try
         {
-            using var reader = OpenIfThere(snapshot);
+            using var reader = OpenIfExists(snapshot);
             reader?.Check();
             return reader is not null;
         }
@@ -173,7 +173,7 @@ internal sealed class SnapshotStore(
     }
 
     /// <summary>Opens a snapshot; null if an install has deleted it. An open file stays readable after that.</summary>
-    private SnapshotFileReader? OpenIfThere(SnapshotInfo snapshot)
+    private SnapshotFileReader? OpenIfExists(SnapshotInfo snapshot)
     {
         lock (Gate)
         {
@@ -206,7 +206,7 @@ internal sealed class SnapshotStore(
         if (aside.Count > 0)
         {
             files.FlushDirectory(options.Directory);
-            Counted();
+            UpdateCounters();
         }
 
         var (snapshots, segments) = (aside.Count, 0);
@@ -233,7 +233,7 @@ internal sealed class SnapshotStore(
         return aside;
     }
 
-    private void Counted()
+    private void UpdateCounters()
     {
         Volatile.Write(ref _count, _snapshots.Count);
         Volatile.Write(ref _last, _snapshots.Count == 0 ? -1 : _snapshots[^1].Zxid.Value);

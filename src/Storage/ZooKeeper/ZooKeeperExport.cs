@@ -17,7 +17,7 @@ public static class ZooKeeperExport
     private const string Unfinished = "version-2.tmp";
 
     /// <summary>ZooKeeper's default for <c>jute.maxbuffer</c>, in bytes.</summary>
-    private const int UsualFrame = 0xfffff;
+    private const int DefaultMaxFrame = 0xfffff;
 
     /// <summary>The first byte of a session id that ZooKeeper confuses with the mark of a TTL node.</summary>
     private const int MarkOfTtl = 0xff;
@@ -125,7 +125,7 @@ public static class ZooKeeperExport
             yield return $"{confused} sessions were created by server 255: with extendedTypesEnabled, ZooKeeper does not delete their ephemeral nodes";
         }
 
-        if (largest > UsualFrame)
+        if (largest > DefaultMaxFrame)
         {
             yield return $"set jute.maxbuffer to more than {largest} on every ZooKeeper server and client: that is the size of the largest node in bytes";
         }

@@ -12,7 +12,7 @@ public static class ZooKeeperImport
     /// <summary>The maximum epoch of an imported server: the ensemble needs further epochs of its own.</summary>
     private const int LastEpoch = int.MaxValue - 1_000_000;
 
-    private static readonly string[] OwnNodes = ["/zookeeper/config", "/zookeeper/trees"];
+    private static readonly string[] ReservedNodes = ["/zookeeper/config", "/zookeeper/trees"];
 
     /// <summary>Imports the data and verifies the result. Never writes to the source.</summary>
     /// <param name="from">ZooKeeper's dataDir, or the version-2 directory in it.</param>
@@ -106,11 +106,11 @@ public static class ZooKeeperImport
     }
 
     private static bool IsOwn(string path) =>
-        OwnNodes.Any(own => path.StartsWith(own, StringComparison.Ordinal) && (path.Length == own.Length || path[own.Length] == '/'));
+        ReservedNodes.Any(own => path.StartsWith(own, StringComparison.Ordinal) && (path.Length == own.Length || path[own.Length] == '/'));
 
     private static void NoteOwn(string path, List<string> warnings)
     {
-        if (path != OwnNodes[0])
+        if (path != ReservedNodes[0])
         {
             warnings.Add($"{path} is skipped: GrainKeeper has a node of its own at this path");
         }

@@ -59,7 +59,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         var (transaction, watch) = await DieBeforeCommitAsync(protocol);
         var next = await bank.Trees.MoveLeadershipAsync(TreeName.Root);
         await bank.Databases.StartAgainAsync();
-        watch.GoOn();
+        watch.Resume();
         await bank.SettleAsync(transaction.Id);
         Assert.Equal(new TransactionOutcome.Committed(transaction.Id), await transaction.CommitAsync());
         Assert.Equal([before[0] - 1, before[1] + 1, before[2]], await bank.BalancesAsync());
@@ -181,7 +181,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         if (died)
         {
             await bank.Databases.StartAgainAsync();
-            watch.GoOn();
+            watch.Resume();
         }
 
         var outcome = await pendingOutcome;

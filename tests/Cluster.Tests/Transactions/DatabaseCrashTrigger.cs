@@ -78,7 +78,7 @@ internal sealed class DatabaseCrashTrigger(TransactionId id, TransactionStep? fa
     }
 
     /// <summary>Signals that the databases are running again.</summary>
-    public void GoOn() => _back.TrySetResult();
+    public void Resume() => _back.TrySetResult();
 
     /// <returns>Whether the databases were killed at this step.</returns>
     private bool Observe(TransactionId transaction, string role, string what)

@@ -94,7 +94,7 @@ internal sealed class KillRun(int seed, int pause, ITestOutputHelper output)
     {
         if (_writers.MaxBy(w => w.LongestWait) is { } writer && writer.LongestWait > LongWait)
         {
-            var over = writer.LongestWaitOver;
+            var over = writer.LongestWaitEndedAt;
             output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"{writer.Parent} waited {writer.LongestWait.TotalSeconds:0.0} s, until {over:HH:mm:ss.fff}:"));
             output.WriteLine(_diagnosticJournal.Between(over - writer.LongestWait - Before, over));
         }

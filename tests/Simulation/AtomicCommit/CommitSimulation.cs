@@ -48,7 +48,7 @@ public sealed class CommitSimulation
                 && effect is (TransactionEffect.Send or TransactionEffect.ForceLog or TransactionEffect.Decided)
                 && _random.Chance(Profile.DiesInStep);
         }
-        else if (Profile.Surgical)
+        else if (Profile.HasOnlyTargetedCrashes)
         {
             ChooseDeaths();
         }
@@ -185,7 +185,7 @@ public sealed class CommitSimulation
     }
 
     private void StartLater(CommitSimulationNode node) => Loop.After(
-        _random.Chance(Profile.Surgical ? 0.2 : 0.5) ? _random.Between(0, 300 * EventLoop.Millisecond) : _random.Between(0, Profile.MaxAway), node.Start);
+        _random.Chance(Profile.HasOnlyTargetedCrashes ? 0.2 : 0.5) ? _random.Between(0, 300 * EventLoop.Millisecond) : _random.Between(0, Profile.MaxAway), node.Start);
 
     private void Partition()
     {
@@ -230,7 +230,7 @@ public sealed class CommitSimulation
         foreach (var id in _world.Begun)
         {
             var decided = _world.Judge.Decisions.TryGetValue(id, out var decision);
-            if (Profile.Calm)
+            if (Profile.IsFaultFree)
             {
                 var all = _world.Participants.All(p => _world.Plan(id, p) != VoteKind.No);
                 if (all != (decided && decision.Decision == Decision.Commit))

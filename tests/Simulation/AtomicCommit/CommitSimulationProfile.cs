@@ -30,7 +30,7 @@ public sealed record CommitSimulationProfile
     public long FaultPause { get; init; }
 
     /// <summary>Whether the only faults are crashes, at most one for each process, each before a selected send, write or decision.</summary>
-    public bool Surgical { get; init; }
+    public bool HasOnlyTargetedCrashes { get; init; }
 
     /// <summary>The probability that a process crashes before a send, write or decision.</summary>
     public double DiesInStep { get; init; }
@@ -87,7 +87,7 @@ public sealed record CommitSimulationProfile
     public required CommitOptions Options { get; init; }
 
     /// <summary>Whether the run has no faults, so that no message has to be repeated.</summary>
-    public bool Calm => FaultPause == 0 && !Surgical && DiesInStep == 0 && Loss == 0 && Stragglers == 0 && UnknownWrites == 0 && Silent == 0;
+    public bool IsFaultFree => FaultPause == 0 && !HasOnlyTargetedCrashes && DiesInStep == 0 && Loss == 0 && Stragglers == 0 && UnknownWrites == 0 && Silent == 0;
 
     /// <summary>Creates the parameters of a seed.</summary>
     public static CommitSimulationProfile Make(CommitProtocol protocol, long seed)
@@ -104,7 +104,7 @@ public sealed record CommitSimulationProfile
             Participants = random.Between(1, 5),
             Acceptors = protocol == CommitProtocol.PaxosCommit ? random.Pick([1, 3, 3, 3, 5]) : 0,
             Transactions = calm ? 1 : surgical ? random.Between(1, 2) : random.Between(1, 8),
-            Surgical = surgical,
+            HasOnlyTargetedCrashes = surgical,
             FaultyTime = (shortMemory ? random.Between(6, 14) : random.Between(2, 8)) * EventLoop.Second,
             BeginningTime = shortMemory ? 2 * EventLoop.Second : 0,
             FaultPause = calm || surgical ? 0 : random.Pick([150, 400, 1_000]) * EventLoop.Millisecond,

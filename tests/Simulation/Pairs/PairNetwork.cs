@@ -15,7 +15,7 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
     private long _last;
 
     /// <summary>Whether the line between the ensembles is interrupted.</summary>
-    public bool IsLineCut { get; set; }
+    public bool IsPartitioned { get; set; }
 
     /// <summary>Sends a message within an ensemble.</summary>
     public void Send(PairServer from, PairServer to, PeerMessage message)
@@ -56,7 +56,7 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
     /// <summary>Passes a request to the other ensemble.</summary>
     public void Ask(PairServer from, PairServer to, ReplicaEffect.AskRemote question)
     {
-        if (IsLineCut || !to.Running || Loop.Now < _stalledUntil.GetValueOrDefault(from.Home))
+        if (IsPartitioned || !to.Running || Loop.Now < _stalledUntil.GetValueOrDefault(from.Home))
         {
             // The request is lost. Sometimes the sender is notified of the failure at once, and sometimes it has to wait for its own timeout.
             if (random.Chance(0.7))
@@ -69,7 +69,7 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
 
         Loop.After(LineDelay(), () =>
         {
-            if (!IsLineCut && !random.Chance(0.01))
+            if (!IsPartitioned && !random.Chance(0.01))
             {
                 var isPosition = StandbyQuestion.Decode(question.Question.Span) is StandbyQuestion.Position;
                 _questions.Add(++_last, (from, question.Ticket, to, isPosition ? to.Home.History.Acknowledged : null));
@@ -91,7 +91,7 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
             PairChecker.CheckPosition(from, StandbyAnswer.Decode(answer.Answer), acknowledged);
         }
 
-        var copies = IsLineCut ? 0 : random.Chance(0.05) ? 2 : 1;
+        var copies = IsPartitioned ? 0 : random.Chance(0.05) ? 2 : 1;
         for (var i = 0; i < copies; i++)
         {
             Loop.After(random.Chance(0.03) ? random.Between(0, 5 * EventLoop.Second) : LineDelay(), () => question.From.Post(new ReplicaInput.RemoteAnswered(question.Ticket, answer.Answer)));

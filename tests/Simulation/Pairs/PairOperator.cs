@@ -114,7 +114,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     }
 
     /// <summary>Whether both ensembles work, and the standby has everything.</summary>
-    private bool IsReady(PairEnsemble active) => !world.Network.IsLineCut
+    private bool IsReady(PairEnsemble active) => !world.Network.IsPartitioned
         && world.Trees.All(t => t.All(e => e.IsHealthy))
         && active.Leader?.Status!.Standby is { Record: { IsComplete: true, AwaitsReturn: false } }
         && world.Trees.All(t => t[world.IndexOf(active.Other)].Leader?.Status!.Standby is { IsCaughtUp: true });
@@ -265,9 +265,9 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private void CutOff(PairEnsemble active)
     {
         Begin(22 * Second);
-        world.Network.IsLineCut = true;
+        world.Network.IsPartitioned = true;
         Loop.After(Second / 10, () => Promote(active.Other, active));
-        Loop.After(random.Between(8 * Second, 15 * Second), () => world.Network.IsLineCut = false);
+        Loop.After(random.Between(8 * Second, 15 * Second), () => world.Network.IsPartitioned = false);
         Loop.After(22 * Second, End);
     }
 
@@ -355,9 +355,9 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     {
         Begin(40 * Second);
         world.SplitUntil = Loop.Now + (35 * Second);
-        world.Network.IsLineCut = true;
+        world.Network.IsPartitioned = true;
         Promote(active.Other, active, isFalse: true);
-        Loop.After(18 * Second, () => world.Network.IsLineCut = false);
+        Loop.After(18 * Second, () => world.Network.IsPartitioned = false);
         Loop.After(35 * Second, () =>
         {
             world.PromotedAt = Loop.Now;

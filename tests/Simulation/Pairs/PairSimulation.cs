@@ -358,8 +358,8 @@ public sealed class PairSimulation
         switch (Random.Below(10))
         {
             case 0:
-                Network.IsLineCut = true;
-                Loop.After(Random.Between(100 * EventLoop.Millisecond, 8 * EventLoop.Second), () => Network.IsLineCut = Loop.Now < SplitUntil && Network.IsLineCut);
+                Network.IsPartitioned = true;
+                Loop.After(Random.Between(100 * EventLoop.Millisecond, 8 * EventLoop.Second), () => Network.IsPartitioned = Loop.Now < SplitUntil && Network.IsPartitioned);
                 break;
             case 1:
                 Network.Isolate(Random.Pick(ensemble.Servers), Random.Between(100 * EventLoop.Millisecond, 5 * EventLoop.Second));
@@ -418,7 +418,7 @@ public sealed class PairSimulation
 
     private void Heal()
     {
-        Network.IsLineCut = false;
+        Network.IsPartitioned = false;
         Network.Heal();
         RunUntil(Loop.Now + (26 * EventLoop.Second));
         foreach (var server in Ensembles.SelectMany(e => e.Servers))

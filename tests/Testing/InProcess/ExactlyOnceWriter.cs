@@ -37,7 +37,7 @@ public sealed class ExactlyOnceWriter(GrainKeeperClient client, int number, int 
     public TimeSpan LongestWait { get; private set; }
 
     /// <summary>The time (UTC) at which <see cref="LongestWait"/> ended.</summary>
-    public DateTime LongestWaitOver { get; private set; }
+    public DateTime LongestWaitEndedAt { get; private set; }
 
     /// <summary>Whether a call or check has failed.</summary>
     public bool Failed => _running.IsFaulted;
@@ -91,7 +91,7 @@ public sealed class ExactlyOnceWriter(GrainKeeperClient client, int number, int 
                 var waited = Stopwatch.GetElapsedTime(from);
                 if (waited > LongestWait)
                 {
-                    (LongestWait, LongestWaitOver) = (waited, DateTime.UtcNow);
+                    (LongestWait, LongestWaitEndedAt) = (waited, DateTime.UtcNow);
                 }
 
                 _calls.TryDequeue(out _);

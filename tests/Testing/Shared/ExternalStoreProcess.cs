@@ -7,7 +7,7 @@ namespace GrainKeeper.Testing.Shared;
 public sealed class ExternalStoreProcess : IDisposable
 {
     // Child processes of a killed PostgreSQL server may run a moment longer. Until they have ended, a restart fails with this message.
-    private const string StillThere = "pre-existing shared memory block";
+    private const string SharedMemoryInUse = "pre-existing shared memory block";
 
     private readonly TemporaryDirectory _directory;
     private readonly string[] _command;
@@ -88,7 +88,7 @@ public sealed class ExternalStoreProcess : IDisposable
             await Eventually.Is(
                 () =>
                 {
-                    if (store._process.HasExited && store._process.Output.Contains(StillThere, StringComparison.Ordinal))
+                    if (store._process.HasExited && store._process.Output.Contains(SharedMemoryInUse, StringComparison.Ordinal))
                     {
                         store.Restart();
                     }

@@ -34,7 +34,7 @@ public sealed class PortForward : IAsyncDisposable
     /// Whether large packets to the client are silently dropped, as on a path with a small MTU. No data after such a
     /// packet ever arrives. Connections that have negotiated small packets are not affected.
     /// </summary>
-    public bool IsNarrow { get; set; }
+    public bool DropsLargePackets { get; set; }
 
     /// <summary>Whether new connections are closed at once, as by a firewall.</summary>
     public bool IsClosed { get; set; }
@@ -121,7 +121,7 @@ public sealed class PortForward : IAsyncDisposable
                 await Task.Delay(1_000 * count / BytesPerSecond, _stop.Token);
             }
 
-            if (IsNarrow && count > NarrowPacket && _near.ContainsKey(to) && SegmentOf(to) > NarrowPacket)
+            if (DropsLargePackets && count > NarrowPacket && _near.ContainsKey(to) && SegmentOf(to) > NarrowPacket)
             {
                 await Task.Delay(Timeout.Infinite, _stop.Token);
             }

@@ -12,7 +12,7 @@ internal sealed class FakeTransactionLog : ITransactionRecordLog
     private long _epoch;
 
     /// <summary>Returns the fault of a forced record; null for none.</summary>
-    public Func<KeyedTransactionRecord, LogFault>? Trouble { get; set; }
+    public Func<KeyedTransactionRecord, LogFault>? FaultOf { get; set; }
 
     /// <summary>Called before each read; the read fails if it returns true.</summary>
     public Func<bool>? FailsRead { get; set; }
@@ -56,7 +56,7 @@ internal sealed class FakeTransactionLog : ITransactionRecordLog
                 return false;
             }
 
-            trouble = Trouble?.Invoke(entry) ?? LogFault.None;
+            trouble = FaultOf?.Invoke(entry) ?? LogFault.None;
             if (trouble is LogFault.None or LogFault.WrittenButUnknown or LogFault.WrittenAndSilent)
             {
                 Add(entry);

@@ -224,7 +224,7 @@ public sealed class TransactionHostTests
         var timeout = trouble.EndsWith("Silent", StringComparison.Ordinal) ? 4_000 : TransactionHostHarness.LongTimeouts.LogPatience;
         await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { LogPatience = timeout });
         var hit = 0;
-        rig.LogOf("home").Trouble = _ => Interlocked.Increment(ref hit) == 1 ? Enum.Parse<LogFault>(trouble) : LogFault.None;
+        rig.LogOf("home").FaultOf = _ => Interlocked.Increment(ref hit) == 1 ? Enum.Parse<LogFault>(trouble) : LogFault.None;
         var id = await rig.AllotAsync();
         var first = await rig.Home.Submissions.SubmitAsync(id, TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)), 60_000);
         Assert.Equal(TransactionStatus.InDoubt, first.Status);
@@ -244,7 +244,7 @@ public sealed class TransactionHostTests
         {
             await using var rig = new TransactionHostHarness(TransactionHostHarness.FastOptions with { LogPatience = 300 });
             var hit = 0;
-            rig.LogOf("a").Trouble = _ => Interlocked.Increment(ref hit) == 1 ? Enum.Parse<LogFault>(trouble) : LogFault.None;
+            rig.LogOf("a").FaultOf = _ => Interlocked.Increment(ref hit) == 1 ? Enum.Parse<LogFault>(trouble) : LogFault.None;
             var id = await rig.AllotAsync();
             var answer = await rig.RunAsync(id, TransactionHostHarness.Request(protocol, ("a", -30), ("b", 30)));
             await rig.WaitUntilIdleAsync();
@@ -260,7 +260,7 @@ public sealed class TransactionHostTests
     {
         await using var rig = new TransactionHostHarness();
         var writes = 0;
-        rig.LogOf("a").Trouble = _ => Interlocked.Increment(ref writes) == 1 ? LogFault.LostAndUnknown : LogFault.None;
+        rig.LogOf("a").FaultOf = _ => Interlocked.Increment(ref writes) == 1 ? LogFault.LostAndUnknown : LogFault.None;
         rig.Account("a").Failures = 2;
         var id = await rig.AllotAsync();
 
@@ -277,7 +277,7 @@ public sealed class TransactionHostTests
     {
         await using var rig = new TransactionHostHarness();
         var (writes, reads) = (0, 0);
-        rig.LogOf("a").Trouble = e => e.Record is TransactionRecord.Decided && Interlocked.Increment(ref writes) == 1 ? LogFault.LostAndUnknown : LogFault.None;
+        rig.LogOf("a").FaultOf = e => e.Record is TransactionRecord.Decided && Interlocked.Increment(ref writes) == 1 ? LogFault.LostAndUnknown : LogFault.None;
 
         // The pauses between these reads exceed the longest interval of inquiries.
         rig.LogOf("a").FailsRead = () => Interlocked.Increment(ref reads) <= 4;
@@ -292,7 +292,7 @@ public sealed class TransactionHostTests
     {
         await using var rig = new TransactionHostHarness();
         var reads = 0;
-        rig.LogOf("a").Trouble = e => e.Record is TransactionRecord.Decided ? LogFault.Refused : LogFault.None;
+        rig.LogOf("a").FaultOf = e => e.Record is TransactionRecord.Decided ? LogFault.Refused : LogFault.None;
         rig.LogOf("a").FailsRead = () => Interlocked.Increment(ref reads) > 0;
         await rig.Home.Submissions.SubmitAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)), 0);
         await Eventually.Is(() => Volatile.Read(ref reads) > 0, () => "the participant does not restart");
@@ -307,7 +307,7 @@ public sealed class TransactionHostTests
     {
         await using var rig = new TransactionHostHarness();
         var completions = 0;
-        rig.LogOf("a").Trouble = e => e.Record is TransactionRecord.Decided { Descriptor: null } && Interlocked.Increment(ref completions) == 1 ? LogFault.Refused : LogFault.None;
+        rig.LogOf("a").FaultOf = e => e.Record is TransactionRecord.Decided { Descriptor: null } && Interlocked.Increment(ref completions) == 1 ? LogFault.Refused : LogFault.None;
         await rig.RunAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)));
         await Eventually.Is(() => Volatile.Read(ref completions) == 2, () => "the record is not written again");
 

@@ -14,7 +14,7 @@ namespace GrainKeeper.Client.Bulk;
 /// </summary>
 internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions options, IProgress<BulkLoadProgress>? progress)
 {
-    private const int BytesBeside = 64;
+    private const int OverheadPerNode = 64;
     private const int MaxRepairs = 5;
     private readonly Queue<(List<BulkNode> Nodes, Task<MultiResult> Done)> _inFlight = new();
     private readonly ExistingNodeResolver _existing = new(client, options.Existing);
@@ -63,7 +63,7 @@ internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions optio
         while (await NextAsync(source).ConfigureAwait(false))
         {
             var node = source.Current;
-            var size = Encoding.UTF8.GetByteCount(node.Path) + node.Data.Length + (node.Acl?.Encoded.Length ?? 0) + BytesBeside;
+            var size = Encoding.UTF8.GetByteCount(node.Path) + node.Data.Length + (node.Acl?.Encoded.Length ?? 0) + OverheadPerNode;
             if (batch.Count > 0 && (batch.Count == options.MaxNodesPerBatch || bytes + size > options.MaxBytesPerBatch))
             {
                 yield return batch;

@@ -34,7 +34,7 @@ internal static class ClientThreadPoolMonitor
 
     private static void Run()
     {
-        var pause = ThreadPoolStarvationGuard.Calm;
+        var pause = ThreadPoolStarvationGuard.IdleInterval;
         while (true)
         {
             Thread.Sleep(pause);

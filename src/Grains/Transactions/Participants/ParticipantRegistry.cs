@@ -145,7 +145,7 @@ internal sealed record ParticipantKind(string Name, string LogTree, Func<IServic
 
     /// <summary>Validates the names.</summary>
     /// <exception cref="ArgumentException">A name is invalid.</exception>
-    public ParticipantKind Demand()
+    public ParticipantKind Validate()
     {
         TreeName.Require(LogTree);
         return Name.Length is >= 1 and <= 30 && Name.All(c => char.IsAsciiLetterOrDigit(c) || c == '-') && Name is not ("tree" or "postgres")
@@ -173,7 +173,7 @@ public static class TransactionParticipantExtensions
             services.GetRequiredService<IGrainFactory>().GetGrain<TGrain>(participant.Name[(kind.Length + 1)..]),
             services.GetRequiredService<ParticipantCallSigner>(),
             () => services.GetRequiredService<TransactionHosts>().HostOf(logTree)?.Participants.ClaimOfAsync(participant) ?? Task.FromResult(Guid.Empty),
-            TimeSpan.FromMilliseconds(services.GetRequiredService<GrainKeeperServerOptions>().Transactions.CallTimeout))) { Allows = allowed.Contains }.Demand());
+            TimeSpan.FromMilliseconds(services.GetRequiredService<GrainKeeperServerOptions>().Transactions.CallTimeout))) { Allows = allowed.Contains }.Validate());
         return silo;
     }
 }
