@@ -360,6 +360,34 @@ public sealed class ReconnectionTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Expiry_is_reported_although_watch_events_fill_the_queue()
+    {
+        var states = new ConcurrentQueue<ClientState>();
+        using var gate = new ManualResetEventSlim();
+        var blocked = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { MaxPendingEvents = 1, StateChanged = states.Enqueue });
+        await Eventually.Is(() => !states.IsEmpty, "the first change of state");
+        await client.AddWatchAsync("/n", WatchMode.Persistent, _ =>
+        {
+            blocked.TrySetResult();
+            gate.Wait();
+        });
+        await client.CreateAsync("/n");
+        await blocked.Task.WaitAsync(TimeSpan.FromSeconds(30));
+        await client.SetDataAsync("/n", default);
+
+        _replica.SwitchOff(1, 2, 3);
+        _replica.Clock.Advance(client.SessionTimeout + TimeSpan.FromSeconds(1));
+        await Eventually.Is(() => _replica.Status.Sessions == 0, "the end of the session");
+        _replica.SwitchOn(1, 2, 3);
+        await Eventually.Is(() => client.State == ClientState.Expired, "the expiry");
+        gate.Set();
+
+        await Eventually.Is(() => states.Contains(ClientState.Expired), "the report of the expiry");
+        Assert.Equal([ClientState.Connected, ClientState.Connecting, ClientState.Expired], states);
+    }
+
+    [Fact]
     public async Task One_time_watch_fires_without_a_reconnection_while_other_events_fill_the_queue()
     {
         await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { MaxPendingEvents = 1 });

@@ -86,7 +86,7 @@ public sealed record GrainKeeperClientOptions
     /// <summary>The logger of the session's events. Default none.</summary>
     public ILogger? Logger { get; init; }
 
-    /// <summary>Called after each change of <see cref="GrainKeeperClient.State"/>, in order, on the thread of the watch callbacks. It must not block.</summary>
+    /// <summary>Called after each change of <see cref="GrainKeeperClient.State"/>, in order, on the thread of the watch callbacks. It must not block: while 10,000 calls are queued, further changes are not reported.</summary>
     public Action<ClientState>? StateChanged { get; init; }
 
     /// <summary>Called with the exception of a failed callback. If null, such exceptions are written to <see cref="Logger"/>, or without a logger to <see cref="System.Diagnostics.Trace"/>.</summary>

@@ -84,7 +84,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
 
     internal WatchRegistry Watches { get; } = new();
 
-    /// <summary>Completes when a server has accepted the session for the first time; fails if the session ends before.</summary>
+    /// <summary>Completes at the first connection, which may be to a server without a quorum. Fails if the session ends before that.</summary>
     internal Task FirstConnected => _firstAttachment.Task;
 
     /// <summary>Completes when the session has ended permanently.</summary>
@@ -547,12 +547,12 @@ internal sealed partial class ClientSession : IAsyncDisposable
 
         if (_options.StateChanged is { } changed)
         {
-            _callbacks.TryAdd(() => changed(state));
+            _callbacks.AddStateChange(() => changed(state));
         }
 
         if (StateChanged is { } stateChanged)
         {
-            _callbacks.TryAdd(() => stateChanged(state));
+            _callbacks.AddStateChange(() => stateChanged(state));
         }
     }
 
@@ -591,28 +591,50 @@ internal sealed partial class ClientSession : IAsyncDisposable
 /// <summary>Runs callbacks one after another, in the order in which they were queued, independently of the connection.</summary>
 internal sealed class CallbackQueue : IAsyncDisposable
 {
+    private const int MaxStateChanges = 10_000;
+
     private readonly Channel<Action> _queue;
     private readonly int _capacity;
     private readonly Action<Exception>? _failed;
     private readonly Task _worker;
+    private int _stateChanges;
 
     internal CallbackQueue(int capacity, Action<Exception>? failed)
     {
-        _queue = Channel.CreateBounded<Action>(new BoundedChannelOptions(2 * capacity) { SingleReader = true });
+        _queue = Channel.CreateBounded<Action>(new BoundedChannelOptions((2 * capacity) + MaxStateChanges) { SingleReader = true });
         _capacity = capacity;
         _failed = failed;
         _worker = Task.Run(WorkAsync);
     }
 
-    /// <summary>Queues a callback.</summary>
+    /// <summary>The number of queued callbacks for watch events.</summary>
+    private int Events => _queue.Reader.Count - Volatile.Read(ref _stateChanges);
+
+    /// <summary>Queues the callback of a watch event.</summary>
     /// <returns>False when the queue is full or closed.</returns>
-    internal bool TryAdd(Action callback) => _queue.Reader.Count < _capacity && _queue.Writer.TryWrite(callback);
+    internal bool TryAdd(Action callback) => Events < _capacity && _queue.Writer.TryWrite(callback);
 
     /// <summary>
     /// Like <see cref="TryAdd"/>, but with twice the capacity, for events of one-time watches. On a new connection the server sends these
-    /// events before any reply. If they did not fit into the queue, a callback that is blocked waiting for a reply would never receive it.
+    /// events before any reply, and the client closes the connection if one does not fit. Without the extra capacity, a callback that waits
+    /// for a reply would therefore block forever.
     /// </summary>
-    internal bool TryAddOneTime(Action callback) => _queue.Writer.TryWrite(callback);
+    internal bool TryAddOneTime(Action callback) => Events < 2 * _capacity && _queue.Writer.TryWrite(callback);
+
+    /// <summary>Queues the callback of a state change. State changes have a separate limit, so that a flood of watch events cannot hide an expired session.</summary>
+    internal void AddStateChange(Action callback)
+    {
+        if (Interlocked.Increment(ref _stateChanges) > MaxStateChanges || !_queue.Writer.TryWrite(Run))
+        {
+            Interlocked.Decrement(ref _stateChanges);
+        }
+
+        void Run()
+        {
+            Interlocked.Decrement(ref _stateChanges);
+            callback();
+        }
+    }
 
     /// <summary>Accepts no more callbacks, and waits up to one second for those in the queue. A callback that hangs must not keep the client from closing.</summary>
     public async ValueTask DisposeAsync()
