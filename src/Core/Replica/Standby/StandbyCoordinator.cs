@@ -466,24 +466,8 @@ internal sealed class StandbyCoordinator
     }
 
     /// <summary>Chooses the epoch of a prospective leader.</summary>
-    public Epoch ChooseEpoch(Epoch next)
-    {
-        if (Record is not { } record)
-        {
-            return next;
-        }
-
-        if (CurrentPromotion is { } generation)
-        {
-            return Epoch.Max(next, record.PromotionEpoch(generation));
-        }
-
-        next = Epoch.Max(next, Mode == StandbyMode.Following ? record.FollowingEpoch(Generation) : record.ActiveEpoch(record.Generation));
-        next = _remoteEpoch >= next ? _remoteEpoch.Next() : next;
-
-        // A failed promotion may have used epochs of the range that is reserved for promotions. If the next epoch is in that range, skip past the range.
-        return record.PromotedGenerationOf(next) is { } reserved ? record.ActiveEpoch(reserved) : next;
-    }
+    public Epoch ChooseEpoch(Epoch next) =>
+        Record is { } record ? StandbyRecordRules.ChooseEpoch(record, next, CurrentPromotion, Mode, Generation, _remoteEpoch) : next;
 
     /// <summary>Whether this server may promise an epoch. An epoch that is reserved for a promotion requires a valid ticket.</summary>
     public bool MayPromise(Epoch epoch) =>
@@ -717,19 +701,8 @@ internal sealed class StandbyCoordinator
     }
 
     /// <summary>Returns the record for this tree: the root tree's record, with this tree's own promotions.</summary>
-    private StandbyRecord RecordOfTree(StandbyRecord record)
-    {
-        if (_isRoot)
-        {
-            return record;
-        }
-
-        // This tree's first record of a pair is never marked complete, because all servers must accept the pair's session passwords before any server
-        // issues them (see ReplicaState.IssuesPairPasswords).
-        var before = _state.Standby?.Pair == record.Pair ? _state.Standby : null;
-        var own = record with { Forks = before?.Forks ?? [], IsComplete = record.IsComplete && before is not null };
-        return record.LastPromotion > OwnGeneration ? own.Promote(record.LastPromotion, _peer.LastProposed) with { Generation = record.Generation } : own;
-    }
+    private StandbyRecord RecordOfTree(StandbyRecord record) =>
+        _isRoot ? record : StandbyRecordRules.ForTree(record, _state.Standby, OwnGeneration, _peer.LastProposed);
 
     private void OnProbed(StandbyAnswer? answer)
     {
