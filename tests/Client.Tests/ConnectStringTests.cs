@@ -50,8 +50,8 @@ public sealed class ConnectStringTests
     [InlineData("a:1/app,b:2/other", "one node")]
     [InlineData("a:1/app,b:2", "one node")]
     [InlineData("a:1/app/..", "relative segment")]
-    [InlineData("http://a:1", "write host:port alone")]
-    [InlineData("tls://a:1", "TLS has settings of its own")]
+    [InlineData("http://a:1", "write only host:port")]
+    [InlineData("tls://a:1", "TLS has separate settings")]
     public void Parse_of_an_invalid_connect_string_names_the_error(string text, string why) =>
         Assert.Contains(why, Assert.Throws<FormatException>(() => ConnectString.Parse(text)).Message, StringComparison.Ordinal);
 

@@ -87,7 +87,7 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
         Assert.Equal(0, (await SharedSilo.RunAsync(whole, ["create", "/keeper"])).Code);
         var status = await StatusAsync();
         Assert.Equal(0, (await SharedSilo.RunAsync(whole, ["delete", "/keeper"])).Code);
-        Assert.Contains("without the features of ClickHouse Keeper: the tree has a node /keeper", status.ReplaceLineEndings(" "), StringComparison.Ordinal);
+        Assert.Contains("not the extensions of ClickHouse Keeper: the tree has a node /keeper", status.ReplaceLineEndings(" "), StringComparison.Ordinal);
 
         // On a busy machine the server can miss the command's timeout.
         async Task<string> StatusAsync()
@@ -111,7 +111,7 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
         Assert.Equal((0, string.Empty, string.Empty), await SharedSilo.RunAsync("zk://" + _servers, ["ls", "/"]));
         var (code, _, error) = await SharedSilo.RunAsync("http://" + _servers, ["ls", "/"]);
         Assert.Equal(2, code);
-        Assert.Contains("write host:port alone", error, StringComparison.Ordinal);
+        Assert.Contains("write only host:port", error, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -136,7 +136,7 @@ public sealed class ZooKeeperValueTests
     [InlineData("4lw.commands.whitelist=,", "contains no word, so only srvr is enabled")]
     [InlineData("4lw.commands.whitelist=stat, stats, RUOK", "contains unknown words: stats")]
     [InlineData("transactions.postgres.orders=Host=db\ntransactions.postgres.orders.allow= , ", "contains no identity, so only the administrator may use the database")]
-    [InlineData("syncTimeout=3000\nsyncLimit=5", "has no effect beside syncTimeout")]
+    [InlineData("syncTimeout=3000\nsyncLimit=5", "has no effect together with syncTimeout")]
     [InlineData("ssl.quorum.keyStore.location=/etc/server.pem", "has no effect without sslQuorum=true")]
     [InlineData("admin.serverAddress=10.0.0.1")]
     [InlineData("clientPort=\nclientPortAddress=10.0.0.1", "has no effect without clientPort", "no port for ZooKeeper clients is configured: only gk and .NET clients can connect, to the gateway port")]

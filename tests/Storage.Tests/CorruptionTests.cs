@@ -42,7 +42,7 @@ public sealed class CorruptionTests
                 Assert.True(offset < provenEnd, e.Message);
                 Assert.Equal(FirstSegment, e.File);
                 Assert.InRange(e.Offset, Math.Max(0, offset - LogFormat.RecordSize(40)), offset);
-                Assert.Contains("copy from the leader", e.Message, StringComparison.Ordinal);
+                Assert.Contains("copies the leader's data", e.Message, StringComparison.Ordinal);
                 refused++;
             }
         }

@@ -168,7 +168,7 @@ public sealed class SnapshotTests
 
         var error = Assert.Throws<StorageCorruptException>(() => Open(_files));
         Assert.Contains("a block's checksum does not match", error.Message, StringComparison.Ordinal);
-        Assert.Contains("copy from the leader", error.Message, StringComparison.Ordinal);
+        Assert.Contains("copies the leader's data", error.Message, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -63,7 +63,7 @@ public sealed class HelloSessionTests
 
     [Theory]
     [InlineData(new byte[0], MemberRole.Participant, "upgrade it to version 0.2.0 first")]
-    [InlineData(new byte[] { PeerTransport.Version }, MemberRole.Witness, "it runs version 0.2.0 or earlier, which knows no witness")]
+    [InlineData(new byte[] { PeerTransport.Version }, MemberRole.Witness, "it runs version 0.2.0 or earlier, which does not support witnesses")]
     public async Task Outdated_peer_is_refused_with_the_release_to_upgrade_to(byte[] announcement, MemberRole third, string reason)
     {
         await using var peers = Peers(third);

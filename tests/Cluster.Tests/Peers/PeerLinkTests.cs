@@ -125,7 +125,7 @@ public sealed class PeerLinkTests
         rig.Down();
         rig.Send(0, 1);
         await rig.BreakAsync();
-        Assert.Contains("it is down since", Assert.Single(rig.Lost), StringComparison.Ordinal);
+        Assert.Contains("it has been down for at least", Assert.Single(rig.Lost), StringComparison.Ordinal);
         rig.Up();
         rig.Send(1, 1);
         await rig.ReceiveAsync(1);

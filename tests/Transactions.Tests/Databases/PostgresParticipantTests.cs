@@ -235,7 +235,7 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         await using var reporter = server.Participant(rig.Identity, PostgresTransactionHarness.Options.Commit, logger: log);
         var mark = PreparedTransactionId.Decode(rig.Database.CreatePreparedTransactionId(NewId(), 1)) with { Xid = "1000000000" };
         await reporter.FinishAsync(mark, commit: true);
-        Assert.Contains(log.Lines, l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("is lost", StringComparison.Ordinal) && l.Contains("disagree for good", StringComparison.Ordinal));
+        Assert.Contains(log.Lines, l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("is lost", StringComparison.Ordinal) && l.Contains("permanently inconsistent", StringComparison.Ordinal));
     }
 
     [Fact]
@@ -288,7 +288,7 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
             var mark = PreparedTransactionId.Decode(answer.Redo);
             await server.RunAsync($"{(commit ? "ROLLBACK" : "COMMIT")} PREPARED '{mark.Gid}'");
             await reporter.FinishAsync(mark, commit);
-            Assert.Contains(log.Lines, l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("disagree for good", StringComparison.Ordinal) && l.Contains(commit ? "aborted" : "committed", StringComparison.Ordinal));
+            Assert.Contains(log.Lines, l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("permanently inconsistent", StringComparison.Ordinal) && l.Contains(commit ? "aborted" : "committed", StringComparison.Ordinal));
             Assert.Equal(id, mark.Id);
         }
     }
