@@ -29,14 +29,15 @@ namespace GrainKeeper.Core.Replica;
 /// <item>All frames for one client become one effect.</item>
 /// </list>
 /// <para>
-/// On a follower, a write spans three calls of <see cref="Step"/>. The first call sends the request to the leader. The second receives the outcome and logs the proposal. The third applies the commit.
+/// On a follower, a write spans several calls of <see cref="Step"/>. The first call sends the request to the leader. Later calls receive the outcome,
+/// log the proposal, and apply the transaction when it is committed.
 /// </para>
 /// <para>
 /// On the leader, forwarded requests arrive while <see cref="ZabPeer"/> handles an input (item 1), and wait in a queue until item 3.
 /// </para>
 /// <para>
-/// ZAB determines the role. Clients are served in <see cref="ZabPhase.Broadcast"/>. <see cref="LeaderLink"/> and, on the leader, <see cref="LeaderRequestProcessor"/> are created when that phase begins, and discarded
-/// when it ends. When ZAB asks for a restart, this core ends, and the host builds another one from the disk.
+/// ZAB determines the role. Clients are served in <see cref="ZabPhase.Broadcast"/>. <see cref="LeaderLink"/> and, on the leader, <see cref="LeaderRequestProcessor"/> are created when the replica begins to serve, and discarded
+/// when it stops serving. When ZAB asks for a restart, this core ends, and the host builds another one from the disk.
 /// </para>
 /// </remarks>
 public sealed class ReplicaCore : IZabApplication
@@ -137,7 +138,7 @@ public sealed class ReplicaCore : IZabApplication
         }
     }
 
-    /// <summary>Queries for administrators. Use them only between calls of <see cref="Step"/>. Other members state this rule as "between steps only".</summary>
+    /// <summary>Queries for administrators. Use them only between calls of <see cref="Step"/>.</summary>
     public ReplicaQueries Queries { get; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ReplicaInput.Tick"/> is due, or null.</summary>
@@ -206,7 +207,10 @@ public sealed class ReplicaCore : IZabApplication
     /// <summary>For tests that simulate a faulty server.</summary>
     internal ZabPeer Peer => _peer;
 
-    /// <summary>Whether this tree has committed the atomic commit record that <paramref name="dependency"/> names. A standby ensemble waits for that record before it copies the dependent transaction of another tree. Between steps only.</summary>
+    /// <summary>
+    /// Whether this tree satisfies <paramref name="dependency"/>: it has the required atomic commit record, or has already forgotten the decided atomic
+    /// commit. A standby ensemble waits for this before it copies a log entry of another tree that depends on the record. Between steps only.
+    /// </summary>
     public bool Has(TransactionDependency dependency) => _peer.Phase == ZabPhase.Broadcast && TransactionDependencies.IsMet(dependency, _state.TransactionRecordTable);
 
     /// <summary>Whether clients have created nodes. Between steps only.</summary>
@@ -232,9 +236,12 @@ public sealed class ReplicaCore : IZabApplication
     public ReplicaReport Report(ReplicaReportParts parts, int limit) =>
         _reports.Build(parts, limit, _leader?.Report(), _isServing ? [] : _peer.GetUnappliedTransactions());
 
-    /// <summary>During a write pause on this leader, returns the epoch, the zxid of the last change, and the tree's atomic commit transactions; otherwise null. Between steps only.</summary>
+    /// <summary>
+    /// Returns the tree's state while this leader pauses writes (<see cref="ReplicaInput.PauseWrites"/>), and otherwise null. The state consists of
+    /// the epoch, the zxid of the last change, and the unfinished atomic commit transactions that the tree has voted for. Between steps only.
+    /// </summary>
     /// <param name="pause">The number of the pause.</param>
-    /// <param name="asked">Atomic commit transactions to include.</param>
+    /// <param name="asked">Further atomic commit transactions to include, if the tree knows them.</param>
     public PausedTree? GetPausedTree(long pause, IReadOnlyCollection<TransactionId> asked) => _leader?.GetPausedTree(pause, asked);
 
     /// <summary>Handles one input and appends the effects, in the order in which the host must carry them out.</summary>
@@ -332,7 +339,7 @@ public sealed class ReplicaCore : IZabApplication
     {
         if (_followsZooKeeper)
         {
-            // Local sessions are read-only in this mode, so a change of role does not disconnect them.
+            // During a migration from ZooKeeper, this server has only read-only sessions, so a change of role does not disconnect them.
             _isServing = phase == ZabPhase.Broadcast;
             return;
         }
@@ -567,14 +574,14 @@ public sealed class ReplicaCore : IZabApplication
         }
     }
 
-    /// <summary>Starts or stops serving clients when this ensemble's role as active or standby ensemble has changed.</summary>
+    /// <summary>Starts or stops serving clients when this ensemble has become active or standby, or its permission to serve has changed.</summary>
     private void UpdateService(List<Effect> effects)
     {
         if (_peer.Phase == ZabPhase.Broadcast && _standby.MayServe(_isServing) != _isServing)
         {
             if (_isServing)
             {
-                // Step down, because requests and outcomes may be in transit. Learners match outcomes to requests by order.
+                // Return to the election, because requests and outcomes may be in transit. Learners match outcomes to requests by order.
                 // If this leader resumed serving, a learner could match an outcome to the wrong request.
                 StopServing("another ensemble serves clients now; connect to it", _now, effects);
                 _standby.Leave("another ensemble serves clients now");

@@ -97,7 +97,7 @@ public sealed class DataTree
     internal bool HasFreeableNodes => _store.DetachedNodes > 0;
 
     /// <summary>
-    /// The minimum number of nodes in a deleted subtree that is removed in one step instead of node by node. <see cref="FreeDeleted"/> frees its
+    /// A deleted subtree with at least this many nodes is removed in one step instead of node by node. <see cref="FreeDeleted"/> frees its
     /// memory later.
     /// </summary>
     internal int SmallestSubtree
@@ -261,7 +261,7 @@ public interface ITreeChangeListener
     void NodeDeleted(Zxid zxid, OpCode type, ReadOnlySpan<byte> path, AclList acl, NodeRef parent);
 
     /// <summary>
-    /// All descendants of a node were deleted. This is called only if their ACL allowed every client to read them. The deletion of the node itself is
+    /// All descendants of a node are about to be deleted in one step. This is called only if their ACL allowed every client to read them. The deletion of the node itself is
     /// reported next.
     /// </summary>
     /// <param name="zxid">The transaction.</param>

@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.Zab;
 
 /// <summary>The elected leader, for one leadership. It dispatches each message from a learner to the component that handles the message.</summary>
 /// <remarks>
-/// <para>A learner joins with FOLLOWERINFO, in any phase, and then passes the stages of <see cref="LearnerProgress"/>:</para>
+/// <para>A learner joins with FOLLOWERINFO, in any phase, and then goes through these phases. <see cref="LearnerProgress"/> records how far it is:</para>
 /// <list type="number">
 /// <item><see cref="ZabPhase.Discovery"/> (<see cref="Zab.Discovery"/>): when a quorum has joined, the leader chooses the epoch, makes it durable and sends LEADERINFO. A learner promises it by ACKEPOCH, which also describes its
 /// history. If a voter has more history than the leader, the leader steps down. If that voter is the witness, the leader fetches the missing transactions
@@ -197,7 +197,8 @@ internal sealed class LeaderRole : PeerRole
         Broadcast.Tick(now, effects);
         if (now.Monotonic >= _learnerHealth.NextHeartbeat)
         {
-            // A heartbeat contains the last committed zxid. The learner must have that transaction.
+            // Send deferred transactions before the heartbeat. A heartbeat contains the last committed zxid, and a learner whose log ends
+            // before that zxid treats it as a protocol violation.
             Broadcast.SendDeferred(effects);
         }
 
@@ -225,7 +226,7 @@ internal sealed class LeaderRole : PeerRole
                 OnAckEpoch(link, m, now, effects);
                 break;
             case ZabMessage.AckEpoch m when link.State == LearnerProgress.Stage.EpochSent && m.Promised < History.AcceptedEpoch:
-                // The learner sent both its FOLLOWERINFO and this late ACKEPOCH to this server's previous leadership. The learner is not at fault.
+                // The learner's FOLLOWERINFO and this ACKEPOCH were meant for this server's previous leadership, but both have arrived late. The learner is not at fault.
                 Learners.Drop(link, $"epoch {m.Promised} is promised, but {History.AcceptedEpoch} was proposed", now, effects);
                 break;
             case ZabMessage.SnapshotChunkReceived when link.Chunks is { IsAwaited: true }:
@@ -300,7 +301,7 @@ internal sealed class LeaderRole : PeerRole
         TryTakeHistory(now, effects);
     }
 
-    /// <summary>Ends discovery if this server has the history of the witness, or can do without it.</summary>
+    /// <summary>Ends discovery if a quorum has promised the epoch, and this server has the witness's history or does not need it.</summary>
     private void TryTakeHistory(Now now, List<Effect> effects)
     {
         if (_witness.TryComplete(effects))

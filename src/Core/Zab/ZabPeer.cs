@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.Zab;
 
 /// <summary>
 /// One server's part in ZAB (Junqueira, Reed and Serafini, DSN 2011). ZAB delivers transactions in the same order to all servers, and never loses a
-/// transaction that a quorum has on disk. This class is a deterministic state machine without clock, thread or I/O.
+/// committed transaction. This class is a deterministic state machine without clock, thread or I/O.
 /// </summary>
 /// <remarks>
 /// <para>
@@ -22,7 +22,7 @@ namespace GrainKeeper.Core.Zab;
 /// </list>
 /// <para>
 /// <see cref="LeaderRole"/> and <see cref="LearnerRole"/> implement the two sides of the last three phases. Each of these objects lasts for one leadership: a
-/// server that loses its leader or its quorum returns to the first phase. <see cref="ZabHistory"/> keeps the state that outlives a leadership: the end of the log, the
+/// server that loses its leader or its quorum returns to <see cref="ZabPhase.Election"/>. <see cref="ZabHistory"/> keeps the state that outlives a leadership: the end of the log, the
 /// epochs and the configurations.
 /// </para>
 /// </remarks>
@@ -92,7 +92,10 @@ public sealed class ZabPeer
     /// <summary>Whether this server has lost transactions that it acknowledged. Then it takes no part in elections, and waits for <see cref="ZabInput.EstablishedLeaderFound"/>.</summary>
     public bool IsHistoryLost => History.IsLost;
 
-    /// <summary>The last zxid that was passed to the log. It may not be durable yet; no later disk effect completes until it is. Votes contain this zxid.</summary>
+    /// <summary>
+    /// The last zxid that was passed to the log. Votes contain this zxid, although it may not be durable yet. That is safe, because a learner
+    /// sends ACKEPOCH only after all of its earlier disk effects have completed.
+    /// </summary>
     public Zxid LastLogged => History.LastLogged;
 
     /// <summary>
@@ -122,7 +125,10 @@ public sealed class ZabPeer
     /// <summary>The positions of the learners; empty unless this server leads.</summary>
     public IReadOnlyList<LearnerPosition> Learners => _role is LeaderRole leader ? leader.Learners.Positions : [];
 
-    /// <summary>On a leader: whether only this server can lead. True if every other candidate still needs transactions that the witness has already purged.</summary>
+    /// <summary>
+    /// On a leader: whether no other server could take over if this one failed. A new leader fetches the transactions that it lacks from the
+    /// witness, so this is true if every other candidate lacks transactions that the witness has already purged.
+    /// </summary>
     public bool IsIrreplaceable => _role is LeaderRole leader && leader.Learners.IsLeaderIrreplaceable;
 
     /// <summary>A message that explains why this server, as leader, cannot count the witness in its quorum, and states the remedy. Null if no obstacle is known.</summary>
@@ -293,7 +299,7 @@ public sealed class ZabPeer
         }
     }
 
-    /// <summary>Appends all queued transactions to the log and proposes them to the learners, with one disk effect and one message to each learner.</summary>
+    /// <summary>Appends all queued transactions to the log with one disk effect, and proposes them to the learners in batches.</summary>
     /// <param name="now">The time.</param>
     /// <param name="effects">Receives the effects.</param>
     public void Flush(Now now, List<Effect> effects)
@@ -350,7 +356,7 @@ public sealed class ZabPeer
     /// <summary>Changes the phase within the present role.</summary>
     internal void Advance(ZabPhase phase, string reason, Now now, List<Effect> effects) => Become(_role, phase, reason, now, effects);
 
-    /// <summary>The only way to change role or phase.</summary>
+    /// <summary>Changes the role or phase, after verifying the transition. Only <see cref="Restart"/> bypasses this method.</summary>
     internal void Become(PeerRole role, ZabPhase phase, string reason, Now now, List<Effect> effects)
     {
         RoleTransitions.Verify(Role, Phase, role.Role, phase);
@@ -523,7 +529,8 @@ public sealed class ZabPeer
 
     private void HandleEstablished(ZabInput.EstablishedLeaderFound establishedLeaderFound, Now now, List<Effect> effects)
     {
-        // Join even if the leader's epoch is below this server's acceptedEpoch. The leader then steps down, and a quorum of other servers establishes a later epoch.
+        // Send FOLLOWERINFO even if this server's acceptedEpoch is above the leader's epoch. This server cannot follow in that epoch, but the
+        // message makes the leader step down, so that the other servers establish a later one.
         if (_role is LookingRole looking && History.IsLost && establishedLeaderFound.Leader != Self)
         {
             Become(
@@ -541,8 +548,8 @@ public sealed class ZabPeer
         _reportedVersion = version;
         if (Role == ReplicaRole.Leading && version > LastLogged)
         {
-            // Every leader that is elected after a commit has that commit in its log. So this leader was elected before the configuration was committed, or belongs to a second
-            // ensemble that was created while the original one still exists.
+            // This leader's log lacks a committed configuration. Either a later leader has committed it, or this server leads a duplicate
+            // of the ensemble that was started by mistake.
             Leave($"configuration {version} is committed, but the log of this leader ends with {LastLogged}: it is out of date and steps down");
         }
         else if (Phase != ZabPhase.Broadcast && History.Configurations.CommitVersion(version) && Role == ReplicaRole.Leading && !Configuration.CanLead(Self))

@@ -13,7 +13,7 @@ namespace GrainKeeper.Grains.Transactions;
 /// The host runs in one executor, so its roles see one input after the other. When another server takes over the log, the host drops all roles without a message, and the other server's host continues from the records.
 /// </summary>
 /// <remarks>
-/// A state machine without records answers that it knows nothing of its transaction. That is only true if no later leader has written records. So the host reads the log before it creates a
+/// A state machine without records answers that it knows nothing of its transaction. This answer is correct only if no later owner of the log has written records for the transaction. So the host reads the log before it creates a
 /// state machine for such an answer (<see cref="ITransactionRecordLog.ReadAsync"/>); for a tree's log, a quorum must confirm that this server still leads. The host ignores messages for coordinators of a later
 /// incarnation.
 /// </remarks>
@@ -63,7 +63,7 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <param name="incarnation">The number of the new incarnation: greater than that of every earlier one, on whichever server.</param>
     /// <param name="stored">The records in the log. The list is complete: no write of an earlier incarnation can appear after this call.</param>
     /// <param name="firstId">The first sequence number of ids, see <see cref="TransactionIdSequence"/>.</param>
-    /// <param name="clockBefore">The clock of the previous leader, see <see cref="Core.Replica.Transactions.TransactionLogEvent.LeadershipStarted"/>.</param>
+    /// <param name="clockBefore">The offset of the previous leader's wall clock from this server's monotonic clock, see <see cref="Core.Replica.Transactions.TransactionLogEvent.LeadershipStarted"/>.</param>
     public void Lead(ITransactionRecordLog log, long incarnation, IReadOnlyList<StoredTransactionRole> stored, long firstId = 0, long? clockBefore = null) => _executor.Post(() =>
     {
         End("a new leadership starts");
