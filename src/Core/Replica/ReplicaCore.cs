@@ -42,8 +42,8 @@ namespace GrainKeeper.Core.Replica;
 /// </remarks>
 public sealed class ReplicaCore : IZabApplication
 {
-    // Session ids start at firstChannel * 8. The host sets firstChannel to the start time in milliseconds * 8,192. So the first id grows by 65,536 per
-    // millisecond, and ids of two starts do not overlap unless the server creates sessions faster than that.
+    // Session ids must not repeat after a restart. The first id is firstChannel * 8, and the host sets firstChannel to 8,192 * the start time
+    // in milliseconds. So each start has 65,536 ids for every millisecond until the next start.
     private const int SessionBits = 3;
 
     private readonly ServerId _self;
@@ -208,15 +208,16 @@ public sealed class ReplicaCore : IZabApplication
     internal ZabPeer Peer => _peer;
 
     /// <summary>
-    /// Whether this tree satisfies <paramref name="dependency"/>: it has the required atomic commit record, or has already forgotten the decided atomic
-    /// commit. A standby ensemble waits for this before it copies a log entry of another tree that depends on the record. Between steps only.
+    /// Whether this tree has the atomic commit record that <paramref name="dependency"/> requires. A dependency on a role's decision to commit or abort
+    /// is also met if that role has no records, because they are deleted when the transaction has finished. A standby ensemble waits for this
+    /// condition before it copies the dependent log entry of another tree. Between steps only.
     /// </summary>
     public bool Has(TransactionDependency dependency) => _peer.Phase == ZabPhase.Broadcast && TransactionDependencies.IsMet(dependency, _state.TransactionRecordTable);
 
     /// <summary>Whether clients have created nodes. Between steps only.</summary>
     public bool HasNodes => _state.HasNodes;
 
-    /// <summary>The number of the planned switch between ensembles, if that switch blocks writes to this tree; otherwise null. Between steps only.</summary>
+    /// <summary>The id of the planned switch between ensembles, if that switch blocks writes to this tree; otherwise null. Between steps only.</summary>
     public long? ClosedForSwitch => _standby.ClosedForSwitch;
 
     /// <summary>Begins a fuzzy copy of the state, as for a snapshot. The copy is read between steps only.</summary>
@@ -250,7 +251,7 @@ public sealed class ReplicaCore : IZabApplication
     /// <param name="effects">Receives the effects.</param>
     /// <param name="moreFollows">
     /// Whether the host already has further inputs. A leader then delays its proposals, and proposes the requests of all inputs together. The host must call <see cref="Step"/> with the next input before it does anything else,
-    /// and must pass false with the last input. While proposals wait for that last call, <see cref="NextDeadline"/> is already due.
+    /// and must pass false with the last input. This holds even if <see cref="NextDeadline"/> is already due, which it may be until that last call.
     /// </param>
     /// <exception cref="InvariantViolationException">This server's state can no longer be trusted: the host must end the process.</exception>
     public void Step(ReplicaInput input, Now now, List<Effect> effects, bool moreFollows = false)
@@ -581,8 +582,8 @@ public sealed class ReplicaCore : IZabApplication
         {
             if (_isServing)
             {
-                // Return to the election, because requests and outcomes may be in transit. Learners match outcomes to requests by order.
-                // If this leader resumed serving, a learner could match an outcome to the wrong request.
+                // Also return to the election, which closes the channels. Requests and outcomes in transit may be dropped, and learners match them
+                // by order. If service later resumed on the same channels, a learner could match an outcome to the wrong request.
                 StopServing("another ensemble serves clients now; connect to it", _now, effects);
                 _standby.Leave("another ensemble serves clients now");
             }

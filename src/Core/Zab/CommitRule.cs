@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.Zab;
 
 /// <summary>Commits the transactions that a quorum has on disk, in order, and informs the learners.</summary>
 /// <remarks>
-/// <para>The first commit covers the whole history with which the leader was elected. It establishes the epoch: phase 2 ends, and the leader serves.</para>
+/// <para>The first commit covers the whole history with which the leader began its epoch. It establishes the epoch: phase 2 ends, and the leader serves.</para>
 /// <para>
 /// <b>Leader pairs.</b> A learner may form a quorum together with the leader, as every follower in an ensemble of three does. The leader sends such a
 /// learner an ACK for the transactions on the leader's disk, and the learner commits those that are on both disks. So the learner's clients get their

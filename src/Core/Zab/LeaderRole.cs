@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Zab;
 /// <para>A learner joins with FOLLOWERINFO, in any phase, and then goes through these phases. <see cref="LearnerProgress"/> records how far it is:</para>
 /// <list type="number">
 /// <item><see cref="ZabPhase.Discovery"/> (<see cref="Zab.Discovery"/>): when a quorum has joined, the leader chooses the epoch, makes it durable and sends LEADERINFO. A learner promises it by ACKEPOCH, which also describes its
-/// history. If a voter has more history than the leader, the leader steps down. If that voter is the witness, the leader fetches the missing transactions
+/// history. If a voter reports more history than the leader has, and no quorum has promised yet, the leader steps down. If that voter is the witness, the leader fetches the missing transactions
 /// instead (<see cref="WitnessHistory"/>).</item>
 /// <item><see cref="ZabPhase.Synchronization"/> (<see cref="Synchronizer"/>): each learner is sent what it lacks (DIFF, TRUNC or SNAP), then NEWLEADER. It acknowledges when history and epoch are durable.
 /// With acknowledgements of a quorum, <see cref="CommitRule"/> commits the history and establishes the epoch. The learners get UPTODATE and serve.</item>
@@ -301,7 +301,7 @@ internal sealed class LeaderRole : PeerRole
         TryTakeHistory(now, effects);
     }
 
-    /// <summary>Ends discovery if a quorum has promised the epoch, and this server has the witness's history or does not need it.</summary>
+    /// <summary>Counts the witness's promise if the witness's whole history is now on this server's disk, and then tries to end discovery.</summary>
     private void TryTakeHistory(Now now, List<Effect> effects)
     {
         if (_witness.TryComplete(effects))

@@ -269,7 +269,7 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
 
     /// <summary>
     /// Sends the whole state. The state replaces the learner's log immediately, before the later transactions have arrived. So the state must contain everything
-    /// that the learner may have acknowledged: all of the learner's log, or all of the history with which this leader was elected. If the leader has
+    /// that the learner may have acknowledged: all of the learner's log, or all of the history with which this leader began its epoch. If the leader has
     /// not applied that yet, the learner waits until the epoch is established.
     /// </summary>
     private void SendState(LearnerProgress link, Now now, List<Effect> effects)

@@ -77,7 +77,7 @@ public sealed class ZabPeer
     /// <summary>The role of this server.</summary>
     public ReplicaRole Role { get; private set; } = ReplicaRole.Looking;
 
-    /// <summary>The phase within the role. The server serves clients only in <see cref="ZabPhase.Broadcast"/>.</summary>
+    /// <summary>The phase within the role. Except for read-only sessions, the server serves clients only in <see cref="ZabPhase.Broadcast"/>.</summary>
     public ZabPhase Phase { get; private set; } = ZabPhase.Election;
 
     /// <summary>The leader that this server follows, the server itself if it leads, or null while looking.</summary>
@@ -93,8 +93,8 @@ public sealed class ZabPeer
     public bool IsHistoryLost => History.IsLost;
 
     /// <summary>
-    /// The last zxid that was passed to the log. Votes contain this zxid, although it may not be durable yet. That is safe, because a learner
-    /// sends ACKEPOCH only after all of its earlier disk effects have completed.
+    /// The last zxid that was passed to the log. Election votes contain this zxid, although it may not be durable yet. That is safe, because
+    /// the leader compares the histories again in discovery, and a learner reports its history there (ACKEPOCH) only when it is durable.
     /// </summary>
     public Zxid LastLogged => History.LastLogged;
 
@@ -116,7 +116,7 @@ public sealed class ZabPeer
     /// <summary>The last committed configuration. After a step, the host compares its version to detect a change.</summary>
     public QuorumConfiguration Configuration => History.Configurations.Committed;
 
-    /// <summary>Whether the log contains a reconfiguration that is not known to be committed.</summary>
+    /// <summary>Whether a reconfiguration is queued, or is logged but not known to be committed.</summary>
     public bool IsReconfiguring => History.Configurations.IsAnyPending || _role is LeaderRole { Broadcast.HasReconfiguration: true };
 
     /// <summary>On a leader: the number of uncommitted proposals, including those queued for the next <see cref="Flush"/>. Elsewhere 0.</summary>
@@ -514,7 +514,8 @@ public sealed class ZabPeer
         }
         else if (_reportedVersion > Configuration.Version && _reportedVersion > LastLogged)
         {
-            // The election used a newer configuration than the log has. Without a restart, this server would wait for a quorum of the older configuration.
+            // The election used a newer configuration than this core and its log have, so this core would wait for a quorum of the older one.
+            // Restart, so that the host builds a new core with the newer configuration.
             Restart($"this server was elected in configuration {_reportedVersion}, which its log lacks", effects);
         }
         else if (Configuration.CanLead(Self) && !Options.IsWitness)
