@@ -130,7 +130,11 @@ public sealed class RecipeFailureTests : RecipeTest
         var fast = await ConnectAsync(LoopbackReplica.Options("two:2"));
         var slow = await ConnectAsync(LoopbackReplica.Options("one:1"));
         var (fastMember, slowMember) = (Member(fast), Member(slow));
-        await SoonAsync(Task.WhenAll(fastMember.EnterAsync(), slowMember.EnterAsync()));
+
+        // The member that enters first watches its own node until it leaves. The slow member must be first, so that only one watch remains below.
+        var entering = slowMember.EnterAsync();
+        await Eventually.Is(() => Replica.Status is { Ephemerals: 1, Watches: 2 }, "the first member to wait");
+        await SoonAsync(Task.WhenAll(entering, fastMember.EnterAsync()));
         await slow.SyncAsync();
         var leaving = slowMember.LeaveAsync();
         await Eventually.Is(() => Replica.Status is { Ephemerals: 1, Watches: 1 }, "the slow member to wait");
