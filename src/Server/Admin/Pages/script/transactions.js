@@ -75,7 +75,7 @@ function one() {
 const standing = t => h("aside", { class: t.condition === "well" && "ended" },
   h("p", { class: "state" }, sign(t.condition, 12), " ", h("b", null, t.state), t.protocol && `, ${t.protocol}`),
   t.state === "in doubt" && h("p", null, "A participant in doubt has voted Yes and does not know the decision. It keeps its locks and asks for the decision until the tree in which the transaction started has a leader: restart that tree's servers. A manual decision can make participants disagree: ", h("code", null, "gk tx resolve"), "."),
-  t.state === "contradictory" && h("p", null, "Participants have made different decisions, which only a manual decision can cause. Compare their data."),
+  t.state === "contradictory" && h("p", null, "Participants have made different decisions, for example after a manual decision, or with 3PC during a partition. Compare their data."),
   h("ul", { class: "parties" }, t.parties.map(p => h("li", { key: `${p.name} ${p.server}` },
     h("b", null, said(p.name)), h("span", null, `server ${p.server}, ${p.state.replace(/(?<=[a-z])[A-Z]/g, c => ` ${c}`).toLowerCase()}`),
     p.locked > 0 && h("small", null, `locks ${count(p.locked)}: `, p.locks.map((path, i) => [i > 0 && ", ", said(path)]), p.locks.length === 0 && "visible only to the administrator")))));
