@@ -96,7 +96,7 @@ internal sealed class StandbyClient : IAsyncDisposable
         StandbyReport.Decode(await access.CallAdministrationAsync(server, TreeName.Root, a => a.ManageStandby(request.Encode()), timeout, cancellationToken).ConfigureAwait(false));
 }
 
-/// <summary>A server's report, or why there is none.</summary>
+/// <summary>A server's report, or the reason why the server has not sent one.</summary>
 /// <param name="Server">The server.</param>
 /// <param name="Report">The report.</param>
 /// <param name="Problem">Why there is no report.</param>

@@ -565,7 +565,7 @@ internal sealed class ClientRequestLimits(ReplicaOptions options)
     /// <summary>Bytes of one connection's requests that may wait in the host's queue.</summary>
     public long QueuedBytesPerConnection => BytesPerConnection;
 
-    /// <summary>Requests of one connection, beyond which it is closed. The limit leaves room for the requests that the host has read before it was asked to pause.</summary>
+    /// <summary>The number of pending requests above which a connection is closed. The limit allows for the requests that the host has read before it was asked to pause.</summary>
     public int RequestsBeforeClose => RequestsPerConnection * 16;
 
     /// <summary>Bytes of one connection's requests, beyond which it is closed.</summary>
