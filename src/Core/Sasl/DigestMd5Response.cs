@@ -15,16 +15,45 @@ public static class DigestMd5Response
     /// <returns>The response; null if the challenge is not one of DIGEST-MD5.</returns>
     public static byte[]? Create(ReadOnlySpan<byte> challenge, string user, string password, string service, string clientNonce)
     {
-        if (DigestMd5DirectiveParser.Parse(challenge) is not { } directives || !directives.TryGetValue("nonce", out var given))
+        if (Digest(challenge, user, password, $"AUTHENTICATE:{service}", clientNonce)
+            is not var (nonce, realm, response))
         {
             return null;
         }
 
-        var (nonce, realm) = (Encoding.ASCII.GetString(given), Encoding.UTF8.GetString(directives.GetValueOrDefault("realm") ?? []));
-        byte[] secret = [.. MD5.HashData(Encoding.UTF8.GetBytes($"{user}:{realm}:{password}")), .. Encoding.UTF8.GetBytes($":{nonce}:{clientNonce}")];
-        var response = Hash($"{Convert.ToHexStringLower(MD5.HashData(secret))}:{nonce}:00000001:{clientNonce}:auth:{Hash($"AUTHENTICATE:{service}")}");
         return Encoding.UTF8.GetBytes(
             $"charset=utf-8,username=\"{Quoted(user)}\",realm=\"{Quoted(realm)}\",nonce=\"{nonce}\",nc=00000001,cnonce=\"{clientNonce}\",digest-uri=\"{service}\",response={response},qop=auth");
+    }
+
+    /// <summary>
+    /// Whether the server's final token (<c>rspauth</c>) proves that the server knows the password too. The other
+    /// arguments are those of <see cref="Create"/>.
+    /// </summary>
+    public static bool ProvesServer(
+        ReadOnlySpan<byte> token,
+        ReadOnlySpan<byte> challenge,
+        string user,
+        string password,
+        string service,
+        string clientNonce) =>
+        Digest(challenge, user, password, $":{service}", clientNonce) is var (_, _, expected)
+        && DigestMd5DirectiveParser.Parse(token)?.GetValueOrDefault("rspauth") is { } given
+        && CryptographicOperations.FixedTimeEquals(given, Encoding.ASCII.GetBytes(expected));
+
+    private static (string Nonce, string Realm, string Value)? Digest(
+        ReadOnlySpan<byte> challenge, string user, string password, string request, string clientNonce)
+    {
+        if (DigestMd5DirectiveParser.Parse(challenge) is not { } fields || !fields.TryGetValue("nonce", out var given))
+        {
+            return null;
+        }
+
+        var nonce = Encoding.ASCII.GetString(given);
+        var realm = Encoding.UTF8.GetString(fields.GetValueOrDefault("realm") ?? []);
+        var login = MD5.HashData(Encoding.UTF8.GetBytes($"{user}:{realm}:{password}"));
+        byte[] secret = [.. login, .. Encoding.UTF8.GetBytes($":{nonce}:{clientNonce}")];
+        var key = Convert.ToHexStringLower(MD5.HashData(secret));
+        return (nonce, realm, Hash($"{key}:{nonce}:00000001:{clientNonce}:auth:{Hash(request)}"));
     }
 
     private static string Quoted(string text) => text.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal);

@@ -8,21 +8,30 @@ namespace GrainKeeper.Grains.Migration;
 internal static class QuorumSasl
 {
     private const long Magic = 0x5f2435013501edcc;
-    private const int Error = -1;
+    private const int InProgress = 0;
+    private const int Success = 1;
     private const int MaxToken = 64 * 1024;
     private const string Service = "zookeeper-quorum/zk-quorum-sasl-md5";
 
-    /// <exception cref="IOException">The server refuses the user.</exception>
+    /// <exception cref="IOException">The server refuses the user, or does not know the password.</exception>
     public static async Task AuthenticateAsync(Stream stream, string user, string password, CancellationToken cancellationToken)
     {
-        var challenge = await SendAsync(stream, [], cancellationToken);
-        var response = DigestMd5Response.Create(challenge, user, password, Service, Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(12)))
+        var challenge = await SendAsync(stream, [], InProgress, cancellationToken);
+        var nonce = Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(12));
+        var response = DigestMd5Response.Create(challenge, user, password, Service, nonce)
             ?? throw new IOException("ZooKeeper's servers do not authenticate each other by DIGEST-MD5: Kerberos is not supported here");
-        await SendAsync(stream, response, cancellationToken);
+        var proof = await SendAsync(stream, response, Success, cancellationToken);
+        if (!DigestMd5Response.ProvesServer(proof, challenge, user, password, Service, nonce))
+        {
+            throw new IOException(
+                "the server has not proven that it knows the password for quorum connections (rspauth): "
+                + "check that the address belongs to one of ZooKeeper's servers");
+        }
     }
 
     /// <summary>Sends a token and returns the answer. Each message is a magic number, a status, and the token with its length.</summary>
-    private static async Task<byte[]> SendAsync(Stream stream, byte[] token, CancellationToken cancellationToken)
+    private static async Task<byte[]> SendAsync(
+        Stream stream, byte[] token, int expectedStatus, CancellationToken cancellationToken)
     {
         const int HeaderLength = sizeof(long) + (2 * sizeof(int));
         var message = new byte[HeaderLength + token.Length];
@@ -35,7 +44,7 @@ internal static class QuorumSasl
         await stream.ReadExactlyAsync(header, cancellationToken);
         var (magic, status, length) = (
             BinaryPrimitives.ReadInt64BigEndian(header), BinaryPrimitives.ReadInt32BigEndian(header.AsSpan(sizeof(long))), BinaryPrimitives.ReadInt32BigEndian(header.AsSpan(sizeof(long) + sizeof(int))));
-        if (magic != Magic || status == Error || length is < -1 or > MaxToken)
+        if (magic != Magic || status != expectedStatus || length is < -1 or > MaxToken)
         {
             throw new IOException("ZooKeeper's server refuses the user or the password for quorum connections");
         }
