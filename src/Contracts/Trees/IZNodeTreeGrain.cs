@@ -13,7 +13,10 @@ namespace GrainKeeper.Contracts.Trees;
 public interface IZNodeTreeGrain : IPeerGrain
 {
     /// <summary>Opens a virtual connection.</summary>
-    /// <returns>Its number, which is never reused; negative if the tree is not running on this server: try another one.</returns>
+    /// <returns>
+    /// Its handle, a random number that the caller must keep secret; negative if the tree is not running on this
+    /// server: try another one.
+    /// </returns>
     [AlwaysInterleave, Alias("OpenConnection")]
     Task<long> OpenConnection(VirtualConnectionOptions options);
 

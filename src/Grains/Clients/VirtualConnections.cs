@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
+using System.Security.Cryptography;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Replicas;
@@ -16,7 +17,10 @@ internal sealed class VirtualConnections(int maxFrame, long maxQueuedBytes, Clie
     private readonly ConcurrentDictionary<long, VirtualConnection> _connections = new();
     private ITimer? _sweeper;
 
-    /// <summary>Opens a connection, and returns its number; −1 when the replica currently accepts none.</summary>
+    /// <summary>
+    /// Opens a connection, and returns its handle; −1 when the replica currently accepts none. The handle is random,
+    /// because any caller that knows it can use the connection's session.
+    /// </summary>
     public long Open(ReplicaHost replica, int keptResults)
     {
         if (_connections.Count >= MaxConnections)
@@ -32,10 +36,16 @@ internal sealed class VirtualConnections(int maxFrame, long maxQueuedBytes, Clie
         }
 
         virtualConnection.Connection = connection;
-        _connections[connection.Id.Value] = virtualConnection;
+        long handle;
+        do
+        {
+            handle = BitConverter.ToInt64(RandomNumberGenerator.GetBytes(sizeof(long))) & long.MaxValue;
+        }
+        while (!_connections.TryAdd(handle, virtualConnection));
+
         _sweeper ??= TimeProvider.System.CreateTimer(
             _ => Sweep(), null, TimeSpan.FromMilliseconds(SweepInterval), TimeSpan.FromMilliseconds(SweepInterval));
-        return connection.Id.Value;
+        return handle;
     }
 
     public Task<SendOutcome> SendAsync(long id, FrameBatch batch) =>
