@@ -41,5 +41,8 @@ public static class OrleansClients
     /// <param name="identities">The identities to authenticate: scheme and credentials, for <c>digest</c> <c>user:password</c>.</param>
     /// <exception cref="ArgumentException">An option or identity is out of range.</exception>
     public static TransactionClient GrainKeeperTransactions(this IGrainFactory cluster, GrainKeeperClientOptions options, params IEnumerable<(string Scheme, ReadOnlyMemory<byte> Auth)> identities) =>
-        new(options, new RpcClientPool(options.Servers, new ClusterClientDialer(options, cluster)), TransactionClient.ProofsOf(identities));
+        new(
+            options,
+            new RpcClientPool(options.Servers, new ClusterClientDialer(options, cluster)),
+            TransactionClient.ProofsOf(options, identities));
 }

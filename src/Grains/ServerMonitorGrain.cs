@@ -40,43 +40,63 @@ internal sealed class ServerMonitorGrain(
 
     /// <inheritdoc/>
     public async Task<ConnectedSession[]> FindSessions(DelegatedCredentials call, string tree, long[] sessions) =>
-        signer.Verify(call) is { } caller && sessions is not null && trees.Find(tree ?? string.Empty)?.Replica is { } replica
+        Verify(call) is var caller && sessions is not null
+            && trees.Find(tree ?? string.Empty)?.Replica is { } replica
             && await replica.InspectAsync(core => core.Queries.ListClients(caller, sessions.Take(MaxSessions).ToArray(), MaxPaths)) is { } clients
             ? [.. clients.Select(c => new ConnectedSession(c.Session, local.Id.Value, c.Address, c.Waiting, c.Watches, [.. c.Paths]))]
             : [];
 
     /// <inheritdoc/>
-    public async Task<ServerTransactions?> ListTransactions(DelegatedCredentials call, int limit) =>
-        signer.Verify(call) is { } caller ? new ServerTransactions(await transactions.ListAsync(limit), await transactions.ListLoggedAsync(limit, caller.IsSuper)) : null;
+    public async Task<ServerTransactions?> ListTransactions(DelegatedCredentials call, int limit)
+    {
+        var withPaths = Verify(call).IsSuper;
+        return new(await transactions.ListAsync(limit), await transactions.ListLoggedAsync(limit, withPaths));
+    }
 
     /// <inheritdoc/>
     public Task<TransactionLine[]> ShowTransaction(DelegatedCredentials call, string transaction) =>
-        signer.Verify(call) is { } caller ? transactions.ShowAsync(transaction, caller.IsSuper) : Task.FromResult<TransactionLine[]>([]);
+        transactions.ShowAsync(transaction, Verify(call).IsSuper);
 
     /// <inheritdoc/>
-    public Task<ProtocolEvent[]> GetElections(DelegatedCredentials call, string tree) =>
-        Task.FromResult(signer.Verify(call) is not null ? trees.Find(tree ?? string.Empty)?.Election?.History.Events ?? [] : []);
+    public Task<ProtocolEvent[]> GetElections(DelegatedCredentials call, string tree)
+    {
+        Verify(call);
+        return Task.FromResult(trees.Find(tree ?? string.Empty)?.Election?.History.Events ?? []);
+    }
 
     /// <inheritdoc/>
-    public Task<TracedMessages> TraceMessages(DelegatedCredentials call, long after) => Task.FromResult(signer.Verify(call) is not null ? trees.Trace.Read(after) : new TracedMessages([], after, 0));
+    public Task<TracedMessages> TraceMessages(DelegatedCredentials call, long after)
+    {
+        Verify(call);
+        return Task.FromResult(trees.Trace.Read(after));
+    }
 
     /// <inheritdoc/>
-    public Task<ServerLoad?> GetLoad(DelegatedCredentials call, int most) => Task.FromResult(signer.Verify(call) is not null ? load?.Read(most) : null);
+    public Task<ServerLoad?> GetLoad(DelegatedCredentials call, int most)
+    {
+        Verify(call);
+        return Task.FromResult(load?.Read(most));
+    }
 
     /// <inheritdoc/>
-    public Task<ServerTrees?> GetTrees(DelegatedCredentials call) => Task.FromResult(
-        signer.Verify(call) is null ? null : new ServerTrees([.. trees.All.Select(t => ServerStatusBuilder.Of(t.Context.Tree, local.Id, t.Replica, t.Replica?.Latest?.Status, t.Election))], machine?.Problem));
+    public Task<ServerTrees?> GetTrees(DelegatedCredentials call)
+    {
+        Verify(call);
+        var statuses = trees.All.Select(
+            t => ServerStatusBuilder.Of(t.Context.Tree, local.Id, t.Replica, t.Replica?.Latest?.Status, t.Election));
+        return Task.FromResult<ServerTrees?>(new([.. statuses], machine?.Problem));
+    }
 
     /// <inheritdoc/>
     public async Task<string?> HandOver(DelegatedCredentials call, string tree, int successor) =>
-        signer.Verify(call) is not { IsSuper: true } ? "only the administrator may do this"
+        !Verify(call).IsSuper ? "only the administrator may do this"
         : await moves.TransferAsync(tree ?? string.Empty, new ServerId(successor)) is { Successor: null } answer ? answer.Reason
         : null;
 
     /// <inheritdoc/>
     public Task KeepLeaders(DelegatedCredentials call)
     {
-        if (signer.Verify(call) is { IsSuper: true })
+        if (Verify(call).IsSuper)
         {
             rest.Start();
         }
@@ -87,7 +107,7 @@ internal sealed class ServerMonitorGrain(
     /// <inheritdoc/>
     public Task HearRoom(DelegatedCredentials call, int server, long lasting, long passing, long log)
     {
-        if (signer.Verify(call) is { IsSuper: true } && new ServerId(server) is { IsServer: true } other)
+        if (Verify(call).IsSuper && new ServerId(server) is { IsServer: true } other)
         {
             trees.Capacity.SetPeerCapacity(other, new AvailableCapacity(lasting, passing, log), Environment.TickCount64);
         }
@@ -96,5 +116,11 @@ internal sealed class ServerMonitorGrain(
     }
 
     /// <inheritdoc/>
-    public async Task<byte[]?> ExchangeMigration(DelegatedCredentials call, byte[]? record) => signer.Verify(call) is { IsSuper: true } ? await migrations.ExchangeAsync(record) : null;
+    public async Task<byte[]?> ExchangeMigration(DelegatedCredentials call, byte[]? record) =>
+        Verify(call).IsSuper ? await migrations.ExchangeAsync(record) : null;
+
+    /// <summary>Returns the user for which another server calls.</summary>
+    /// <exception cref="UnauthorizedAccessException">The call does not come from a server.</exception>
+    private Credentials Verify(DelegatedCredentials call) => signer.Verify(call)
+        ?? throw new UnauthorizedAccessException("only servers that know the ensemble's secret may call this");
 }

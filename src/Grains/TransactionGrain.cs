@@ -2,6 +2,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
@@ -19,7 +20,14 @@ namespace GrainKeeper.Grains;
 [GrainDirectory(NullGrainDirectory.Name)]
 [KeepAlive]
 [Reentrant]
-internal sealed class TransactionGrain(LocalServer local, TransactionHosts servers, SubmissionValidator reader, TransactionTicketSigner tickets, ParticipantCallSigner signer)
+internal sealed class TransactionGrain(
+    LocalServer local,
+    TransactionHosts servers,
+    CallerAuthenticator callers,
+    SubmissionValidator reader,
+    TransactionAudit audit,
+    TransactionTicketSigner tickets,
+    ParticipantCallSigner signer)
     : Grain, ITransactionGrain
 {
     private ServerGrainKey _key;
@@ -53,6 +61,11 @@ internal sealed class TransactionGrain(LocalServer local, TransactionHosts serve
     /// <inheritdoc/>
     public async Task<TransactionAnswer> SubmitTransaction(TransactionSubmission submission, int waitMilliseconds)
     {
+        if (callers.TryAdmit(submission?.Proofs) is not { } caller)
+        {
+            return callers.Refuse();
+        }
+
         if (!TransactionId.TryParse(submission?.Transaction, out var id) || id.Home != _key.Tree)
         {
             return Refused($"'{submission?.Transaction}' is not the id of a transaction with coordinator tree '{_key.Tree}'");
@@ -66,14 +79,18 @@ internal sealed class TransactionGrain(LocalServer local, TransactionHosts serve
         TransactionRequest request;
         try
         {
-            request = reader.Validate(submission);
+            request = reader.Validate(submission, callers.Identify(submission.Proofs));
         }
         catch (FormatException e)
         {
+            audit.NoteFailure(caller, id);
             return Refused(e.Message);
         }
 
-        return Named(Host is { } host ? await host.Submissions.SubmitAsync(id, request, waitMilliseconds, submission.Until) : Away());
+        var onDecided = audit.Watch(caller, id, request.Descriptor);
+        return Named(Host is { } host
+            ? await host.Submissions.SubmitAsync(id, request, waitMilliseconds, submission.Until, onDecided)
+            : Away());
     }
 
     /// <inheritdoc/>
@@ -84,19 +101,33 @@ internal sealed class TransactionGrain(LocalServer local, TransactionHosts serve
             return Refused($"'{query?.Transaction}' is not the id of a transaction with coordinator tree '{_key.Tree}'");
         }
 
-        var answer = Named(Host is { } host ? await host.Submissions.GetOutcomeAsync(id, waitMilliseconds) : Away());
-        return answer.Status != TransactionStatus.Aborted || tickets.IsSealed(query.Transaction, query.Until, query.Seal) || reader.IsSuper(query.Proofs)
+        var caller = callers.TryAdmit(query.Proofs);
+        var wait = caller is null ? 0 : waitMilliseconds;
+        var answer = Named(Host is { } host ? await host.Submissions.GetOutcomeAsync(id, wait) : Away());
+        if (caller is null)
+        {
+            return callers.Refuse(answer);
+        }
+
+        return answer.Status != TransactionStatus.Aborted
+            || caller.IsSuper
+            || tickets.IsSealed(query.Transaction, query.Until, query.Seal)
             ? answer
             : answer with { Reason = "only the owner and the administrator receive the reasons", Votes = [.. answer.Votes.Select(v => v with { Reason = string.Empty })] };
     }
 
     /// <inheritdoc/>
-    public Task<DatabaseSummary[]> ListDatabases() => Task.FromResult<DatabaseSummary[]>([.. servers.ParticipantRegistry.Databases.Describe(local.Id.Value).Where(d => d.IsDriven && d.LogTree == _key.Tree)]);
+    public Task<DatabaseSummary[]> ListDatabases()
+    {
+        callers.Admit([]);
+        var databases = servers.ParticipantRegistry.Databases.Describe(local.Id.Value);
+        return Task.FromResult(Array.FindAll(databases, d => d.IsDriven && d.LogTree == _key.Tree));
+    }
 
     /// <inheritdoc/>
     public async Task<TransactionAnswer> ResolveTransaction(string transaction, string participant, bool commit, TransactionProof[] transactionProof)
     {
-        if (!reader.IsSuper(transactionProof))
+        if (callers.TryAdmit(transactionProof) is not { IsSuper: true } caller)
         {
             return Refused(
                 "only the administrator may decide for a participant: use digest credentials whose digest is DigestAuthenticationProvider.superDigest on the servers");
@@ -108,7 +139,10 @@ internal sealed class TransactionGrain(LocalServer local, TransactionHosts serve
             return Refused($"'{transaction}' is not a transaction id, or '{participant}' is not the name of a participant");
         }
 
-        return Named(Host is { } host ? await host.Participants.ResolveAsync(id, name, commit ? Decision.Commit : Decision.Abort) : Away());
+        var decision = commit ? Decision.Commit : Decision.Abort;
+        var answer = Named(Host is { } host ? await host.Participants.ResolveAsync(id, name, decision) : Away());
+        audit.NoteResolution(caller, id, name, commit, answer.Status);
+        return answer;
     }
 
     /// <inheritdoc/>

@@ -2,6 +2,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Replica.Reports;
+using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
@@ -15,7 +16,13 @@ namespace GrainKeeper.Grains;
 [GrainDirectory(NullGrainDirectory.Name)]
 [KeepAlive]
 [Reentrant]
-internal sealed class TransactionMonitorGrain(LocalServer local, TransactionHosts servers, TransactionQueries transactionQueries, TreeHosts trees, SubmissionValidator reader, TransactionTicketSigner tickets)
+internal sealed class TransactionMonitorGrain(
+    LocalServer local,
+    TransactionHosts servers,
+    TransactionQueries transactionQueries,
+    TreeHosts trees,
+    CallerAuthenticator callers,
+    TransactionTicketSigner tickets)
     : Grain, ITransactionMonitorGrain
 {
     /// <inheritdoc/>
@@ -28,17 +35,30 @@ internal sealed class TransactionMonitorGrain(LocalServer local, TransactionHost
     }
 
     /// <inheritdoc/>
-    public Task<TransactionSummary[]> ListTransactions(int limit) => transactionQueries.ListAsync(limit);
+    public Task<TransactionSummary[]> ListTransactions(int limit)
+    {
+        callers.Admit([]);
+        return transactionQueries.ListAsync(limit);
+    }
 
     /// <inheritdoc/>
-    public Task<TransactionLine[]> ShowTransaction(TransactionQuery query) =>
-        transactionQueries.ShowAsync(query?.Transaction, withReasons: query is not null && (tickets.IsSealed(query.Transaction, query.Until, query.Seal) || reader.IsSuper(query.Proofs)));
+    public Task<TransactionLine[]> ShowTransaction(TransactionQuery query)
+    {
+        var caller = callers.Admit(query?.Proofs);
+        var isOwner = query is not null && tickets.IsSealed(query.Transaction, query.Until, query.Seal);
+        return transactionQueries.ShowAsync(query?.Transaction, withReasons: isOwner || caller.IsSuper);
+    }
 
     /// <inheritdoc/>
-    public Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof) => transactionQueries.ListLoggedAsync(limit, withPaths: reader.IsSuper(transactionProof));
+    public Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof) =>
+        transactionQueries.ListLoggedAsync(limit, withPaths: callers.Admit(transactionProof).IsSuper);
 
     /// <inheritdoc/>
-    public Task<DatabaseSummary[]> ListDatabases() => Task.FromResult(servers.ParticipantRegistry.Databases.Describe(local.Id.Value));
+    public Task<DatabaseSummary[]> ListDatabases()
+    {
+        callers.Admit([]);
+        return Task.FromResult(servers.ParticipantRegistry.Databases.Describe(local.Id.Value));
+    }
 
     /// <inheritdoc/>
     public Task<string[]?> ListTrees() => servers.Existence.ListAsync();
@@ -46,7 +66,7 @@ internal sealed class TransactionMonitorGrain(LocalServer local, TransactionHost
     /// <inheritdoc/>
     public async Task<InDoubtSummary[]> ListInDoubt(int limit, TransactionProof[] transactionProof)
     {
-        var withPaths = reader.IsSuper(transactionProof);
+        var withPaths = callers.Admit(transactionProof).IsSuper;
         var all = new List<InDoubtSummary>();
         foreach (var tree in trees.Names)
         {

@@ -43,23 +43,25 @@ internal sealed class TreeAdministrationGrain(
         }
 
         // Suspend balancing before the transfer. Otherwise other servers would transfer the tree again to balance the leaders.
-        KeepLeadersEverywhere(request!.Proofs);
+        KeepLeadersEverywhereAsync(request!.Proofs).Ignore();
         return await moves.TransferAsync(_key.Tree, request.Successor is { } number ? new ServerId(number) : null);
     }
 
     /// <inheritdoc/>
     public async Task KeepLeaders(TransactionProof[] transactionProof)
     {
-        if (await rights.IsAuthorizedAsync(transactionProof))
+        if (!await rights.IsAuthorizedAsync(transactionProof))
         {
-            rest.Start();
+            throw new UnauthorizedAccessException(EnsembleAuthorization.AccessDeniedMessage);
         }
+
+        rest.Start();
     }
 
     /// <inheritdoc/>
     public async Task<ConsistentCutResponse> FindMoment(string[] trees, TransactionProof[] transactionProof) =>
         trees is null || trees.Length > MaxTrees || !Array.TrueForAll(trees, TreeName.IsValid) ? new ConsistentCutResponse([], $"name at most {MaxTrees} trees")
-        : await rights.IsAuthorizedAsync(transactionProof) ? await moments.FindAsync(trees, transactionProof)
+        : await rights.IsAuthorizedAsync(transactionProof) ? await FindCutAsync(trees, transactionProof)
         : new ConsistentCutResponse([], EnsembleAuthorization.AccessDeniedMessage);
 
     /// <inheritdoc/>
@@ -81,12 +83,18 @@ internal sealed class TreeAdministrationGrain(
     /// <inheritdoc/>
     public Task<byte[]> AskStandby(byte[] question) => standby.AnswerAsync(_key.Tree, question);
 
-    /// <summary>Suspends balancing on all servers, because each decides for itself which trees to transfer. Servers that are down or have an earlier version are skipped.</summary>
-    private void KeepLeadersEverywhere(TransactionProof[] transactionProof)
+    private async Task<ConsistentCutResponse> FindCutAsync(string[] trees, TransactionProof[] transactionProof)
     {
-        foreach (var member in ensemble.Quorum.Members)
-        {
-            GrainFactory.GetGrain<ITreeAdministrationGrain>(ServerGrainKey.Format(_key.Tree, member.Id)).KeepLeaders(transactionProof).Ignore();
-        }
+        rights.ForwardCaller();
+        return await moments.FindAsync(trees, transactionProof);
+    }
+
+    /// <summary>Suspends balancing on all servers, because each decides for itself which trees to transfer. Servers that are down or have an earlier version are skipped.</summary>
+    private async Task KeepLeadersEverywhereAsync(TransactionProof[] transactionProof)
+    {
+        rights.ForwardCaller();
+        await Task.WhenAll(ensemble.Quorum.Members.Select(member => GrainFactory
+            .GetGrain<ITreeAdministrationGrain>(ServerGrainKey.Format(_key.Tree, member.Id))
+            .KeepLeaders(transactionProof)));
     }
 }

@@ -67,7 +67,13 @@ internal sealed class ZNodeTreeGrain(LocalServer local, TreeHosts trees, GrainKe
     public Task<ServerStatus> GetStatus()
     {
         var replica = Start();
-        return Task.FromResult(ServerStatusBuilder.Of(_key.Tree, _key.Server, replica, replica?.Status, trees.Find(_key.Tree)?.Election) with { Trees = trees.Names, DamagedTrees = trees.Damaged });
+        var election = trees.Find(_key.Tree)?.Election;
+        return Task.FromResult(ServerStatusBuilder.Of(_key.Tree, _key.Server, replica, replica?.Status, election) with
+        {
+            Trees = trees.Names,
+            DamagedTrees = trees.Damaged,
+            SecurityWarning = options.SecurityWarning,
+        });
     }
 
     /// <summary>Starts the replica with the first call; null if it must not run.</summary>

@@ -1,3 +1,4 @@
+using System.Net.Security;
 using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Tests;
@@ -15,7 +16,7 @@ public sealed class ClientTlsTests : IDisposable
     [Fact]
     public void Secure_client_port_loads_its_certificates_and_requires_client_certificates()
     {
-        var configuration = _temporaryConfiguration.Load(With());
+        var configuration = _temporaryConfiguration.Load(With("gateway.portUnification=false"));
         Assert.Equal(2281, configuration.Clients.SecureClientPort);
         Assert.Equal(new ClientTlsOptions(_store, "opensesame", _trust, null, ClientCertificateRule.Need), configuration.Clients.Tls);
         Assert.Empty(configuration.Warnings);
@@ -37,6 +38,47 @@ public sealed class ClientTlsTests : IDisposable
         Assert.Equal(
             "command line: gateway.portUnification = 'false': needs the certificates of secureClientPort; set secureClientPort and ssl.keyStore.location, or remove the line",
             Assert.Single(_temporaryConfiguration.Errors(["gateway.portUnification=false"])).ToString());
+    }
+
+    [Theory]
+    [InlineData("clientPort=", true)]
+    [InlineData("clientPort=2181", false)]
+    [InlineData("gateway.portUnification=false", false)]
+    [InlineData("gateway.portUnification=true", false)]
+    public void Plaintext_gateway_of_a_server_with_only_a_secure_client_port_warns_unless_it_is_chosen(
+        string setting, bool warns)
+    {
+        using var file = new TemporaryConfiguration("id=1\nserver.1=127.0.0.1:11:12\n");
+        var configuration = file.Load(With($"dataDir={file.Directory}", setting));
+        const string Warning = "gateway.portUnification: is not set, so the gateway port accepts clients without TLS "
+            + "and without a certificate; set gateway.portUnification=false to require TLS, or true to accept this";
+        Assert.Equal(warns ? [Warning] : [], configuration.Warnings.Select(w => w.ToString()));
+        Assert.Equal(warns ? Warning : null, TlsKeys.FindPlaintextWarning(configuration)?.ToString());
+    }
+
+    [Theory]
+    [InlineData("TLS_AES_128_GCM_SHA256", true, null)]
+    [InlineData("TLS_AES_128_GCM_SHA256, 4866,AES256-SHA", true, "this system does not support 4866, AES256-SHA")]
+    [InlineData("AES256-SHA", false, "has no effect, because this system supports none of these suites")]
+    public void Revocation_and_cipher_suites_are_read_for_clients_and_servers(string names, bool apply, string? warning)
+    {
+        var configuration = _temporaryConfiguration.Load(With(
+            "gateway.portUnification=false",
+            "ssl.crl=true",
+            "ssl.ciphersuites=" + names,
+            "sslQuorum=true",
+            "ssl.quorum.keyStore.location=" + _store,
+            "ssl.quorum.keyStore.passwordPath=" + _password,
+            "ssl.quorum.trustStore.location=" + _trust,
+            "ssl.quorum.crl=true",
+            "ssl.quorum.ciphersuites=" + names));
+        Assert.Equal(warning is null ? [] : [warning, warning], configuration.Warnings.Select(w => w.What));
+        Assert.All([configuration.Clients.Tls!.Restrictions, configuration.PeerTls!.Restrictions], restrictions =>
+        {
+            Assert.True(restrictions.ChecksRevocation);
+            var suites = OperatingSystem.IsWindows() ? null : restrictions.CipherSuites?.AllowedCipherSuites;
+            Assert.Equal(apply ? [TlsCipherSuite.TLS_AES_128_GCM_SHA256] : null, suites);
+        });
     }
 
     [Theory]

@@ -62,7 +62,7 @@ public sealed class DatabaseTests
     [InlineData("transactions.postgres.orders.logTree=a/b", "is not a valid tree name")]
     [InlineData("transactions.postgres.orders.allow=digest:alice", "'digest:alice' is not digest:user:hash")]
     [InlineData("transactions.postgres.orders.allow=ip:10.0.0.1", "'ip:10.0.0.1' is not digest:user:hash")]
-    [InlineData("transactions.postgres.orders.allow=x509:CN=billing,O=Beans", "'x509:CN=billing' never matches: a client cannot authenticate with a certificate in a transaction, only as digest:user:hash")]
+    [InlineData("transactions.postgres.orders.allow=x509:billing", "'x509:billing' is not digest:user:hash")]
     [InlineData("transactions.postgres.orders.allow=", "")]
     public void Invalid_database_settings_are_reported_without_secrets(string line, string expected)
     {

@@ -77,6 +77,8 @@ internal static class KeyEffects
             ["log.segmentBytes"] = ("1048576", c => c.StorageOf("t").SegmentBytes, 1_048_576),
             ["witness.logBytes"] = ("0x80000000", c => c.StorageOf("t").WitnessLogBytes, 2_147_483_648L),
             ["skipACL"] = ("yes", c => c.Replica.SkipAcl, true),
+            ["existsRequiresRead"] = ("true", c => c.Replica.ExistsRequiresRead, true),
+            ["gateway.orleansClients"] = ("false", c => c.Clients.AcceptsOrleansClients, false),
             ["enforceQuota"] = ("true", c => c.Replica.EnforceQuota, true),
             ["audit.enable"] = ("true", c => c.Replica.Audit, true),
             ["X509AuthenticationProvider.superUser"] = ("CN=admin,O=Beans", c => c.Replica.SuperCertificate, "CN=admin,O=Beans"),
@@ -104,6 +106,7 @@ internal static class KeyEffects
         "ssl.quorum.hostnameVerification", "secureClientPort", "ssl.keyStore.location", "ssl.keyStore.password", "ssl.keyStore.passwordPath",
         "ssl.trustStore.location", "ssl.trustStore.password", "ssl.trustStore.passwordPath", "ssl.clientAuth", "gateway.portUnification", "sasl.jaasFile", "java.security.auth.login.config",
         "sasl.serverconfig", "SASLAuthenticationProvider.superPassword", "kerberos.removeHostFromPrincipal", "kerberos.removeRealmFromPrincipal", "sessionRequireClientSASLAuth", "enforce.auth.enabled", "enforce.auth.schemes", "clustering", "clustering.connectionString",
+        "ssl.crl", "ssl.ciphersuites", "ssl.quorum.crl", "ssl.quorum.ciphersuites",
         "server.N", "weight.N", "group.N", "superUser.N", "transactions.postgres.NAME", "transactions.postgres.NAME.file", "transactions.postgres.NAME.allow", "transactions.postgres.NAME.logTree",
     };
 }

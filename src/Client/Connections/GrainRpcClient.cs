@@ -74,13 +74,15 @@ internal sealed class GrainRpcClient(IClusterConnection clusterConnection, Serve
 
     private sealed class GrainMonitorProxy(ITransactionMonitorGrain grain) : ITransactionMonitor
     {
-        public Task<TransactionSummary[]> ListTransactions(int limit) => grain.ListTransactions(limit);
+        public Task<TransactionSummary[]> ListTransactions(int limit, TransactionProof[] transactionProof) =>
+            TransactionProofContext.CallAsync(transactionProof, () => grain.ListTransactions(limit));
 
         public Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof) => grain.ListLogged(limit, transactionProof);
 
         public Task<TransactionLine[]> ShowTransaction(TransactionQuery query) => grain.ShowTransaction(query);
 
-        public Task<DatabaseSummary[]> ListDatabases() => grain.ListDatabases();
+        public Task<DatabaseSummary[]> ListDatabases(TransactionProof[] transactionProof) =>
+            TransactionProofContext.CallAsync(transactionProof, grain.ListDatabases);
     }
 }
 

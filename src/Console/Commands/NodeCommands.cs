@@ -97,10 +97,20 @@ internal static class NodeCommands
 
     private static async Task EnsureAsync(GrainKeeperClient client, string path, CancellationToken token)
     {
-        if (await client.ExistsAsync(path, cancellationToken: token) is null)
+        try
         {
-            await client.CreateIfMissingAsync(path, cancellationToken: token);
+            if (await client.ExistsAsync(path, cancellationToken: token) is not null)
+            {
+                return;
+            }
         }
+        catch (NoAuthException)
+        {
+            // With existsRequiresRead, this is the reply for an existing node that the client may not read.
+            return;
+        }
+
+        await client.CreateIfMissingAsync(path, cancellationToken: token);
     }
 
     private static Command Set(CommandContext context)

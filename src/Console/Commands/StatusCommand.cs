@@ -27,6 +27,7 @@ internal static class StatusCommand
                 await ExplainAsync(context, report);
             }
 
+            await WarnAsync(context.Terminal, report);
             return report.AllTreesServe ? ExitCode.Ok : ExitCode.Failed;
         });
         return command;
@@ -51,6 +52,16 @@ internal static class StatusCommand
         string Name(string tree) => damaged.Contains(tree)
             ? $"[red]{Markup.Escape(tree)} (damaged on server {string.Join(", ", damaged[tree].Order())})[/]"
             : Markup.Escape(tree);
+    }
+
+    private static async Task WarnAsync(Terminal terminal, EnsembleReport report)
+    {
+        var warnings = report.Servers.GroupBy(s => s.Status?.SecurityWarning, s => s.Server.Id);
+        foreach (var servers in warnings.Where(w => w.Key is not null))
+        {
+            var ids = string.Join(", ", servers.Distinct());
+            await terminal.Error.WriteLineAsync($"gk: warning: server {ids}: {servers.Key}");
+        }
     }
 
     private static async Task ExplainAsync(CommandContext context, EnsembleReport report)

@@ -84,6 +84,7 @@ internal struct ServerStatusSurrogate
     [Id(24)] public bool IsWitness;
     [Id(25)] public bool IsIrreplaceable;
     [Id(26)] public string? LeadershipObstacle;
+    [Id(27)] public string? SecurityWarning;
 }
 
 [RegisterConverter]
@@ -118,6 +119,7 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         IsWitness = surrogate.IsWitness,
         IsIrreplaceable = surrogate.IsIrreplaceable,
         LeadershipObstacle = surrogate.LeadershipObstacle,
+        SecurityWarning = surrogate.SecurityWarning,
     };
 
     public ServerStatusSurrogate ConvertToSurrogate(in ServerStatus value) => new()
@@ -149,5 +151,6 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         IsWitness = value.IsWitness,
         IsIrreplaceable = value.IsIrreplaceable,
         LeadershipObstacle = value.LeadershipObstacle,
+        SecurityWarning = value.SecurityWarning,
     };
 }

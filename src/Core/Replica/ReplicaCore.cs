@@ -57,6 +57,7 @@ public sealed class ReplicaCore : IZabApplication
     private readonly SnapshotScheduler _snapshots;
     private readonly SoftQuotaMonitor _quotas;
     private readonly AuditTrail? _audit;
+    private readonly AccessPolicy _access;
     private readonly ReplicaReportBuilder _reports;
     private readonly StandbyCoordinator _standby;
     private readonly ReplicaHostInfo _host = new();
@@ -121,6 +122,7 @@ public sealed class ReplicaCore : IZabApplication
         _snapshots = new SnapshotScheduler(state, options.SnapshotEvery, options.SnapshotSliceBytes, random);
         _quotas = new SoftQuotaMonitor(state);
         _audit = options.Audit ? new AuditTrail() : null;
+        _access = new AccessPolicy(options);
         _changes = new AppliedChangeHandler(_connections.Watches, _listsTrees, _quotas, _audit);
         _features = new KeeperFeatures(state, _host, options.TtlNodes);
         _clients = new ClientRequestProcessor(self, options, state, _peer.History.RecentLog, _connections, _features, _audit, firstChannel << SessionBits);
@@ -310,6 +312,11 @@ public sealed class ReplicaCore : IZabApplication
             : OpCode.Notification;
         var closedSession = header.Type == OpCode.CloseSession ? header.SessionId : 0;
         var issuedPairPasswords = _state.IssuesPairPasswords;
+        if (header.Type == OpCode.CommitFinish && _peer.Role == ReplicaRole.Leading)
+        {
+            _audit?.NoteCommitted(txn.Payload.Span, _state.TransactionRecordTable);
+        }
+
         _changes.Begin(request, header.Type, _leader is null ? 0 : closedSession, _leader is null ? null : now.Monotonic);
         _state.Apply(txn, _changes, _changes.Reply);
         _changes.End();
@@ -555,9 +562,12 @@ public sealed class ReplicaCore : IZabApplication
 
         // Reuse the credentials of the previous connection if the address is the same: many connections come from the same few hosts, often one after
         // another.
-        var caller = opened.Address.Equals(_lastClient.Address) ? _lastClient.Who : Credentials.OfAddress(opened.Address);
-        _lastClient = (opened.Address, caller);
-        return opened.Certificate is { } subject ? AuthSchemes.WithCertificate(caller, subject, _options.SuperCertificate) : caller;
+        if (opened.Certificate is null && !opened.Address.Equals(_lastClient.Address))
+        {
+            _lastClient = (opened.Address, _access.Identify(opened.Address, certificate: null));
+        }
+
+        return opened.Certificate is null ? _lastClient.Who : _access.Identify(opened.Address, opened.Certificate);
     }
 
     private void WriteTransactionLog(TransactionLogRequest request, List<Effect> effects)

@@ -113,6 +113,9 @@ public sealed record ReplicaOptions
     /// <summary>Whether ACLs are ignored (ZooKeeper's skipACL). Default false.</summary>
     public bool SkipAcl { get; init; }
 
+    /// <summary>Whether <c>exists</c> needs the READ permission, as in ZooKeeper 3.9.2. Default false.</summary>
+    public bool ExistsRequiresRead { get; init; }
+
     /// <summary>Whether the hard limits of quotas are enforced (ZooKeeper's enforceQuota). Default false.</summary>
     public bool EnforceQuota { get; init; }
 

@@ -10,7 +10,8 @@ namespace GrainKeeper.Grains.Clients;
 /// A client's connection for the requests that <see cref="ServerCallHandler"/> answers. Each call is answered as soon as it completes,
 /// independently of earlier calls. The number of calls in progress is limited; further calls wait at the client. Thread-safe.
 /// </summary>
-internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionSink sink) : IReplicaConnection
+internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionSink sink, CallingClient client)
+    : IReplicaConnection
 {
     private const int MaxInFlight = 64;
     private const int MaxReasonLength = 500;
@@ -84,11 +85,16 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
         {
             var (number, type) = Header(frame.Span);
             xid = number;
-            answer = await calls.AnswerAsync(type, frame[RequestHeader.Size..]).WaitAsync(CallTimeout).ConfigureAwait(false);
+            answer = await calls.AnswerAsync(type, frame[RequestHeader.Size..], client)
+                .WaitAsync(CallTimeout).ConfigureAwait(false);
             if (answer is null)
             {
                 (error, answer) = (ErrorCode.Unimplemented, Reason($"this server does not know call {(int)type}"));
             }
+        }
+        catch (UnauthorizedAccessException e)
+        {
+            (error, answer) = (ErrorCode.NoAuth, Reason(e.Message));
         }
         catch (Exception e)
         {

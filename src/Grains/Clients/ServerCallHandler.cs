@@ -1,3 +1,5 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Net;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
 using GrainKeeper.Contracts.Calls;
@@ -7,25 +9,41 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Grains.Clients;
 
 /// <summary>
 /// Answers client requests that concern servers rather than the nodes of a tree. Each request becomes a grain call to any server of the
-/// ensemble. An Orleans client of the gateway could make the same calls itself, so the requests have the same permissions as such a client.
+/// ensemble, with the identities of the client's connection. Both this server and the called one must admit the client,
+/// because the called one may have another configuration or an earlier version.
 /// </summary>
 /// <param name="grains">Creates the references to the grains of all servers.</param>
 public sealed class ServerCallHandler(IGrainFactory grains)
 {
     /// <summary>Opens a connection for such requests.</summary>
     /// <param name="sink">Receives the replies.</param>
-    public IReplicaConnection Open(IConnectionSink sink) => new ServerCallConnection(this, sink);
+    public IReplicaConnection Open(IConnectionSink sink) => Open(sink, IPAddress.None, certificate: null);
+
+    /// <summary>Null if a program has created the handler itself. Then only the grains check the callers.</summary>
+    internal CallerAuthenticator? Callers { get; init; }
+
+    /// <summary>Opens a connection for a client with an address and, optionally, a verified certificate.</summary>
+    internal IReplicaConnection Open(IConnectionSink sink, IPAddress address, string? certificate) =>
+        new ServerCallConnection(this, sink, new CallingClient(Callers?.Policy.Identify(address, certificate)));
 
     /// <summary>Answers one request.</summary>
     /// <returns>The record of the reply; null when the type of the request is unknown.</returns>
     /// <exception cref="JuteFormatException">The request is malformed.</exception>
-    internal async Task<CallWriter?> AnswerAsync(OpCode type, ReadOnlyMemory<byte> body)
+    /// <exception cref="UnauthorizedAccessException">The client is not admitted.</exception>
+    internal async Task<CallWriter?> AnswerAsync(OpCode type, ReadOnlyMemory<byte> body, CallingClient client)
     {
+        if (Callers is not null && client.Identities is { } identities && DependsOnCaller(type))
+        {
+            Callers.Connection = identities;
+            Callers.Forward();
+        }
+
         var answer = new CallWriter();
         switch (type)
         {
@@ -38,17 +56,11 @@ public sealed class ServerCallHandler(IGrainFactory grains)
             case OpCode.AllotTransaction or OpCode.SubmitTransaction or OpCode.AskTransaction or OpCode.ResolveTransaction:
                 answer.Record(await CallTransactionEndpointAsync(type, body), TransactionCallCodec.Write);
                 break;
-            case OpCode.ListTransactions:
-                answer.Records(await Monitor(body, out var limit, out _).ListTransactions(limit), TransactionCallCodec.Write);
-                break;
-            case OpCode.ListLoggedTransactions:
-                answer.Record(await Monitor(body, out var max, out var transactionProof).ListLogged(max, transactionProof), TransactionCallCodec.Write);
+            case OpCode.ListTransactions or OpCode.ListLoggedTransactions or OpCode.ListDatabases:
+                await ListAsync(type, body, client, answer);
                 break;
             case OpCode.ShowTransaction:
                 answer.Records(await ShowAsync(body), TransactionCallCodec.Write);
-                break;
-            case OpCode.ListDatabases:
-                answer.Records(await Monitor(body, out _, out _).ListDatabases(), TransactionCallCodec.Write);
                 break;
             case OpCode.HandOver:
                 var handed = await HandOverAsync(body);
@@ -74,6 +86,49 @@ public sealed class ServerCallHandler(IGrainFactory grains)
         return answer;
     }
 
+    private static bool DependsOnCaller(OpCode type) =>
+        type is not (OpCode.GetServerInfo or OpCode.GetServerStatus or OpCode.AllotTransaction or OpCode.AskStandby);
+
+    [MemberNotNullWhen(false, nameof(Callers))]
+    private bool Admits(TransactionProof[] proofs) => Callers is null || Callers.TryAdmit(proofs) is not null;
+
+    private async Task ListAsync(OpCode type, ReadOnlyMemory<byte> body, CallingClient client, CallWriter answer)
+    {
+        var monitor = Monitor(body, out var limit, out var proofs);
+        if (type == OpCode.ListLoggedTransactions)
+        {
+            client.RememberProofs(proofs);
+        }
+        else if (type == OpCode.ListTransactions && proofs.Length == 0 && !Admits(proofs))
+        {
+            proofs = await client.WaitForProofsAsync();
+        }
+
+        Callers?.Admit(proofs);
+        switch (type)
+        {
+            case OpCode.ListTransactions:
+                var hosted = await TransactionProofContext.CallAsync(proofs, () => monitor.ListTransactions(limit));
+                answer.Records(hosted, TransactionCallCodec.Write);
+                break;
+            case OpCode.ListDatabases:
+                var databases = await TransactionProofContext.CallAsync(proofs, monitor.ListDatabases);
+                answer.Records(databases, TransactionCallCodec.Write);
+                break;
+            default:
+                answer.Record(await monitor.ListLogged(limit, proofs), TransactionCallCodec.Write);
+                break;
+        }
+    }
+
+    private Task<TransactionAnswer> SubmitAsync(ITransactionGrain grain, TransactionSubmission submission, int wait) =>
+        Admits(submission.Proofs) ? grain.SubmitTransaction(submission, wait) : Task.FromResult(Callers.Refuse());
+
+    private async Task<TransactionAnswer> AskAsync(ITransactionGrain grain, TransactionQuery query, int wait) =>
+        Admits(query.Proofs)
+            ? await grain.AskTransaction(query, wait)
+            : Callers.Refuse(await grain.AskTransaction(query, 0));
+
     private Task<TransactionAnswer> CallTransactionEndpointAsync(OpCode type, ReadOnlyMemory<byte> body)
     {
         var reader = new CallReader(body.Span);
@@ -81,8 +136,10 @@ public sealed class ServerCallHandler(IGrainFactory grains)
         return type switch
         {
             OpCode.AllotTransaction => transactionGrain.AllotTransaction(),
-            OpCode.SubmitTransaction => transactionGrain.SubmitTransaction(reader.Record(TransactionCallCodec.ReadSubmission), reader.Int()),
-            OpCode.AskTransaction => transactionGrain.AskTransaction(reader.Record(TransactionCallCodec.ReadQuery), reader.Int()),
+            OpCode.SubmitTransaction =>
+                SubmitAsync(transactionGrain, reader.Record(TransactionCallCodec.ReadSubmission), reader.Int()),
+            OpCode.AskTransaction =>
+                AskAsync(transactionGrain, reader.Record(TransactionCallCodec.ReadQuery), reader.Int()),
             _ => transactionGrain.ResolveTransaction(reader.Text(), reader.Text(), reader.Bool(), reader.Records(TransactionCallCodec.ReadProof)),
         };
     }
@@ -90,7 +147,10 @@ public sealed class ServerCallHandler(IGrainFactory grains)
     private Task<TransactionLine[]> ShowAsync(ReadOnlyMemory<byte> body)
     {
         var reader = new CallReader(body.Span);
-        return grains.GetGrain<ITransactionMonitorGrain>(Key(ref reader)).ShowTransaction(reader.Record(TransactionCallCodec.ReadQuery));
+        var monitor = grains.GetGrain<ITransactionMonitorGrain>(Key(ref reader));
+        var query = reader.Record(TransactionCallCodec.ReadQuery);
+        Callers?.Admit(query.Proofs);
+        return monitor.ShowTransaction(query);
     }
 
     private Task<LeadershipTransferResponse> HandOverAsync(ReadOnlyMemory<byte> body)
@@ -139,5 +199,37 @@ public sealed class ServerCallHandler(IGrainFactory grains)
         return server is >= 0 and <= ServerId.Max && TreeName.IsValid(tree)
             ? ServerGrainKey.Format(tree, new ServerId(server))
             : throw new JuteFormatException($"invalid server number {server} or tree name '{tree}'");
+    }
+}
+
+/// <summary>The client of a connection for calls. Thread-safe.</summary>
+/// <param name="identities">The identities that its connection proves, or null.</param>
+internal sealed class CallingClient(Credentials? identities)
+{
+    // Shorter than the 3 s for which a client waits for a list.
+    private static readonly TimeSpan ProofTimeout = TimeSpan.FromSeconds(2);
+
+    private readonly TaskCompletionSource _received = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private volatile TransactionProof[] _proofs = [];
+
+    public Credentials? Identities => identities;
+
+    /// <summary>Keeps the proofs of a <see cref="OpCode.ListLoggedTransactions"/>, if their size is valid.</summary>
+    public void RememberProofs(TransactionProof[] proofs)
+    {
+        var isValid = proofs.Length <= TransactionProof.MaxCount
+            && Array.TrueForAll(proofs, p => Math.Max(p.Scheme.Length, p.Proof.Length) <= TransactionProof.MaxLength);
+        _proofs = isValid ? proofs : [];
+        _received.TrySetResult();
+    }
+
+    /// <summary>
+    /// Returns those proofs; none if they do not arrive in time. Clients before 0.4.0 send
+    /// <see cref="OpCode.ListTransactions"/> without proofs, immediately followed by that request.
+    /// </summary>
+    public async Task<TransactionProof[]> WaitForProofsAsync()
+    {
+        await _received.Task.WaitAsync(ProofTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return _proofs;
     }
 }

@@ -48,7 +48,12 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton(s => s.GetRequiredService<TreeHosts>().Capacity);
         services.AddSingleton<IReplicaConnections>(s => s.GetRequiredService<TreeHosts>());
         services.AddSingleton<ITreeStatusSource>(s => s.GetRequiredService<TreeHosts>());
-        services.AddSingleton<ServerCallHandler>();
+        services.AddSingleton<CallerAuthenticator>();
+        services.AddSingleton<IIncomingGrainCallFilter, ServerGrainFilter>();
+        services.AddSingleton(s => new ServerCallHandler(s.GetRequiredService<IGrainFactory>())
+        {
+            Callers = s.GetRequiredService<CallerAuthenticator>(),
+        });
         services.AddSingleton<ITreeViewer>(s => s.GetRequiredService<TreeHosts>());
         services.AddSingleton<ITreeTransfer>(s => s.GetRequiredService<TreeHosts>());
         services.AddSingleton<ITreeEditor>(s => s.GetRequiredService<TreeHosts>());
@@ -76,6 +81,7 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton(new ParticipantCallSigner(options.Replica.Secret, options.ClusterId));
         services.AddSingleton(new TransactionTicketSigner(options.Replica.Secret, options.ClusterId));
         services.AddSingleton<SubmissionValidator>();
+        services.AddSingleton<TransactionAudit>();
         services.AddSingleton<UnfinishedTransactionReader>();
         services.AddSingleton<TransactionQueries>();
         services.AddSingleton<TransactionHosts>();

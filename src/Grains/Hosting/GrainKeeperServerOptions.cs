@@ -35,6 +35,9 @@ public sealed record GrainKeeperServerOptions
     /// <summary>Whether the root tree is loaded before the host is built. This requires exclusive access to the data directory.</summary>
     internal bool LoadsAtOnce { get; init; }
 
+    /// <summary>See <see cref="ServerStatus.SecurityWarning"/>.</summary>
+    internal string? SecurityWarning { get; init; }
+
     /// <summary>The election algorithm (<c>electionAlg</c>): 0 LeaderElection, 2 AuthFastLeaderElection, 3 FastLeaderElection (default).</summary>
     public int ElectionAlgorithm { get; init; } = 3;
 

@@ -146,6 +146,9 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         }
     }
 
+    /// <summary>Called once with a coordinator's decision, even if no caller waits for it.</summary>
+    public Action<Decision>? OnDecided { get; set; }
+
     /// <summary>Passes a transaction to the coordinator, as soon as there is a state machine.</summary>
     public void Submit(TransactionRequest request)
     {
@@ -319,6 +322,14 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
                 break;
             case TransactionEffect.Completed completed:
                 Outcome = completed.Outcome;
+                if (OnDecided is not null && machine.Decision is { } decision)
+                {
+                    OnDecided(decision);
+
+                    // Not null, so that a repeated submission does not set it again.
+                    OnDecided = static _ => { };
+                }
+
                 NotifyCallers(completed.Outcome);
                 break;
             case TransactionEffect.Contradiction contradiction:

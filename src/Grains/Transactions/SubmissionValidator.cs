@@ -1,5 +1,4 @@
 using System.Globalization;
-using System.Net;
 using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Contracts.Transactions;
@@ -13,24 +12,22 @@ using GrainKeeper.Grains.Transactions.Participants;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// Converts a client's submission to a request for the coordinator. Any client of a gateway may call, so this server verifies the identities itself, and rejects participants that the client may not
-/// use.
+/// Converts a client's submission to a request for the coordinator. Rejects participants that the client may not use.
 /// </summary>
 /// <param name="kinds">The participants.</param>
 /// <param name="ensemble">The servers of the ensemble.</param>
-/// <param name="options">The server's options, which include the administrator's identity.</param>
+/// <param name="options">The server's options.</param>
 internal sealed class SubmissionValidator(ParticipantRegistry kinds, EnsembleDirectory ensemble, GrainKeeperServerOptions options)
 {
     /// <summary>Validates and converts a submission.</summary>
     /// <exception cref="FormatException">A value is out of range or not permitted; the message names it and the remedy.</exception>
-    public TransactionRequest Validate(TransactionSubmission submission)
+    public TransactionRequest Validate(TransactionSubmission submission, Credentials caller)
     {
         if (submission.Participants is null || submission.Operations is null || submission.Sites is null || submission.Participants.Length != submission.Operations.Length)
         {
             throw new FormatException("a transaction must have one operation for each participant");
         }
 
-        var caller = Identify(submission.Proofs);
         var operations = new Dictionary<ParticipantId, ReadOnlyMemory<byte>>();
         for (var i = 0; i < submission.Participants.Length && i <= TransactionDescriptor.MaxParticipants; i++)
         {
@@ -58,44 +55,6 @@ internal sealed class SubmissionValidator(ParticipantRegistry kinds, EnsembleDir
         {
             LockWait = submission.LockWait, VoteTimeout = submission.VoteTimeout,
         };
-    }
-
-    /// <summary>Whether the proofs authenticate the administrator.</summary>
-    public bool IsSuper(TransactionProof[]? transactionProof) => TryIdentify(transactionProof)?.IsSuper == true;
-
-    /// <summary>Returns the identities that the proofs authenticate; null if one of them is invalid.</summary>
-    public Credentials? TryIdentify(TransactionProof[]? transactionProof)
-    {
-        try
-        {
-            return Identify(transactionProof);
-        }
-        catch (FormatException)
-        {
-            return null;
-        }
-    }
-
-    private Credentials Identify(TransactionProof[]? transactionProof)
-    {
-        if (transactionProof is null || transactionProof.Length > TransactionProof.MaxCount)
-        {
-            throw new FormatException($"a transaction has at most {TransactionProof.MaxCount} proofs of identity");
-        }
-
-        // As with a native client's session, the credentials contain no address, because the server could not verify it.
-        var caller = Credentials.OfAddress(IPAddress.None);
-        foreach (var proof in transactionProof)
-        {
-            if (proof is not { Scheme: not null, Proof: { Length: <= TransactionProof.MaxLength } bytes } || caller.Authenticate(proof.Scheme, bytes, options.Replica.SuperDigest) is not { } proven)
-            {
-                throw new FormatException($"a proof of scheme '{proof?.Scheme}' is invalid: use digest and user:password, at most {TransactionProof.MaxLength} bytes");
-            }
-
-            caller = proven;
-        }
-
-        return caller;
     }
 
     private byte[] Admit(ParticipantId participant, Credentials caller, byte[] bytes)

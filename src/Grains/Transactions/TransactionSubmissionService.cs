@@ -30,10 +30,17 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     /// <param name="request">The operations.</param>
     /// <param name="wait">The maximum wait, in milliseconds.</param>
     /// <param name="until">The deadline for submitting the id, by the wall clock of the server that allocated it.</param>
-    public async Task<TransactionAnswer> SubmitAsync(TransactionId id, TransactionRequest request, int wait, long until = long.MaxValue)
+    /// <param name="onDecided">See <see cref="HostedTransactionRole.OnDecided"/>.</param>
+    public async Task<TransactionAnswer> SubmitAsync(
+        TransactionId id,
+        TransactionRequest request,
+        int wait,
+        long until = long.MaxValue,
+        Action<Decision>? onDecided = null)
     {
         var caller = new TaskCompletionSource<SubmissionOutcome?>(TaskCreationOptions.RunContinuationsAsynchronously);
-        return await host.InvokeAsync(() => Submit(id, request, until, caller)) ?? await WaitAsync(id, caller, wait);
+        return await host.InvokeAsync(() => Submit(id, request, until, caller, onDecided))
+            ?? await WaitAsync(id, caller, wait);
     }
 
     /// <summary>Returns the outcome of a transaction, or its progress.</summary>
@@ -85,7 +92,12 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         return host.Incarnation?.Roles.Any(r => r.Key.Role == TransactionRole.Coordinator && r is { Finished: false, Machine.Decision: null }) == true;
     }
 
-    private TransactionAnswer? Submit(TransactionId id, TransactionRequest request, long until, TaskCompletionSource<SubmissionOutcome?> caller)
+    private TransactionAnswer? Submit(
+        TransactionId id,
+        TransactionRequest request,
+        long until,
+        TaskCompletionSource<SubmissionOutcome?> caller,
+        Action<Decision>? onDecided)
     {
         if (host.Incarnation is not { Ids: { } ids } incarnation || id.Incarnation > incarnation.Number)
         {
@@ -132,6 +144,7 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         }
 
         role.AddCaller(caller);
+        role.OnDecided ??= onDecided;
         role.Submit(request);
         var answer = role.Machine is null ? null : TransactionAnswerFactory.Of(role);
         return answer?.Status is TransactionStatus.Running or TransactionStatus.Unknown ? null : answer;

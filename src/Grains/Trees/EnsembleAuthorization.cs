@@ -1,15 +1,18 @@
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Grains.Transactions;
+using GrainKeeper.Grains.Clients;
 
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>Authorizes operations that affect the whole ensemble. They require the permission to change the ensemble's servers.</summary>
-internal sealed class EnsembleAuthorization(TreeHosts trees, SubmissionValidator reader)
+internal sealed class EnsembleAuthorization(TreeHosts trees, CallerAuthenticator callers)
 {
     public const string AccessDeniedMessage = "only the administrator may do this, as with changes of the server list: use credentials whose digest is DigestAuthenticationProvider.superDigest on the servers";
 
     public async Task<bool> IsAuthorizedAsync(TransactionProof[]? transactionProof) =>
-        reader.TryIdentify(transactionProof) is { } caller
+        callers.TryAdmit(transactionProof) is { } caller
         && (caller.IsSuper || (trees.Find(TreeName.Root)?.Replica is { } root && await root.InspectAsync(core => core.Queries.MayReconfigure(caller) ? caller : null) is not null));
+
+    /// <inheritdoc cref="CallerAuthenticator.Forward"/>
+    public void ForwardCaller() => callers.Forward();
 }

@@ -61,6 +61,7 @@ public static class ServerCallCodec
         writer.Bool(status.IsWitness);
         writer.Bool(status.IsIrreplaceable);
         writer.Text(status.LeadershipObstacle);
+        writer.Text(status.SecurityWarning);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -93,5 +94,6 @@ public static class ServerCallCodec
         IsWitness = reader.Bool(),
         IsIrreplaceable = reader.Bool(),
         LeadershipObstacle = reader.OptionalText(),
+        SecurityWarning = reader.OptionalText(),
     };
 }

@@ -16,7 +16,19 @@ public static class CertificateValidator
     /// <param name="sent">The chain that the peer sent, with the intermediate certificates.</param>
     /// <param name="authorities">The trusted certificates. They need not be roots, and several may have the same name, for example a renewed authority next to the old one.</param>
     /// <returns>A description of the problem with the certificate's name; null when the certificate is valid.</returns>
-    public static string? Validate(X509Certificate2 certificate, X509Chain? sent, X509Certificate2Collection authorities)
+    public static string? Validate(
+        X509Certificate2 certificate, X509Chain? sent, X509Certificate2Collection authorities) =>
+        ValidateWithRevocation(certificate, sent, authorities, findRevocation: null);
+
+    /// <summary>
+    /// Like <see cref="Validate"/>. If the chain is trusted, also calls <paramref name="findRevocation"/> with each of
+    /// its certificates and the issuer, from the top down, and returns the first problem.
+    /// </summary>
+    internal static string? ValidateWithRevocation(
+        X509Certificate2 certificate,
+        X509Chain? sent,
+        X509Certificate2Collection authorities,
+        Func<X509Certificate2, X509Certificate2, string?>? findRevocation)
     {
         if (authorities.Count == 0)
         {
@@ -30,7 +42,12 @@ public static class CertificateValidator
             using var chain = Create(Except(authorities, rejected), sent is null ? [] : Except(sent.ChainPolicy.ExtraStore, rejected));
             if (chain.Build(certificate) || ReachesAuthority(chain, authorities))
             {
-                return null;
+                // The certificates above the last trusted one are the peer's choice.
+                var path = chain.ChainElements.Select(e => e.Certificate).Reverse()
+                    .SkipWhile(c => !Contains(authorities, c));
+                return findRevocation is null
+                    ? null
+                    : path.Skip(1).Zip(path, findRevocation).FirstOrDefault(problem => problem is not null);
             }
 
             var namesakes = FindNamesakes(chain, authorities).Where(c => !Contains(rejected, c)).ToArray();

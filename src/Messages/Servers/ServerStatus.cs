@@ -90,4 +90,7 @@ public sealed record ServerStatus
 
     /// <summary>Why the server cannot become the leader even if a majority is running, with the remedy; null if no such reason is known.</summary>
     public string? LeadershipObstacle { get; init; }
+
+    /// <summary>A setting that admits more clients than the operator probably expects, with the remedy.</summary>
+    public string? SecurityWarning { get; init; }
 }

@@ -1,6 +1,7 @@
 using System.Net;
 using System.Security.Cryptography;
 using System.Text;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Silo.Configuration;
 
@@ -13,6 +14,8 @@ internal sealed class AdminAuthorization(ServerConfiguration configuration)
     private const string Digest = "digest ";
     private readonly byte[]? _token = configuration.Admin.Token.IsEmpty ? null : SHA256.HashData(configuration.Admin.Token.Span);
     private readonly string? _superDigest = configuration.Replica.SuperDigest;
+
+    public AccessPolicy Policy { get; } = new(configuration.Replica);
 
     /// <summary>Wraps a handler so that only the administrator can call it.</summary>
     public RequestDelegate Protect(RequestDelegate handler) => context =>
@@ -53,9 +56,14 @@ internal sealed class AdminAuthorization(ServerConfiguration configuration)
             return _token is not null && CryptographicOperations.FixedTimeEquals(SHA256.HashData(Encoding.UTF8.GetBytes(given[Bearer.Length..].Trim())), _token);
         }
 
-        return given.StartsWith(Digest, StringComparison.OrdinalIgnoreCase)
-            && Credentials.None.Authenticate("digest", Encoding.UTF8.GetBytes(given[Digest.Length..].Trim()), _superDigest) is { IsSuper: true };
+        return AuthenticateDigest(Credentials.None, given) is { IsSuper: true };
     }
+
+    /// <summary>Adds the identity of a header <c>digest user:password</c>. Returns null for other headers.</summary>
+    public Credentials? AuthenticateDigest(Credentials caller, string header) =>
+        header.StartsWith(Digest, StringComparison.OrdinalIgnoreCase)
+            ? Policy.Authenticate(caller, "digest", Encoding.UTF8.GetBytes(header[Digest.Length..].Trim()))
+            : null;
 
     /// <summary>
     /// Whether the host name of the request is valid for this server. Unless an address is configured, the port listens on loopback and

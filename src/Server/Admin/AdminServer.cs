@@ -295,7 +295,11 @@ internal static class AdminTls
 
         var rule = tls.TrustFile is null ? ClientCertificateRule.None : ClientCertificateRule.Need;
         var certificates = ClientCertificates.Open(
-            new ClientTlsOptions(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, rule), listen.ApplicationServices.GetRequiredService<ILoggerFactory>());
+            new ClientTlsOptions(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, rule)
+            {
+                Restrictions = tls.Restrictions,
+            },
+            listen.ApplicationServices.GetRequiredService<ILoggerFactory>());
         listen.UseHttps(new TlsHandshakeCallbackOptions { OnConnection = c => ValueTask.FromResult(certificates.Current.Handshake(rule, c.Connection.RemoteEndPoint)) });
         listen.Use(next => plain = next);
     }

@@ -134,7 +134,12 @@ internal static class AdminKeys
         var asksClients = NeedClientAuth.Read(values);
         var (certificate, password) = TlsKeys.PeerCertificate.Read(values, $"{(isForced ? ForceHttps : PortUnification)}=true");
         var (trust, trustPassword) = asksClients ? TlsKeys.PeerAuthorities.Read(values, $"{NeedClientAuth}=true") : default;
-        return certificate is null || (asksClients && trust is null) ? null : new AdminTlsOptions(certificate, password, trust, trustPassword, isForced);
+        return certificate is null || (asksClients && trust is null)
+            ? null
+            : new AdminTlsOptions(certificate, password, trust, trustPassword, isForced)
+            {
+                Restrictions = TlsKeys.PeerRestrictions.Read(values),
+            };
     }
 
     private static string? UserOf(int port, ServerConfiguration configuration, ServerEntry own)

@@ -13,6 +13,9 @@ public sealed record AdminTlsOptions(
     string? TrustPassword,
     bool IsForced)
 {
+    /// <summary>Revocation checks and cipher suites. By default there are no restrictions.</summary>
+    public TlsRestrictions Restrictions { get; init; }
+
     /// <summary>Returns a description with the file names, but without passwords.</summary>
     public override string ToString() => $"TLS with {CertificateFile}{(TrustFile is null ? string.Empty : $", trusting {TrustFile}")}";
 }

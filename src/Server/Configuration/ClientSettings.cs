@@ -23,6 +23,9 @@ public sealed record ClientSettings
     /// <summary>Whether the gateway port closes connections without TLS (<c>gateway.portUnification=false</c>); needs <see cref="Tls"/>. Default false.</summary>
     public bool GatewayRequiresTls { get; init; }
 
+    /// <summary>Whether the gateway accepts Orleans' protocol (<c>gateway.orleansClients</c>). Default true.</summary>
+    public bool AcceptsOrleansClients { get; init; } = true;
+
     /// <summary>SASL settings; null if SASL is disabled.</summary>
     public SaslSettings? Sasl { get; init; }
 

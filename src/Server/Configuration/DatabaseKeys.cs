@@ -19,7 +19,7 @@ internal static class DatabaseKeys
     private static readonly TextKey ConnectionFile = new("transactions.postgres.NAME.file", "path", "file with only the connection string. Mode 600") { Form = ValueSyntax.Path };
 
     private static readonly TextKey Allow = new(
-        "transactions.postgres.NAME.allow", "`digest:user:hash`",
+        "transactions.postgres.NAME.allow", "`digest:user:hash`, `x509:subject`",
         "identities that may use it besides the administrator, separated by commas")
     {
         Default = "none",

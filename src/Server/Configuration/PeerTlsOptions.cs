@@ -13,6 +13,9 @@ public sealed record PeerTlsOptions(
     string? TrustPassword,
     bool VerifyHostNames)
 {
+    /// <summary>Revocation checks and cipher suites. By default there are no restrictions.</summary>
+    public TlsRestrictions Restrictions { get; init; }
+
     /// <summary>Returns a description with the file names, but without passwords.</summary>
     public override string ToString() => $"TLS with {CertificateFile}, trusting {TrustFile}";
 }

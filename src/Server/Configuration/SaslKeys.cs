@@ -166,13 +166,12 @@ internal static class SaslKeys
     {
         if (RequireSasl.Read(values))
         {
-            if (offersSasl)
+            if (!offersSasl)
             {
-                return ["sasl"];
+                values.Warn(RequireSasl, $"without {Jaas}, only the administrator is served", $"set {Jaas}");
             }
 
-            values.Warn(RequireSasl, $"has no effect without {Jaas}: unauthenticated clients are served", $"set {Jaas}");
-            return [];
+            return ["sasl"];
         }
 
         if (!RequireAuthentication.Read(values))
@@ -192,13 +191,26 @@ internal static class SaslKeys
             values.Warn(Schemes, $"clients cannot authenticate by {string.Join(", ", missing)} on this server", $"use some of {string.Join(", ", KnownSchemes)}; sasl needs {Jaas}");
         }
 
-        if (required.Length == 0)
+        if (required.Length > 0)
         {
-            values.Warn(
-                RequireAuthentication, $"has no effect: {Schemes} contains no available scheme, so unauthenticated clients are served", $"set {Schemes}=sasl, and {Jaas}");
+            return required;
         }
 
-        return required;
+        if (listed.Length == 0)
+        {
+            values.Warn(
+                RequireAuthentication,
+                $"without {Schemes}, clients are served if they authenticate by sasl, digest or x509",
+                $"set {Schemes} to the schemes that you use");
+            return ["digest", "x509", "sasl"];
+        }
+
+        // No other scheme may replace the listed ones: any client can choose a digest identity.
+        values.Warn(
+            RequireAuthentication,
+            $"{Schemes} contains no available scheme, so only the administrator is served",
+            $"set {Schemes}=sasl, and {Jaas}");
+        return listed;
     }
 
     /// <summary>Whether a module configures Kerberos.</summary>

@@ -29,7 +29,20 @@ internal static class SecurityKeys
             IsDigest, "is not of the form user:base64(sha1(user:password))", "create it with: gk digest USER, or remove the line"),
     };
 
-    public static readonly KeyTable Table = new("Security", [SecretFile, Secret, SkipAcl, SuperDigest], Read);
+    private static readonly BooleanKey ExistsRequiresRead = KeyFactories.Replica.Switch(
+        "existsRequiresRead",
+        o => o.ExistsRequiresRead,
+        "`exists` needs the READ permission, as in ZooKeeper 3.9.2",
+        (o, on) => o with { ExistsRequiresRead = on });
+
+    private static readonly BooleanKey OrleansClients = KeyFactories.Clients.Switch(
+        "gateway.orleansClients",
+        o => o.AcceptsOrleansClients,
+        "`false`: the gateway port closes the connections of Orleans clients",
+        (o, on) => o with { AcceptsOrleansClients = on });
+
+    public static readonly KeyTable Table = new(
+        "Security", [SecretFile, Secret, SkipAcl, ExistsRequiresRead, SuperDigest, OrleansClients], Read);
 
     private static ServerConfiguration Read(ServerConfiguration configuration, ValueReader values)
     {

@@ -43,10 +43,26 @@ internal static class TlsKeys
 
     private static readonly BooleanKey VerifiesHosts = new("ssl.quorum.hostnameVerification", true, "certificates must contain the host of the server line");
 
-    public static readonly KeyTable OfClients = new("TLS with clients", [.. ClientPortCertificate.All, .. ClientAuthorities.All, ClientAuth, GatewayPortUnification, SuperCertificate], ReadClientTls);
+    private static readonly TlsRestrictionKeys ClientRestrictions = new("ssl");
+
+    public static readonly TlsRestrictionKeys PeerRestrictions = new("ssl.quorum");
+
+    public static readonly KeyTable OfClients = new(
+        "TLS with clients",
+        [
+            .. ClientPortCertificate.All, .. ClientAuthorities.All, ClientAuth, .. ClientRestrictions.All,
+            GatewayPortUnification, SuperCertificate,
+        ],
+        ReadClientTls);
 
     public static readonly KeyTable OfServers = new(
-        "TLS between servers", [SslQuorum, .. PeerCertificate.All, .. PeerAuthorities.All, VerifiesHosts], ReadPeerTls);
+        "TLS between servers",
+        [SslQuorum, .. PeerCertificate.All, .. PeerAuthorities.All, VerifiesHosts, .. PeerRestrictions.All],
+        ReadPeerTls);
+
+    /// <summary>Returns the warning that only the gateway port accepts plaintext, or null.</summary>
+    public static ConfigurationProblem? FindPlaintextWarning(ServerConfiguration configuration) =>
+        configuration.Warnings.FirstOrDefault(w => w.Key == GatewayPortUnification.Name && w.Where is null);
 
     private static ServerConfiguration ReadClientTls(ServerConfiguration configuration, ValueReader values)
     {
@@ -70,9 +86,21 @@ internal static class TlsKeys
 
         var (certificate, password) = ClientPortCertificate.Read(values, "secureClientPort");
         var (trust, trustPassword) = ClientAuthorities.Read(values, rule == ClientCertificateRule.None ? null : "secureClientPort, unless ssl.clientAuth=none");
+        if (configuration.Clients.ClientPort is null && !values.Has(GatewayPortUnification))
+        {
+            values.Warn(
+                GatewayPortUnification,
+                "is not set, so the gateway port accepts clients without TLS and without a certificate",
+                $"set {GatewayPortUnification}=false to require TLS, or true to accept this");
+        }
+
+        var tls = new ClientTlsOptions(certificate ?? string.Empty, password, trust, trustPassword, rule)
+        {
+            Restrictions = ClientRestrictions.Read(values),
+        };
         return configuration with
         {
-            Clients = configuration.Clients with { Tls = new ClientTlsOptions(certificate ?? string.Empty, password, trust, trustPassword, rule), GatewayRequiresTls = requiresTls },
+            Clients = configuration.Clients with { Tls = tls, GatewayRequiresTls = requiresTls },
         };
     }
 
@@ -90,7 +118,9 @@ internal static class TlsKeys
 
         var (certificate, password) = PeerCertificate.Read(values, "sslQuorum=true");
         var (trust, trustPassword) = PeerAuthorities.Read(values, "sslQuorum=true");
-        return configuration with { PeerTls = new PeerTlsOptions(certificate ?? string.Empty, password, trust ?? string.Empty, trustPassword, VerifiesHosts.Read(values)) };
+        var tls = new PeerTlsOptions(
+            certificate ?? string.Empty, password, trust ?? string.Empty, trustPassword, VerifiesHosts.Read(values));
+        return configuration with { PeerTls = tls with { Restrictions = PeerRestrictions.Read(values) } };
     }
 
     private static void WarnOf(ValueReader values, IEnumerable<ConfigurationKey> keys, string missing, string remedy)

@@ -58,7 +58,7 @@ internal sealed class ClientConnection(
         var connection = native switch
         {
             _ when refusal is not null => null,
-            { IsForCalls: true } => calls.Open(output),
+            { IsForCalls: true } => calls.Open(output, address, certificate),
             _ => replica.Open(tree, address, certificate, output, native?.ReplyCacheSize ?? 0),
         };
         var reason = connection is null ? refusal ?? $"tree '{tree}' does not run on this server (yet)" : "the connection has failed";

@@ -32,10 +32,13 @@ public static class ClientEndpointExtensions
     {
         silo.Services.AddClientConnections(LimitsOf(server), server);
         silo.Services.AddSingleton<GatewayClientMiddleware>();
+        silo.Services.AddSingleton<OrleansClientMiddleware>();
         return silo.Configure<SiloConnectionOptions>(o => o.ConfigureGatewayInboundConnection(b =>
         {
             var port = b.ApplicationServices.GetRequiredService<GatewayClientMiddleware>();
+            var orleans = b.ApplicationServices.GetRequiredService<OrleansClientMiddleware>();
             b.Use(next => context => port.RunAsync(context, next));
+            b.Use(next => context => orleans.RunAsync(context, next));
         }));
     }
 
@@ -44,6 +47,7 @@ public static class ClientEndpointExtensions
     {
         Tls = server.Clients.Tls,
         GatewayRequiresTls = server.Clients.GatewayRequiresTls,
+        AcceptsOrleansClients = server.Clients.AcceptsOrleansClients,
         HandshakeTimeout = server.Clients.HandshakeTimeout,
         MaxConnectionsPerAddress = server.Clients.MaxConnectionsPerAddress,
         MaxConnections = server.Clients.MaxConnections,
@@ -128,6 +132,9 @@ public sealed record ClientEndpointOptions
     /// <summary>Whether the gateway port closes connections without TLS (<c>gateway.portUnification=false</c>). Default false.</summary>
     public bool GatewayRequiresTls { get; init; }
 
+    /// <summary>Whether the gateway accepts Orleans' protocol (<c>gateway.orleansClients</c>). Default true.</summary>
+    public bool AcceptsOrleansClients { get; init; } = true;
+
     /// <summary>The maximum number of connections from one address (<c>maxClientCnxns</c>); 0 for no limit. Default 60.</summary>
     public int MaxConnectionsPerAddress { get; init; } = 60;
 
@@ -201,7 +208,8 @@ internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooK
 /// <summary>The certificate that this server presents to clients, and the authorities that it trusts for their certificates.</summary>
 internal sealed partial class ClientCertificates
 {
-    private readonly X509Certificate2Collection _authorities;
+    private readonly TrustStore _trust;
+    private readonly CipherSuitesPolicy? _cipherSuites;
     private readonly string? _trustFile;
     private readonly WarningRateLimiter _warnings;
     private readonly ILogger _logger;
@@ -209,7 +217,8 @@ internal sealed partial class ClientCertificates
     private ClientCertificates(ClientTlsOptions options, WarningRateLimiter warnings, ILogger logger)
     {
         Own = CertificateFileLoader.LoadWithChain(options.CertificateFile, options.CertificatePassword);
-        _authorities = options.TrustFile is { } trust ? CertificateFileLoader.LoadAuthorities(trust, options.TrustPassword) : [];
+        _trust = new TrustStore(options.TrustFile, options.TrustPassword, options.Restrictions);
+        _cipherSuites = options.Restrictions.CipherSuites;
         (_trustFile, _warnings, _logger) = (options.TrustFile, warnings, logger);
     }
 
@@ -234,12 +243,13 @@ internal sealed partial class ClientCertificates
         ServerCertificateContext = Own.Chain,
         ClientCertificateRequired = rule != ClientCertificateRule.None,
         CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy(),
+        CipherSuitesPolicy = _cipherSuites,
 
         // TLS session resumption is allowed only without client certificates: a resumed session lacks the intermediate certificates that the client has sent.
         AllowTlsResume = rule == ClientCertificateRule.None,
         RemoteCertificateValidationCallback = (_, shown, sent, _) =>
         {
-            var problem = shown is X509Certificate2 certificate ? CertificateValidator.Validate(certificate, sent, _authorities)
+            var problem = shown is X509Certificate2 certificate ? _trust.Validate(certificate, sent)
                 : rule == ClientCertificateRule.Need ? "it sent no certificate"
                 : null;
             if (problem is not null && _warnings.ShouldWarn($"{(client as IPEndPoint)?.Address} {problem}"))

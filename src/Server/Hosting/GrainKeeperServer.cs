@@ -65,6 +65,7 @@ public static class GrainKeeperServer
         ClientMemory = configuration.Clients.Memory,
         Transactions = configuration.Transactions,
         Sasl = MechanismOf(configuration.Clients.Sasl),
+        SecurityWarning = TlsKeys.FindPlaintextWarning(configuration)?.ToString(),
 
         // A standalone server publishes no member list, like ZooKeeper's standalone server.
         Replica = configuration.Servers.Count == 1

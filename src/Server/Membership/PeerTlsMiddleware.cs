@@ -33,6 +33,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         var certificates = files.Current;
         await using var stream = Open(context, (_, certificate, chain, _) => (problem = ProblemOf(certificates, certificate, chain, hosts: null)) is null);
         var options = new SslServerAuthenticationOptions { ServerCertificateContext = certificates.Own.Chain, ClientCertificateRequired = true, AllowTlsResume = false, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() };
+        options.CipherSuitesPolicy = certificates.CipherSuites;
         await AuthenticateAsync(context, token => stream.AuthenticateAsServerAsync(options, token), () => problem);
         context.Items[Shown] = Fingerprint(stream.RemoteCertificate!);
         await RunAsync(context, next, stream);
@@ -45,7 +46,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         var (hosts, known) = TargetOf(context);
         await using var stream = Open(
             context, (_, certificate, chain, _) => (problem = ProblemOf(certificates, certificate, chain, verifyHost && (known is null || certificate is null || Fingerprint(certificate) != known) ? hosts : null)) is null);
-        var options = new SslClientAuthenticationOptions { TargetHost = hosts[0], ClientCertificateContext = certificates.Own.Chain, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() };
+        var options = certificates.HandshakeWith(hosts[0]);
         await AuthenticateAsync(context, token => stream.AuthenticateAsClientAsync(options, token), () => problem);
         await RunAsync(context, next, stream);
     }
@@ -127,7 +128,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
     internal static string? ProblemOf(PeerCertificates certificates, X509Certificate? given, X509Chain? sent, string[]? hosts) => given switch
     {
         not X509Certificate2 => "it presented no certificate",
-        X509Certificate2 certificate when CertificateValidator.Validate(certificate, sent, certificates.Authorities) is { } problem => problem,
+        X509Certificate2 certificate when certificates.Trust.Validate(certificate, sent) is { } problem => problem,
         X509Certificate2 certificate when hosts is not null && !hosts.Any(h => certificate.MatchesHostname(h, allowCommonName: true)) => $"{certificate.Subject} is not issued for {hosts[0]} (ssl.quorum.hostnameVerification)",
         _ => null,
     };
@@ -136,24 +137,34 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
 /// <summary>The certificate that this server presents to its peers, and the authorities that it trusts for their certificates.</summary>
 public sealed class PeerCertificates
 {
-    private PeerCertificates(CertificateWithChain own, X509Certificate2Collection authorities)
+    private PeerCertificates(PeerTlsOptions options)
     {
-        Own = own;
-        Authorities = authorities;
+        Own = CertificateFileLoader.LoadWithChain(options.CertificateFile, options.CertificatePassword);
+        Trust = new TrustStore(options.TrustFile, options.TrustPassword, options.Restrictions);
+        CipherSuites = options.Restrictions.CipherSuites;
     }
 
     /// <summary>The server's certificate with its private key.</summary>
     public CertificateWithChain Own { get; }
 
     /// <summary>The trusted authorities.</summary>
-    public X509Certificate2Collection Authorities { get; }
+    public X509Certificate2Collection Authorities => Trust.Authorities;
+
+    internal TrustStore Trust { get; }
+
+    internal CipherSuitesPolicy? CipherSuites { get; }
 
     /// <summary>Loads both files.</summary>
     /// <exception cref="CryptographicException">A file is invalid.</exception>
     /// <exception cref="IOException">A file cannot be read.</exception>
-    public static PeerCertificates Load(PeerTlsOptions options)
+    public static PeerCertificates Load(PeerTlsOptions options) => new(options);
+
+    /// <summary>Returns the TLS options for a connection to another server.</summary>
+    internal SslClientAuthenticationOptions HandshakeWith(string host) => new()
     {
-        var own = CertificateFileLoader.LoadWithChain(options.CertificateFile, options.CertificatePassword);
-        return new PeerCertificates(own, CertificateFileLoader.LoadAuthorities(options.TrustFile, options.TrustPassword));
-    }
+        TargetHost = host,
+        ClientCertificateContext = Own.Chain,
+        CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy(),
+        CipherSuitesPolicy = CipherSuites,
+    };
 }

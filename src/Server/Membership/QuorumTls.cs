@@ -1,6 +1,5 @@
 using System.Net.Security;
 using System.Security.Authentication;
-using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Silo.Configuration;
 
@@ -20,7 +19,7 @@ internal sealed class QuorumTls(PeerTlsOptions options) : IQuorumTls
             stream, leaveInnerStreamOpen: false, (_, certificate, chain, _) => (problem = PeerTlsMiddleware.ProblemOf(certificates, certificate, chain, options.VerifyHostNames ? [host] : null)) is null);
         try
         {
-            await secure.AuthenticateAsClientAsync(new SslClientAuthenticationOptions { TargetHost = host, ClientCertificateContext = certificates.Own.Chain, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() }, cancellationToken);
+            await secure.AuthenticateAsClientAsync(certificates.HandshakeWith(host), cancellationToken);
             return secure;
         }
         catch (AuthenticationException e)

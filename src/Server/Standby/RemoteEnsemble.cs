@@ -9,12 +9,12 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Calls;
-using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Contracts.Network;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Membership;
 
 namespace GrainKeeper.Silo.Standby;
 
@@ -219,18 +219,22 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
             throw new IOException("the other ensemble's ports use TLS, and this server has no certificate: set ssl.keyStore.location and ssl.trustStore.location");
         }
 
-        var authorities = CertificateFileLoader.LoadAuthorities(tls.TrustFile ?? tls.CertificateFile, tls.TrustFile is null ? tls.CertificatePassword : tls.TrustPassword);
+        var (trust, password) = tls.TrustFile is null
+            ? (tls.CertificateFile, tls.CertificatePassword)
+            : (tls.TrustFile, tls.TrustPassword);
+        var files = new PeerTlsOptions(tls.CertificateFile, tls.CertificatePassword, trust, password, true);
+        var certificates = PeerCertificates.Load(files with { Restrictions = tls.Restrictions });
         string? problem = null;
         var secure = new SslStream(plain, leaveInnerStreamOpen: false, (_, certificate, chain, _) =>
         {
             problem = certificate is not X509Certificate2 shown ? "it has none"
-                : CertificateValidator.Validate(shown, chain, authorities) ?? (shown.MatchesHostname(host) ? null : $"it is not issued for {host}");
+                : certificates.Trust.Validate(shown, chain)
+                    ?? (shown.MatchesHostname(host) ? null : $"it is not issued for {host}");
             return problem is null;
         });
         try
         {
-            var own = CertificateFileLoader.LoadWithChain(tls.CertificateFile, tls.CertificatePassword).Chain;
-            await secure.AuthenticateAsClientAsync(new SslClientAuthenticationOptions { TargetHost = host, ClientCertificateContext = own, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() }, cancellationToken);
+            await secure.AuthenticateAsClientAsync(certificates.HandshakeWith(host), cancellationToken);
             return secure;
         }
         catch (AuthenticationException e)

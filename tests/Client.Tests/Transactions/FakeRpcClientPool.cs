@@ -86,7 +86,8 @@ internal sealed class FakeRpcClientPool : IRpcClientPool
 
     private sealed class FakeMonitor(FakeRpcClientPool servers, int server) : ITransactionMonitor
     {
-        public Task<TransactionSummary[]> ListTransactions(int limit) => Task.FromResult<TransactionSummary[]>(
+        public Task<TransactionSummary[]> ListTransactions(
+            int limit, TransactionProof[] transactionProof) => Task.FromResult<TransactionSummary[]>(
             [new TransactionSummary("root:7:1", server, server == 1 ? "coordinator" : $"account.{server}", 1, "Prepared", server != 1, false, 1_000 - server, ["account.2"]) { Host = "root", Decision = server == 1 ? 1 : 0 }]);
 
         public Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof) =>
@@ -95,7 +96,8 @@ internal sealed class FakeRpcClientPool : IRpcClientPool
                 : servers.FailsAtLogs == server ? new ServerConnectionException("the call has timed out")
                 : new ArgumentException("an earlier version does not know the method"));
 
-        public Task<DatabaseSummary[]> ListDatabases() => Task.FromResult<DatabaseSummary[]>(
+        public Task<DatabaseSummary[]> ListDatabases(
+            TransactionProof[] transactionProof) => Task.FromResult<DatabaseSummary[]>(
         [
             new DatabaseSummary("postgres.orders", null, []) { LogTree = "ledger", Server = server },
             server == 2

@@ -157,11 +157,11 @@ public sealed class TxConsoleTests : IAsyncLifetime
 public sealed class TxListPermissionTests
 {
     [Fact]
-    public async Task List_fails_if_credentials_do_not_permit_the_records_but_not_without_credentials()
+    public async Task List_fails_without_required_credentials_or_if_they_do_not_permit_the_records()
     {
         await using var server = await GrainKeeperTestServer.StartAsync(new GrainKeeperTestOptions { Configure = c => c with { Replica = c.Replica with { RequiredSchemes = ["digest"] } } });
         var (code, output, error) = await Gk.RunAsync(["--server", server.ConnectString, "tx", "list"]);
-        Assert.Equal((ExitCode.Ok, "no transactions in progress\n"), (code, output));
+        Assert.Equal((ExitCode.Failed, string.Empty), (code, output));
         Assert.Contains("enforce.auth.schemes", error, StringComparison.Ordinal);
 
         string[] alice = ["--server", server.ConnectString, "--auth", "digest:alice:secret"];

@@ -1,9 +1,11 @@
 using System.Collections.Frozen;
 using System.Text;
+using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
+using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
@@ -33,8 +35,14 @@ internal sealed class EndpointServer : IAsyncDisposable
 
     public IServiceProvider Services => _host.Services;
 
+    /// <summary>The server's warnings and errors.</summary>
+    public RecordingLoggerProvider Log =>
+        Services.GetServices<ILoggerProvider>().OfType<RecordingLoggerProvider>().Single();
+
     public static async Task<EndpointServer> StartAsync(
-        Func<ClientSettings, ClientSettings>? clients = null, Func<ReplicaOptions, ReplicaOptions>? replica = null)
+        Func<ClientSettings, ClientSettings>? clients = null,
+        Func<ReplicaOptions, ReplicaOptions>? replica = null,
+        Func<ServerConfiguration, ServerConfiguration>? change = null)
     {
         var directory = Directory.CreateTempSubdirectory("gk-endpoint-").FullName;
         var settings = new ClientSettings
@@ -59,7 +67,13 @@ internal sealed class EndpointServer : IAsyncDisposable
             Replica = replica?.Invoke(options) ?? options,
             Clients = settings,
         };
-        var host = ServerHost.Build(configuration, new ServerHostOptions { LogLevel = LogLevel.Warning, WithAdministration = settings.AdminPort is not null });
+        configuration = change?.Invoke(configuration) ?? configuration;
+        var host = ServerHost.Build(configuration, new ServerHostOptions
+        {
+            LogLevel = LogLevel.Warning,
+            WithAdministration = settings.AdminPort is not null,
+            ConfigureLogging = logging => logging.AddProvider(new RecordingLoggerProvider()),
+        });
         var server = new EndpointServer(host, directory, settings.ClientPort!.Value, settings.SecureClientPort, configuration.SelfEntry.GatewayPort);
         try
         {

@@ -16,7 +16,8 @@ public sealed class CertificateAuthority : IDisposable
         using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         var request = new CertificateRequest(subject, key, HashAlgorithmName.SHA256);
         request.CertificateExtensions.Add(new X509BasicConstraintsExtension(true, false, 0, true));
-        request.CertificateExtensions.Add(new X509KeyUsageExtension(X509KeyUsageFlags.KeyCertSign, true));
+        request.CertificateExtensions.Add(
+            new X509KeyUsageExtension(X509KeyUsageFlags.KeyCertSign | X509KeyUsageFlags.CrlSign, true));
         request.CertificateExtensions.Add(new X509SubjectKeyIdentifierExtension(request.PublicKey, false));
         if (above is null)
         {
@@ -39,7 +40,13 @@ public sealed class CertificateAuthority : IDisposable
     /// <param name="address">An address for which the certificate is valid.</param>
     /// <param name="isExpired">Whether it is no longer valid.</param>
     /// <param name="issuerUrl">An address from which the authority's certificate can be downloaded.</param>
-    public X509Certificate2 Issue(string subject, IPAddress? address = null, bool isExpired = false, string? issuerUrl = null)
+    /// <param name="listUrl">An address from which the authority's revocation list can be downloaded.</param>
+    public X509Certificate2 Issue(
+        string subject,
+        IPAddress? address = null,
+        bool isExpired = false,
+        string? issuerUrl = null,
+        string? listUrl = null)
     {
         using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         var request = new CertificateRequest(new X500DistinguishedName(subject, X500DistinguishedNameFlags.None), key, HashAlgorithmName.SHA256);
@@ -48,6 +55,12 @@ public sealed class CertificateAuthority : IDisposable
             var names = new SubjectAlternativeNameBuilder();
             names.AddIpAddress(address);
             request.CertificateExtensions.Add(names.Build());
+        }
+
+        if (listUrl is not null)
+        {
+            request.CertificateExtensions.Add(
+                CertificateRevocationListBuilder.BuildCrlDistributionPointExtension([listUrl]));
         }
 
         if (issuerUrl is not null)
@@ -66,6 +79,19 @@ public sealed class CertificateAuthority : IDisposable
         using var certificate = Issue(subject, address, isExpired);
         using var key = certificate.GetECDsaPrivateKey()!;
         return $"{certificate.ExportCertificatePem()}\n{key.ExportPkcs8PrivateKeyPem()}\n{(IsIntermediate ? Pem : string.Empty)}";
+    }
+
+    /// <summary>Issues a revocation list in PEM format, which is valid for a day.</summary>
+    public string Revoke(DateTimeOffset issuedAt, params X509Certificate2[] certificates)
+    {
+        var list = new CertificateRevocationListBuilder();
+        foreach (var certificate in certificates)
+        {
+            list.AddEntry(certificate, issuedAt);
+        }
+
+        var signed = list.Build(_root, 1, issuedAt.AddDays(1), HashAlgorithmName.SHA256, thisUpdate: issuedAt);
+        return PemEncoding.WriteString("X509 CRL", signed) + "\n";
     }
 
     /// <inheritdoc/>

@@ -7,6 +7,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions;
@@ -21,17 +22,22 @@ public sealed class SubmissionValidatorTests
     private const string AliceDigest = "alice:aYXlLOpEooaV1cRAvUL1fp9Qt7E=";
     private static readonly TransactionProof Alice = new("digest", "alice:secret"u8.ToArray());
     private static readonly TransactionProof Super = new("digest", "super:password"u8.ToArray());
-    private readonly SubmissionValidator _reader = Reader();
+    private readonly SubmissionValidator _reader;
+    private readonly CallerAuthenticator _callers;
+
+    public SubmissionValidatorTests() => (_reader, _callers) = Create();
 
     [Fact]
     public void Tree_operations_run_with_proven_identities_of_client()
     {
-        var request = _reader.Validate(Submission(["tree.root"], [Multi("/a")], Alice));
+        var request = Validate(Submission(["tree.root"], [Multi("/a")], Alice));
         var operations = TreeOperations.Decode(request.Payloads[0]);
         Assert.Equal([("ip", "255.255.255.255"), ("digest", AliceDigest)], operations.Who.Identities.ToArray().Select(i => (i.Scheme, i.Id)));
         Assert.Equal((1, false), (operations.Count, operations.Who.IsSuper));
-        Assert.True(TreeOperations.Decode(_reader.Validate(Submission(["tree.root"], [Multi("/a")], Super)).Payloads[0]).Who.IsSuper);
-        Assert.False(TreeOperations.Decode(_reader.Validate(Submission(["tree.root"], [Multi("/a")])).Payloads[0]).Who.Has("digest"));
+        Assert.True(
+            TreeOperations.Decode(Validate(Submission(["tree.root"], [Multi("/a")], Super)).Payloads[0]).Who.IsSuper);
+        Assert.False(
+            TreeOperations.Decode(Validate(Submission(["tree.root"], [Multi("/a")])).Payloads[0]).Who.Has("digest"));
     }
 
     [Fact]
@@ -46,7 +52,7 @@ public sealed class SubmissionValidatorTests
     {
         AssertRefused("vault.x: the client's identities do not permit its use", Submission(["vault.x"], [[1]]));
         AssertRefused("vault.x", Submission(["vault.x"], [[1]], Alice));
-        Assert.Equal([1], _reader.Validate(Submission(["vault.x"], [[1]], Super)).Payloads[0].ToArray());
+        Assert.Equal([1], Validate(Submission(["vault.x"], [[1]], Super)).Payloads[0].ToArray());
     }
 
     [Fact]
@@ -54,8 +60,8 @@ public sealed class SubmissionValidatorTests
     {
         AssertRefused("mine.x", Submission(["mine.x"], [[1]]));
         AssertRefused("mine.x", Submission(["mine.x"], [[1]], new TransactionProof("digest", "alice:guess"u8.ToArray())));
-        Assert.Equal([1], _reader.Validate(Submission(["mine.x"], [[1]], Alice)).Payloads[0].ToArray());
-        Assert.Equal([1], _reader.Validate(Submission(["open.x"], [[1]])).Payloads[0].ToArray());
+        Assert.Equal([1], Validate(Submission(["mine.x"], [[1]], Alice)).Payloads[0].ToArray());
+        Assert.Equal([1], Validate(Submission(["open.x"], [[1]])).Payloads[0].ToArray());
     }
 
     [Fact]
@@ -79,11 +85,26 @@ public sealed class SubmissionValidatorTests
     [Fact]
     public void Administrator_is_recognized_only_by_valid_digest_proof()
     {
-        Assert.True(_reader.IsSuper([Alice, Super]));
-        Assert.False(_reader.IsSuper([Alice]));
-        Assert.False(_reader.IsSuper([new TransactionProof("super", [])]));
-        Assert.False(_reader.IsSuper([]));
-        Assert.False(_reader.IsSuper(null));
+        Assert.True(IsSuper([Alice, Super]));
+        Assert.False(IsSuper([Alice]));
+        Assert.False(IsSuper([new TransactionProof("super", [])]));
+        Assert.False(IsSuper([]));
+        Assert.False(IsSuper(null));
+    }
+
+    [Theory]
+    [InlineData("secret of this server", true, true)]
+    [InlineData("secret of this server", false, false)]
+    [InlineData("a guess at the secret", true, false)]
+    public void Forwarded_identities_count_only_from_a_silo_with_the_secret_and_are_not_passed_on(
+        string secret, bool isFromSilo, bool counts)
+    {
+        var (sender, receiver) = (Create(secret).Callers, Create("secret of this server").Callers);
+        sender.Connection = Credentials.Server;
+        sender.Forward();
+        receiver.Receive(isFromSilo);
+        Assert.Equal(counts, receiver.Admit([]).IsSuper);
+        Assert.Empty(Orleans.Runtime.RequestContext.Keys);
     }
 
     [Fact]
@@ -118,7 +139,13 @@ public sealed class SubmissionValidatorTests
     [InlineData("forces prepared (redo 1 bytes, undo 1 bytes)", "forces prepared (redo 1 bytes, undo 1 bytes)")]
     public void Timeline_for_other_users_omits_reasons_of_No_votes_and_aborts(string line, string expected) => Assert.Equal(expected, TransactionTimelineStore.WithoutReasons(line));
 
-    private static SubmissionValidator Reader()
+    private TransactionRequest Validate(TransactionSubmission submission) =>
+        _reader.Validate(submission, _callers.Identify(submission.Proofs));
+
+    private bool IsSuper(TransactionProof[]? proofs) => _callers.Admit(proofs).IsSuper;
+
+    private static (SubmissionValidator Validator, CallerAuthenticator Callers) Create(
+        string secret = "0123456789abcdef")
     {
         var quorum = new QuorumConfiguration(Zxid.Zero, [new Member(new ServerId(1), MemberRole.Participant)]);
         var options = new GrainKeeperServerOptions
@@ -127,7 +154,11 @@ public sealed class SubmissionValidatorTests
             ClusterId = "doors",
             Configuration = quorum,
             DataDirectory = "/nowhere",
-            Replica = new ReplicaOptions { Secret = "0123456789abcdef"u8.ToArray(), SuperDigest = "super:DyNYQEQvajljsxlhf5uS4PJ9R28=" },
+            Replica = new ReplicaOptions
+            {
+                Secret = Encoding.ASCII.GetBytes(secret),
+                SuperDigest = "super:DyNYQEQvajljsxlhf5uS4PJ9R28=",
+            },
         };
         var mine = ParticipantAccessList.Parse("mine", ["digest:" + AliceDigest]);
         var open = ParticipantAccessList.Parse("open", ["world:anyone"]);
@@ -135,7 +166,7 @@ public sealed class SubmissionValidatorTests
             new EmptyServiceProvider(),
             [Kind("vault"), Kind("mine") with { Allows = mine.Contains }, Kind("open") with { Allows = open.Contains }],
             new NoDatabases());
-        return new SubmissionValidator(kinds, new EnsembleDirectory([], quorum, directory: null), options);
+        return (new(kinds, new EnsembleDirectory([], quorum, directory: null), options), new(options));
     }
 
     private static ParticipantKind Kind(string name) => new(name, TreeName.Root, (_, _) => throw new NotSupportedException("nothing is prepared here"));
@@ -154,7 +185,8 @@ public sealed class SubmissionValidatorTests
     }
 
     private void AssertRefused(string message, TransactionSubmission submission) =>
-        Assert.Contains(message, Assert.Throws<FormatException>(() => _reader.Validate(submission)).Message, StringComparison.Ordinal);
+        Assert.Contains(
+            message, Assert.Throws<FormatException>(() => Validate(submission)).Message, StringComparison.Ordinal);
 
     private sealed class EmptyServiceProvider : IServiceProvider
     {

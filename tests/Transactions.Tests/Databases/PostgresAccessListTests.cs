@@ -27,11 +27,21 @@ public sealed class PostgresAccessListTests
         Assert.True(PostgresAuthorization.Allows(Options, Credentials.Server));
     }
 
+    [Fact]
+    public void Certificate_subjects_with_commas_are_allowed_beside_digests()
+    {
+        var options = Options with { Allow = PostgresAuthorization.Parse($"x509:CN=a,O=B, digest:{Bob},x509:CN=c") };
+        options.Validate();
+        Assert.Equal([new("x509", "CN=a,O=B"), new("digest", Bob), new("x509", "CN=c")], options.Allow);
+        Assert.True(PostgresAuthorization.Allows(options, Credentials.None.With(new Identity("x509", "CN=a,O=B"))));
+        Assert.False(PostgresAuthorization.Allows(options, Credentials.None.With(new Identity("x509", "CN=a"))));
+    }
+
     [Theory]
     [InlineData("digest:alice")]
     [InlineData("digest:alice:secret")]
     [InlineData("ip:127.0.0.1")]
-    [InlineData("x509:CN=a")]
+    [InlineData("x509:a")]
     [InlineData("world:anyone")]
     [InlineData("super:")]
     [InlineData("CN=a,digest:" + Alice)]
@@ -44,7 +54,10 @@ public sealed class PostgresAccessListTests
         foreach (var (options, name) in new[]
         {
             (Options with { Name = "Orders" }, "Name"), (Options with { ConnectionString = "Password=hidden" }, "ConnectionString"), (Options with { Allow = [new Identity("ip", "::1")] }, "Allow"),
-            (Options with { Allow = [new Identity("x509", "CN=a")] }, "Allow"), (Options with { MaxPreparing = 0 }, "MaxPreparing"), (Options with { ResolveInterval = 1 }, "ResolveInterval"), (Options with { WarnAge = 1 }, "WarnAge"), (Options with { OrphanAge = -1 }, "OrphanAge"),
+            (Options with { Allow = [new Identity("x509", "a")] }, "Allow"),
+            (Options with { MaxPreparing = 0 }, "MaxPreparing"),
+            (Options with { ResolveInterval = 1 }, "ResolveInterval"),
+            (Options with { WarnAge = 1 }, "WarnAge"), (Options with { OrphanAge = -1 }, "OrphanAge"),
         })
         {
             var error = Assert.Throws<ArgumentException>(options.Validate);

@@ -108,7 +108,13 @@ internal sealed class TcpRpcClient : IServerRpcClient
             var reader = new JuteReader(frame);
             var error = ReplyHeader.Read(ref reader).Error;
             var answer = new CallReader(frame.AsSpan(ReplyHeader.Size));
-            return error == ErrorCode.Ok ? read(ref answer) : throw new ServerConnectionException(ServerConnectionException.OneLine(answer.Text()));
+            return error switch
+            {
+                ErrorCode.Ok => read(ref answer),
+                ErrorCode.NoAuth when type is >= OpCode.ListTransactions and <= OpCode.ListDatabases =>
+                    throw new UnauthorizedAccessException(ServerConnectionException.OneLine(answer.Text())),
+                _ => throw new ServerConnectionException(ServerConnectionException.OneLine(answer.Text())),
+            };
         }
         catch (FormatException e)
         {
@@ -237,22 +243,29 @@ internal sealed class TcpTransactionProxy(TcpRpcClient link, int server, string 
         w.Records(transactionProof, TransactionCallCodec.Write);
     });
 
-    public Task<TransactionSummary[]> ListTransactions(int limit) =>
-        AskAsync(OpCode.ListTransactions, w => w.Int(limit), static (ref r) => r.Records(TransactionCallCodec.ReadSummary));
+    public Task<TransactionSummary[]> ListTransactions(int limit, TransactionProof[] transactionProof) => AskAsync(
+        OpCode.ListTransactions,
+        ListRequest(limit, transactionProof),
+        static (ref r) => r.Records(TransactionCallCodec.ReadSummary));
 
     public Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof) => AskAsync(
         OpCode.ListLoggedTransactions,
-        w =>
-        {
-            w.Int(limit);
-            w.Records(transactionProof, TransactionCallCodec.Write);
-        },
+        ListRequest(limit, transactionProof),
         static (ref r) => r.Record(TransactionCallCodec.ReadLogged));
 
     public Task<TransactionLine[]> ShowTransaction(TransactionQuery query) =>
         AskAsync(OpCode.ShowTransaction, w => w.Record(query, TransactionCallCodec.Write), static (ref r) => r.Records(TransactionCallCodec.ReadLine));
 
-    public Task<DatabaseSummary[]> ListDatabases() => AskAsync(OpCode.ListDatabases, static _ => { }, static (ref r) => r.Records(TransactionCallCodec.ReadDatabase));
+    public Task<DatabaseSummary[]> ListDatabases(TransactionProof[] transactionProof) => AskAsync(
+        OpCode.ListDatabases,
+        ListRequest(limit: 0, transactionProof),
+        static (ref r) => r.Records(TransactionCallCodec.ReadDatabase));
+
+    private static Action<CallWriter> ListRequest(int limit, TransactionProof[] transactionProof) => w =>
+    {
+        w.Int(limit);
+        w.Records(transactionProof, TransactionCallCodec.Write);
+    };
 
     private Task<TransactionAnswer> AskAsync(OpCode type, Action<CallWriter> write) => AskAsync(type, write, static (ref r) => r.Record(TransactionCallCodec.ReadAnswer));
 

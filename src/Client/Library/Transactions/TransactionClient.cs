@@ -20,11 +20,14 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     private readonly GrainKeeperClient? _session;
 
     /// <summary>Creates a client that needs no session.</summary>
-    /// <param name="options">The servers, their ensemble, and the client's tree and chroot.</param>
-    /// <param name="identities">The identities to authenticate: scheme and credentials, for <c>digest</c> <c>user:password</c>. Without any, the client has the permissions of <c>world:anyone</c>.</param>
+    /// <param name="options">The servers, their ensemble, and the client's tree, chroot and credentials.</param>
+    /// <param name="identities">
+    /// The identities to authenticate: scheme and credentials, for <c>digest</c> <c>user:password</c>. Without any, the
+    /// client uses <see cref="GrainKeeperClientOptions.Credentials"/>.
+    /// </param>
     /// <exception cref="ArgumentException">An option or identity is out of range.</exception>
     public TransactionClient(GrainKeeperClientOptions options, params IEnumerable<(string Scheme, ReadOnlyMemory<byte> Auth)> identities)
-        : this(options, new RpcClientPool(options.Servers, new ServerDialer(options)), ProofsOf(identities))
+        : this(options, new RpcClientPool(options.Servers, new ServerDialer(options)), ProofsOf(options, identities))
     {
     }
 
@@ -94,7 +97,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             async grain =>
             {
                 // One entry more than requested shows whether the list is complete.
-                var (hosted, logged) = (grain.ListTransactions(limit + 1), LoggedAsync(grain, limit, transactionProof));
+                var hosted = grain.ListTransactions(limit + 1, transactionProof);
+                var logged = LoggedAsync(grain, limit, transactionProof);
                 return (Hosted: await hosted.ConfigureAwait(false), Logged: await logged.ConfigureAwait(false));
             },
             cancellationToken,
@@ -113,7 +117,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <inheritdoc/>
     public async Task<DatabaseList> ListDatabasesAsync(CancellationToken cancellationToken = default)
     {
-        var (answers, problems) = await AskAllAsync(grain => grain.ListDatabases(), cancellationToken).ConfigureAwait(false);
+        var (answers, problems) =
+            await AskAllAsync(grain => grain.ListDatabases(_proofs()), cancellationToken).ConfigureAwait(false);
         return new DatabaseList(DatabaseInfo.Of(answers.SelectMany(a => a)), problems);
     }
 
@@ -251,6 +256,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         }
     }
 
+    /// <summary>Uses the credentials of the options if no identities are given.</summary>
+    internal static Func<TransactionProof[]> ProofsOf(
+        GrainKeeperClientOptions options, IEnumerable<(string Scheme, ReadOnlyMemory<byte> Auth)> identities) =>
+        ProofsOf(identities.ToList() is [_, ..] given ? given : options.Credentials.Select(c => (c.Scheme, c.Auth)));
+
     internal static Func<TransactionProof[]> ProofsOf(IEnumerable<(string Scheme, ReadOnlyMemory<byte> Auth)> identities)
     {
         var transactionProof = identities.Select(i => new TransactionProof(i.Scheme, i.Auth.ToArray())).ToArray();
@@ -281,6 +291,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         await using var accessEnd = access.ConfigureAwait(false);
         var answers = new List<T>();
         var problems = new SortedDictionary<int, string>();
+        string? refusal = null;
         foreach (var (server, asked) in access.Info.Servers.Select(s => s.Id).Order().Select(s => (s, access.CallMonitorAsync(s, call, ServerTimeout, cancellationToken))).ToList())
         {
             try
@@ -305,9 +316,15 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             {
                 problems[server] = e.Message;
             }
+            catch (UnauthorizedAccessException e)
+            {
+                problems[server] = refusal = e.Message;
+            }
         }
 
-        return (answers, problems);
+        return answers.Count > 0 || refusal is null
+            ? (answers, problems)
+            : throw new TransactionRefusedException(refusal);
     }
 }
 
@@ -331,7 +348,7 @@ internal interface ITransactionCoordinator
 internal interface ITransactionMonitor
 {
     /// <summary>Lists the transaction roles that the server hosts.</summary>
-    Task<TransactionSummary[]> ListTransactions(int limit);
+    Task<TransactionSummary[]> ListTransactions(int limit, TransactionProof[] transactionProof);
 
     /// <summary>Lists the transaction roles that have unfinished work according to the server's copies of the logs.</summary>
     Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof);
@@ -340,7 +357,7 @@ internal interface ITransactionMonitor
     Task<TransactionLine[]> ShowTransaction(TransactionQuery query);
 
     /// <summary>Lists the databases in the server's configuration.</summary>
-    Task<DatabaseSummary[]> ListDatabases();
+    Task<DatabaseSummary[]> ListDatabases(TransactionProof[] transactionProof);
 }
 
 /// <summary>Merges the servers' lists of transaction roles into a list of transactions.</summary>

@@ -1,6 +1,8 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 
@@ -17,6 +19,7 @@ internal sealed class AuditTrail
     /// <summary>Records a client's request when its transaction is applied.</summary>
     public void Note(ConnectedClient client, in PendingReply request, AppliedChangeHandler applied)
     {
+        var caller = EntryOf(client.SessionId, client.Credentials);
         var done = applied.Error == ErrorCode.Ok;
         var answer = new JuteReader(applied.Body.Written);
         if (request.Type != OpCode.Multi)
@@ -27,7 +30,7 @@ internal sealed class AuditTrail
                 done = done && KeeperReplies.ErrorOf(applied.Body.Written) is null;
                 if (!done || KeeperReplies.SkipChanges(ref answer))
                 {
-                    Note(client, request.Type, ref reader, default, done);
+                    Note(caller, request.Type, ref reader, default, done);
                 }
 
                 return;
@@ -35,12 +38,13 @@ internal sealed class AuditTrail
 
             try
             {
-                Note(client, request.Type, ref reader, done && request.Type.IsCreate() ? answer.ReadBuffer() : default, done);
+                var path = done && request.Type.IsCreate() ? answer.ReadBuffer() : default;
+                Note(caller, request.Type, ref reader, path, done);
             }
             catch (JuteFormatException)
             {
                 // Only the leader parses these requests, and it turns a malformed one into an error transaction.
-                Add(client, "malformedRequest", null, null, null, done: false);
+                Add(caller, "malformedRequest", null, null, null, done: false);
             }
 
             return;
@@ -48,7 +52,7 @@ internal sealed class AuditTrail
 
         if (!done || MultiHeader.Read(ref answer) is { Type: OpCode.Error, Done: false })
         {
-            Add(client, "multiOperation", null, null, null, done: false);
+            Add(caller, "multiOperation", null, null, null, done: false);
             return;
         }
 
@@ -60,7 +64,7 @@ internal sealed class AuditTrail
             {
                 if (KeeperReplies.SkipChanges(ref answer))
                 {
-                    Note(client, type, ref parts, default, done: true);
+                    Note(caller, type, ref parts, default, done: true);
                 }
                 else
                 {
@@ -72,13 +76,43 @@ internal sealed class AuditTrail
 
             MultiHeader.Read(ref answer);
             var created = type.IsCreate() ? answer.ReadBuffer() : default;
-            Note(client, type, ref parts, created, done: true);
+            Note(caller, type, ref parts, created, done: true);
             if (type == OpCode.SetData || (type.IsCreate() && type != OpCode.Create))
             {
                 Stat.Read(ref answer);
             }
         }
     }
+
+    /// <summary>
+    /// Records the changes that a distributed transaction makes in this tree. Call it just before they are applied,
+    /// because that removes the operations from the prepared record.
+    /// </summary>
+    /// <param name="finish">The committed <see cref="OpCode.CommitFinish"/>. After an abort it has no changes.</param>
+    /// <param name="records">The tree's records. The prepared record contains the caller's identities.</param>
+    public void NoteCommitted(ReadOnlySpan<byte> finish, TransactionRecordTable records)
+    {
+        var applied = new TxnReader(finish);
+        if (!applied.MoveNext(out var key)
+            || records.Find(TransactionRecordCodec.DecodeKey(key.Data.ToArray())) is not { IsFinished: false } role
+            || !role.Records().Any(r => r is TransactionRecord.Decided { Decision: Decision.Commit })
+            || TreeResourceManager.PreparedOf(role) is not { } prepared)
+        {
+            return;
+        }
+
+        var operations = TreeOperations.Decode(prepared.Redo);
+        var caller = AuditEntry.OfTransaction(operations.Who, role.Key.Id, role.Key.Role.Participant.Name);
+        var parts = new JuteReader(operations.List.Span);
+        while (MultiHeader.Read(ref parts) is { Done: false, Type: var type })
+        {
+            Note(caller, type, ref parts, type.IsCreate() ? NextCreated(ref applied) : default, done: true);
+        }
+    }
+
+    /// <summary>Creates an entry that has only the fields of the caller.</summary>
+    public static AuditEntry EntryOf(long session, Credentials caller) =>
+        new(session, Users(caller), Address(caller), string.Empty, null, null, null, Succeeded: false);
 
     /// <summary>Records an ephemeral node that was deleted with its session.</summary>
     public void NoteEphemeral(long sessionId, ReadOnlySpan<byte> path) => _noted.Add(new ReplicaEffect.Audited(
@@ -91,29 +125,29 @@ internal sealed class AuditTrail
         _noted.Clear();
     }
 
-    private void Note(ConnectedClient client, OpCode type, ref JuteReader reader, ReadOnlySpan<byte> created, bool done)
+    private void Note(AuditEntry caller, OpCode type, ref JuteReader reader, ReadOnlySpan<byte> created, bool done)
     {
         switch (type)
         {
             case OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl or OpCode.CreateIfNotExists:
                 var create = CreateRequest.Read(ref reader, type);
-                Add(client, "create", created.IsEmpty ? create.Path : created, KindOf(create.Flags), null, done);
+                Add(caller, "create", created.IsEmpty ? create.Path : created, KindOf(create.Flags), null, done);
                 break;
             case OpCode.Delete or OpCode.TryRemove:
-                Add(client, "delete", PathVersionRequest.Read(ref reader).Path, null, null, done);
+                Add(caller, "delete", PathVersionRequest.Read(ref reader).Path, null, null, done);
                 break;
             case OpCode.RemoveRecursive:
-                Add(client, "delete", PathLimitRequest.Read(ref reader).Path, null, null, done);
+                Add(caller, "delete", PathLimitRequest.Read(ref reader).Path, null, null, done);
                 break;
             case OpCode.SetData:
-                Add(client, "setData", SetDataRequest.Read(ref reader).Path, null, null, done);
+                Add(caller, "setData", SetDataRequest.Read(ref reader).Path, null, null, done);
                 break;
             case OpCode.SetAcl:
                 var setAcl = SetAclRequest.Read(ref reader);
-                Add(client, "setAcl", setAcl.Path, null, Text(setAcl.Acl), done);
+                Add(caller, "setAcl", setAcl.Path, null, Text(setAcl.Acl), done);
                 break;
             case OpCode.Reconfig:
-                Add(client, "reconfig", SystemPaths.Config, null, null, done);
+                Add(caller, "reconfig", SystemPaths.Config, null, null, done);
                 break;
             default:
                 // Checks change nothing, so they are not recorded.
@@ -122,9 +156,30 @@ internal sealed class AuditTrail
         }
     }
 
-    private void Add(ConnectedClient client, string operation, ReadOnlySpan<byte> path, string? kind, string? acl, bool done) =>
-        _noted.Add(new ReplicaEffect.Audited(new AuditEntry(
-            client.SessionId, Users(client.Credentials), Address(client.Credentials), operation, path.IsEmpty ? null : Encoding.UTF8.GetString(path), kind, acl, done)));
+    private void Add(
+        AuditEntry caller, string operation, ReadOnlySpan<byte> path, string? kind, string? acl, bool done) =>
+        _noted.Add(new ReplicaEffect.Audited(caller with
+        {
+            Operation = operation,
+            Path = path.IsEmpty ? null : Encoding.UTF8.GetString(path),
+            Kind = kind,
+            Acl = acl,
+            Succeeded = done,
+        }));
+
+    /// <summary>Returns the final path of the next created node, which includes a sequence number.</summary>
+    private static ReadOnlySpan<byte> NextCreated(scoped ref TxnReader applied)
+    {
+        while (applied.MoveNext(out var operation))
+        {
+            if (operation.Type.IsCreate())
+            {
+                return operation.Path;
+            }
+        }
+
+        return default;
+    }
 
     private static string KindOf(int flags) => (CreateMode)flags switch
     {
@@ -201,6 +256,16 @@ internal sealed class AuditTrail
 public sealed record AuditEntry(
     long SessionId, string User, string Address, string Operation, string? Path, string? Kind, string? Acl, bool Succeeded)
 {
+    /// <summary>The id of the distributed transaction that made the change, or null.</summary>
+    public string? Transaction { get; init; }
+
+    /// <summary>The participant of that transaction, or null.</summary>
+    public string? Participant { get; init; }
+
+    /// <summary>Creates an entry for a distributed transaction. The caller sets the operation and the result.</summary>
+    public static AuditEntry OfTransaction(Credentials caller, TransactionId id, string? participant) =>
+        AuditTrail.EntryOf(session: 0, caller) with { Transaction = id.ToString(), Participant = participant };
+
     /// <summary>Formats the entry as a line of the log.</summary>
     public override string ToString()
     {
@@ -212,6 +277,8 @@ public sealed record AuditEntry(
         Append(text, "znode", Path);
         Append(text, "znode_type", Kind);
         Append(text, "acl", Acl);
+        Append(text, "transaction", Transaction);
+        Append(text, "participant", Participant);
         Append(text, "result", Succeeded ? "success" : "failure");
         return text.ToString();
     }

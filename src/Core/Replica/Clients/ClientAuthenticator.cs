@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Replica.Clients;
 internal sealed class ClientAuthenticator(ReplicaOptions options)
 {
     private static readonly byte[] NoToken = [0xFF, 0xFF, 0xFF, 0xFF];
-    private readonly string[] _required = [.. options.RequiredSchemes];
+    private readonly AccessPolicy _policy = new(options);
     private readonly List<ReplicaEffect.Authenticate> _asked = [];
 
     /// <summary>Whether clients may use SASL.</summary>
@@ -19,12 +19,12 @@ internal sealed class ClientAuthenticator(ReplicaOptions options)
     /// <summary>Whether a client satisfies the required schemes.</summary>
     public bool IsAuthenticated(ConnectedClient client)
     {
-        if (_required.Length == 0 || ReferenceEquals(client.AuthenticatedAs, client.Credentials))
+        if (ReferenceEquals(client.AuthenticatedAs, client.Credentials))
         {
             return true;
         }
 
-        if (!client.Credentials.IsSuper && !Array.Exists(_required, client.Credentials.Has))
+        if (!_policy.Admits(client.Credentials))
         {
             return false;
         }
@@ -39,7 +39,8 @@ internal sealed class ClientAuthenticator(ReplicaOptions options)
     {
         var reader = new JuteReader(body);
         var packet = AuthPacket.Read(ref reader);
-        if (AuthSchemes.Authenticate(Encoding.UTF8.GetString(packet.Scheme), packet.Auth, client.Credentials, options.SuperDigest) is not { } caller)
+        var scheme = Encoding.UTF8.GetString(packet.Scheme);
+        if (_policy.Authenticate(client.Credentials, scheme, packet.Auth) is not { } caller)
         {
             return false;
         }
@@ -62,18 +63,15 @@ internal sealed class ClientAuthenticator(ReplicaOptions options)
     {
         if (answer.Failure is not null || answer.Name?.Length > AuthSchemes.LongestUser)
         {
-            return _required.Contains(AuthSchemes.Sasl) ? (PendingReplyKind.ReadyThenClose, ErrorCode.SessionClosedRequireSaslAuth, NoToken)
+            return options.RequiredSchemes.Contains(AuthSchemes.Sasl)
+                ? (PendingReplyKind.ReadyThenClose, ErrorCode.SessionClosedRequireSaslAuth, NoToken)
                 : options.KeepsUnproven ? (PendingReplyKind.Ready, ErrorCode.Ok, NoToken)
                 : (PendingReplyKind.ReadyThenClose, ErrorCode.AuthFailed, NoToken);
         }
 
         if (answer.Name is { } name)
         {
-            client.Credentials = client.Credentials.With(new Identity(AuthSchemes.Sasl, name));
-            if (options.SuperUsers.Contains(name))
-            {
-                client.Credentials = client.Credentials.With(new Identity(AuthSchemes.Super, string.Empty));
-            }
+            client.Credentials = _policy.WithSaslName(client.Credentials, name);
         }
 
         return (PendingReplyKind.Ready, ErrorCode.Ok, answer.Token is { } token ? Record(token.Span) : NoToken);

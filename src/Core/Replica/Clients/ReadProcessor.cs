@@ -165,6 +165,11 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         }
 
         var found = state.Tree.TryFind(request.Path, out var node);
+        if (options.ExistsRequiresRead && found && !Allows(client, node.Acl, Permissions.Read))
+        {
+            return ErrorCode.NoAuth;
+        }
+
         if (request.Watch && !Watch(client, request.Path, WatchKind.Data))
         {
             return ErrorCode.Throttled;

@@ -5,6 +5,7 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Transactions.Postgres;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Grains.Transactions.Participants;
@@ -92,7 +93,7 @@ internal sealed partial class ParticipantAccessList
     }
 
     /// <summary>Parses a list.</summary>
-    /// <exception cref="ArgumentException">An entry is neither <c>digest:user:hash</c> nor <c>world:anyone</c>.</exception>
+    /// <exception cref="ArgumentException">An entry is not a digest, a subject or <c>world:anyone</c>.</exception>
     public static ParticipantAccessList Parse(string kind, IEnumerable<string> allow)
     {
         var access = new ParticipantAccessList();
@@ -106,9 +107,17 @@ internal sealed partial class ParticipantAccessList
             {
                 access._identities.Add(new Identity("digest", entry["digest:".Length..]));
             }
+            else if (entry.Split(':', 2) is ["x509", var subject]
+                && PostgresAuthorization.IsUsable(new Identity("x509", subject)))
+            {
+                access._identities.Add(new Identity("x509", subject));
+            }
             else
             {
-                throw new ArgumentException($"participants of kind '{kind}': '{entry}' is neither digest:user:hash, with the hash as in ACLs, nor {Anyone}", nameof(allow));
+                throw new ArgumentException(
+                    $"participants of kind '{kind}': '{entry}' is neither digest:user:hash, with the hash as in ACLs, "
+                    + $"nor x509:subject, nor {Anyone}",
+                    nameof(allow));
             }
         }
 
@@ -162,7 +171,10 @@ public static class TransactionParticipantExtensions
     /// <param name="silo">The silo.</param>
     /// <param name="kind">The kind: 1 to 30 letters, digits and <c>-</c>; neither <c>tree</c> nor <c>postgres</c>.</param>
     /// <param name="logTree">The tree that logs their votes and decisions. It must exist.</param>
-    /// <param name="allow">The clients that may use such grains in transactions, besides the administrator: <c>digest:user:hash</c> as in ACLs, or <c>world:anyone</c>. None by default.</param>
+    /// <param name="allow">
+    /// The clients that may use such grains in transactions, besides the administrator: <c>digest:user:hash</c> or
+    /// <c>x509:subject</c> as in ACLs, or <c>world:anyone</c>. None by default.
+    /// </param>
     /// <exception cref="ArgumentException">A name or an identity is invalid.</exception>
     public static ISiloBuilder AddTransactionParticipant<TGrain>(this ISiloBuilder silo, string kind, string logTree = TreeName.Root, params string[] allow)
         where TGrain : ITransactionParticipant

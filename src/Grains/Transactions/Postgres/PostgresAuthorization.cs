@@ -1,17 +1,29 @@
+using System.Text.RegularExpressions;
 using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Grains.Transactions.Postgres;
 
 /// <summary>Controls which clients may use a database in transactions.</summary>
-public static class PostgresAuthorization
+public static partial class PostgresAuthorization
 {
-    /// <summary>Parses a list of identities, <c>digest:user:hash</c>, separated by commas.</summary>
+    /// <summary>
+    /// Parses identities, <c>digest:user:hash</c> or <c>x509:subject</c>, separated by commas. A subject may contain
+    /// commas itself.
+    /// </summary>
     /// <exception cref="FormatException">An entry has another format.</exception>
-    public static IReadOnlyList<Identity> Parse(string text) => [.. text.Split(',').Select(Read)];
+    public static IReadOnlyList<Identity> Parse(string text) => [.. Separator().Split(text).Select(Read)];
 
-    /// <summary>Whether a client can prove an identity in a transaction: requests contain passwords, but no certificates. A user name alone proves nothing, because any client can choose it with another password.</summary>
-    public static bool IsUsable(Identity identity) =>
-        identity.Scheme == "digest" && identity.Id.Split(':') is [{ Length: > 0 }, { Length: 28 } hash] && Convert.TryFromBase64String(hash, new byte[20], out var length) && length == 20;
+    /// <summary>
+    /// Whether an identity is proven by a password or a certificate. A user name alone proves nothing, because any
+    /// client can choose it with another password.
+    /// </summary>
+    public static bool IsUsable(Identity identity) => identity.Scheme switch
+    {
+        "digest" => identity.Id.Split(':') is [{ Length: > 0 }, { Length: 28 } hash]
+            && Convert.TryFromBase64String(hash, new byte[20], out var length) && length == 20,
+        "x509" => identity.Id.Contains('=', StringComparison.Ordinal) && identity.Id.Length <= 1_024,
+        _ => false,
+    };
 
     /// <summary>Whether a client may use a database.</summary>
     internal static bool Allows(PostgresOptions options, Credentials caller)
@@ -39,8 +51,10 @@ public static class PostgresAuthorization
         var identity = colon > 0 ? new Identity(text[..colon], text[(colon + 1)..]) : default;
         return identity.Scheme is not null && IsUsable(identity)
             ? identity
-            : throw new FormatException(identity.Scheme == "x509"
-                ? $"'{text}' never matches: a client cannot authenticate with a certificate in a transaction, only as digest:user:hash"
-                : $"'{text}' is not digest:user:hash, with the hash as in ACLs");
+            : throw new FormatException(
+                $"'{text}' is not digest:user:hash, with the hash as in ACLs, or x509:subject");
     }
+
+    [GeneratedRegex(@",(?=\s*(?:digest|x509):)")]
+    private static partial Regex Separator();
 }

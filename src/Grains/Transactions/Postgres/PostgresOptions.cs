@@ -52,7 +52,11 @@ public sealed record PostgresOptions
         Require(IsName(Name), nameof(Name), Name, "1 to 40 characters of a-z, 0-9 and '-'");
         Require(PostgresConnectionString.Check(ConnectionString) is null, nameof(ConnectionString), "…", "a connection string with Host, Database and Username, as Npgsql reads it");
         TreeName.Require(LogTree);
-        Require(Allow.All(PostgresAuthorization.IsUsable), nameof(Allow), string.Join(' ', Allow), "digest:user:hash, with the hash as in ACLs");
+        Require(
+            Allow.All(PostgresAuthorization.IsUsable),
+            nameof(Allow),
+            string.Join(' ', Allow),
+            "digest:user:hash, with the hash as in ACLs, or x509:subject");
         Require(MaxPreparing is >= 1 and <= 1_000, nameof(MaxPreparing), MaxPreparing, "1 to 1,000");
         Require(ResolveInterval is >= 50 and <= 3_600_000, nameof(ResolveInterval), ResolveInterval, "50 to 3,600,000");
         Require(WarnAge is >= 1_000 and <= day, nameof(WarnAge), WarnAge, "1,000 to 86,400,000");

@@ -1,5 +1,4 @@
 using System.Net;
-using System.Text;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;
@@ -44,15 +43,19 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
         var caller = gate.IsAdministrator(context.Request)
             ? Credentials.Server
             : given.StartsWith(Digest, StringComparison.OrdinalIgnoreCase)
-            ? Credentials.OfAddress(address).Authenticate("digest", Encoding.UTF8.GetBytes(given[Digest.Length..].Trim()), configuration.Replica.SuperDigest)
+            ? gate.AuthenticateDigest(Credentials.OfAddress(address), given)
             : IsAuthorizedByHost(context) && !isSignIn ? Credentials.OfAddress(address) : null;
         return caller is null ? AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, "The token differs from the one in admin.tokenFile.") : handler(context, caller);
     };
 
-    /// <summary>Wraps a handler that shows nodes or sessions. If the configuration requires clients to authenticate, the caller must do so too.</summary>
+    /// <summary>Wraps a handler that shows nodes, sessions or transactions. The caller must be admitted.</summary>
     public RequestDelegate AuthenticateAsClient(Func<HttpContext, Credentials, Task> handler) => Authenticate((context, caller) =>
-        configuration.Replica.RequiredSchemes is { Count: > 0 } required && !caller.IsSuper && !required.Any(caller.Has) && !IsAuthorizedByHost(context)
-            ? AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, $"This server requires clients to authenticate with {string.Join(" or ", required)}: send such credentials, or the token.")
+        !gate.Policy.Admits(caller) && !IsAuthorizedByHost(context)
+            ? AdminResponse.TextAsync(
+                context,
+                StatusCodes.Status401Unauthorized,
+                "This server requires clients to authenticate with "
+                + $"{string.Join(" or ", configuration.Replica.RequiredSchemes)}: send such credentials, or the token.")
             : handler(context, caller));
 
     /// <summary>

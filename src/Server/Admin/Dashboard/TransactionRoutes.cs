@@ -13,8 +13,10 @@ internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthent
 
     public void Map(IEndpointRouteBuilder routes)
     {
-        routes.MapMethods("/api/transactions", [HttpMethods.Get], dashboardAuthentication.Authenticate(ListAsync));
-        routes.MapMethods("/api/transaction", [HttpMethods.Get], dashboardAuthentication.Authenticate(ShowAsync));
+        routes.MapMethods(
+            "/api/transactions", [HttpMethods.Get], dashboardAuthentication.AuthenticateAsClient(ListAsync));
+        routes.MapMethods(
+            "/api/transaction", [HttpMethods.Get], dashboardAuthentication.AuthenticateAsClient(ShowAsync));
     }
 
     private async Task ListAsync(HttpContext context, Credentials caller)

@@ -1,0 +1,106 @@
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using Org.BouncyCastle.Asn1;
+using Org.BouncyCastle.Asn1.X509;
+using Org.BouncyCastle.Math;
+using Org.BouncyCastle.X509;
+
+namespace GrainKeeper.KeyStores;
+
+/// <summary>A certificate revocation list (RFC 5280, section 5). Immutable.</summary>
+internal sealed class RevocationList
+{
+    private const string PemStart = "-----BEGIN X509 CRL-----";
+
+    private readonly X509Crl _list;
+    private readonly HashSet<BigInteger> _revoked;
+    private readonly IssuingDistributionPoint? _scope;
+
+    private RevocationList(X509Crl list)
+    {
+        _list = list;
+        _revoked = [.. list.GetRevokedCertificates()?.Select(entry => entry.SerialNumber) ?? []];
+        _scope = list.GetExtensionValue(X509Extensions.IssuingDistributionPoint) is { } scope
+            ? IssuingDistributionPoint.GetInstance(Asn1Object.FromByteArray(scope.GetOctets()))
+            : null;
+    }
+
+    public DateTime IssuedAt => _list.ThisUpdate;
+
+    /// <summary>Reads one list in DER or PEM format.</summary>
+    /// <exception cref="CryptographicException">The content is not a list.</exception>
+    public static RevocationList Read(Stream content) => Parse(
+        "the revocation list",
+        () => new RevocationList(new X509CrlParser().ReadCrl(content) ?? throw new FormatException("unknown format")));
+
+    /// <summary>Reads all lists in a PEM file. Files of other formats contain none.</summary>
+    /// <exception cref="CryptographicException">A list is damaged.</exception>
+    public static IReadOnlyList<RevocationList> ReadPem(string file) =>
+    [
+        .. File.ReadAllText(file).Split(PemStart).Skip(1).Select(text => Parse(
+            $"a revocation list in {file}",
+            () => new RevocationList(new X509Crl(Convert.FromBase64String(text.Split('-', 2)[0]))))),
+    ];
+
+    /// <summary>Returns the addresses of the lists for a certificate (its CRL distribution points).</summary>
+    /// <exception cref="CryptographicException">The certificate's extension is malformed.</exception>
+    public static string[] AddressesIn(X509Certificate2 certificate) =>
+        certificate.Extensions[X509Extensions.CrlDistributionPoints.Id] is not { RawData: var points } ? [] : Parse(
+            "the address of its revocation list",
+            () => CrlDistPoint.GetInstance(Asn1Object.FromByteArray(points)).GetDistributionPoints()
+                .SelectMany(point => NamesOf(point.DistributionPointName))
+                .ToArray());
+
+    public bool IsSignedBy(X509Certificate2 authority)
+    {
+        try
+        {
+            var signer = new X509CertificateParser().ReadCertificate(authority.RawData);
+            return _list.IssuerDN.Equivalent(signer.SubjectDN) && _list.IsSignatureValid(signer.GetPublicKey());
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            // An authority of the same name may have a key of another algorithm.
+            return false;
+        }
+    }
+
+    /// <summary>Whether the list revokes a certificate of its authority.</summary>
+    public bool Contains(X509Certificate2 certificate) =>
+        _revoked.Contains(new BigInteger(certificate.SerialNumberBytes.ToArray()));
+
+    /// <summary>
+    /// Whether a certificate's absence from the list proves that it is not revoked. An expired list proves nothing,
+    /// nor does a delta list or a list for another part of the authority's certificates.
+    /// </summary>
+    public bool Covers(X509Certificate2 certificate, DateTimeOffset now)
+    {
+        if (_list.NextUpdate < now.UtcDateTime
+            || _list.GetCriticalExtensionOids()?.Any(id => id != X509Extensions.IssuingDistributionPoint.Id) == true)
+        {
+            return false;
+        }
+
+        var isAuthority = certificate.Extensions.OfType<X509BasicConstraintsExtension>()
+            .Any(constraints => constraints.CertificateAuthority);
+        return _scope is null || (_scope is { OnlySomeReasons: null, OnlyContainsAttributeCerts: false }
+            && !(isAuthority ? _scope.OnlyContainsUserCerts : _scope.OnlyContainsCACerts)
+            && (_scope.DistributionPoint is not { } point || NamesOf(point).Intersect(AddressesIn(certificate)).Any()));
+    }
+
+    private static IEnumerable<string> NamesOf(DistributionPointName? point) =>
+        point?.Name is GeneralNames names ? names.GetNames().Select(name => name.Name.ToString()!) : [];
+
+    // The library reports malformed input by exceptions of many types.
+    private static T Parse<T>(string what, Func<T> parse)
+    {
+        try
+        {
+            return parse();
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            throw new CryptographicException($"{what} cannot be read: {e.Message}", e);
+        }
+    }
+}

@@ -1,0 +1,61 @@
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.KeyStores;
+using GrainKeeper.Silo.Configuration;
+
+namespace GrainKeeper.Silo.Transport;
+
+/// <summary>Validates the certificates of clients or servers, optionally with revocation lists. Thread-safe.</summary>
+/// <remarks>
+/// The platform's revocation check reads no local lists. It also needs a writable home directory, where it keeps a
+/// downloaded list until the list expires, so a revocation could take days.
+/// </remarks>
+internal sealed class TrustStore
+{
+    // Null if revocation is not checked.
+    private readonly IReadOnlyList<RevocationList>? _lists;
+
+    /// <summary>Loads a file. Without one, no certificate is trusted.</summary>
+    /// <exception cref="CryptographicException">The file is invalid.</exception>
+    /// <exception cref="IOException">The file cannot be read.</exception>
+    public TrustStore(string? file, string? password, TlsRestrictions restrictions)
+    {
+        Authorities = file is null ? [] : CertificateFileLoader.LoadAuthorities(file, password);
+        _lists = file is not null && restrictions.ChecksRevocation ? RevocationList.ReadPem(file) : null;
+    }
+
+    public X509Certificate2Collection Authorities { get; }
+
+    public RevocationListCache Downloads { get; init; } = RevocationListCache.Shared;
+
+    /// <summary>Returns the problem of a certificate; null if it is valid. May wait for a download.</summary>
+    public string? Validate(X509Certificate2 certificate, X509Chain? sent) =>
+        CertificateValidator.ValidateWithRevocation(
+            certificate, sent, Authorities, _lists is null ? null : FindRevocation);
+
+    private string? FindRevocation(X509Certificate2 certificate, X509Certificate2 issuer)
+    {
+        var name = CertificateValidator.NameOf(certificate);
+        try
+        {
+            var lists = _lists!.Where(l => l.IsSignedBy(issuer)).ToList();
+            var problem = lists.Count > 0 ? "the trust store has no current list for it" : null;
+            bool IsKnown() => lists.Exists(l => l.Covers(certificate, Downloads.Now));
+            foreach (var address in RevocationList.AddressesIn(certificate).TakeWhile(_ => !IsKnown()))
+            {
+                var (list, failure) = Downloads.Get(address, issuer);
+                lists.AddRange(list is null ? [] : [list]);
+                problem = $"{address}: {failure ?? "the list has expired, or is for other certificates"}";
+            }
+
+            return lists.Exists(l => l.Contains(certificate)) ? $"{name} is revoked"
+                : problem is null || IsKnown() ? null
+                : $"it is unknown whether {name} is revoked: {problem}";
+        }
+        catch (CryptographicException e)
+        {
+            return $"it is unknown whether {name} is revoked: {e.Message}";
+        }
+    }
+}

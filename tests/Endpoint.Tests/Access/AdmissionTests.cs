@@ -1,0 +1,191 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Contracts.Trees;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Endpoint.Tests.Hosting;
+using GrainKeeper.Silo.Endpoint;
+using Microsoft.Extensions.DependencyInjection;
+using Orleans.CodeGeneration;
+using Orleans.Serialization.Buffers;
+
+namespace GrainKeeper.Endpoint.Tests.Access;
+
+/// <summary>An interface with a version that no server has.</summary>
+[Version(7)]
+public interface ILaterVersionGrain : IGrainWithStringKey
+{
+    Task Ping();
+}
+
+/// <summary>Tests the effects of refusals, and the ways in which one client could affect another.</summary>
+public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<RestrictedServer>
+{
+    private GrainKeeperClientOptions Options => OptionsOf(restricted.Server) with
+    {
+        Credentials = [ClientCredentials.Parse("digest:" + Caller.User.Login)],
+    };
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Transactions_and_their_lists_need_authentication(bool overOrleans)
+    {
+        await using var user = overOrleans
+            ? await restricted.Grains.ConnectGrainKeeperAsync(Options)
+            : await GrainKeeperClient.ConnectAsync(Options);
+        await using var anonymous = overOrleans
+            ? restricted.Grains.GrainKeeperTransactions(OptionsOf(restricted.Server))
+            : new TransactionClient(OptionsOf(restricted.Server));
+        var path = $"/kept-{overOrleans}";
+        var creation = (await user.Transactions.BeginAsync())
+            .Tree("root", new TreeOperation.Create(path, default));
+        Assert.IsType<TransactionOutcome.Committed>(await creation.CommitAsync());
+
+        var deletion = (await anonymous.BeginAsync()).Tree("root", new TreeOperation.Delete(path));
+        Func<Task>[] calls =
+        [
+            () => deletion.CommitAsync(), () => anonymous.GetAsync(creation.Id), () => anonymous.ShowAsync(creation.Id),
+            () => anonymous.ListAsync(), () => anonymous.ListDatabasesAsync(),
+        ];
+        foreach (var call in calls)
+        {
+            var refusal = await Assert.ThrowsAsync<TransactionRefusedException>(call);
+            Assert.Contains("authenticated by digest", refusal.Message, StringComparison.Ordinal);
+        }
+
+        await Eventually.Is(async () => await user.ExistsAsync(path) is not null, "the node");
+        Assert.Null(await user.Transactions.GetAsync(deletion.Id));
+        Assert.Contains(creation.Id, (await user.Transactions.ListAsync()).Transactions.Select(t => t.Id));
+        await using var sessionless = overOrleans
+            ? restricted.Grains.GrainKeeperTransactions(Options)
+            : new TransactionClient(Options);
+        Assert.Empty((await sessionless.ListDatabasesAsync()).Databases);
+    }
+
+    [Fact]
+    public async Task Released_client_that_sends_its_proofs_only_with_the_second_list_receives_both()
+    {
+        await using var client = await restricted.OpenForCallsAsync();
+        byte[] requests =
+        [
+            .. WireClient.RequestFrame(1, OpCode.ListTransactions, RestrictedServer.CallOf(w => w.Int(10))),
+            .. WireClient.RequestFrame(2, OpCode.ListLoggedTransactions, RestrictedServer.CallOf(w =>
+            {
+                w.Int(10);
+                w.Records(Caller.User.Proofs, TransactionCallCodec.Write);
+            })),
+        ];
+        await client.SendAsync(requests);
+        Assert.Equal(ErrorCode.Ok, WireClient.HeaderOf((await client.TryReceiveAsync())!).Error);
+        Assert.Equal(ErrorCode.Ok, WireClient.HeaderOf((await client.TryReceiveAsync())!).Error);
+    }
+
+    [Fact]
+    public async Task Exists_needs_the_read_permission_of_an_existing_node_if_configured()
+    {
+        await using var owner = await restricted.OpenSessionAsync(new Caller("bob:secret"));
+        await owner.CreateAsync("/closed", [], acl: (31, "auth", string.Empty));
+        await using var other = await GrainKeeperClient.ConnectAsync(Options);
+        await Assert.ThrowsAsync<NoAuthException>(() => other.ExistsAsync("/closed"));
+        Assert.Null(await other.ExistsAsync("/closed/missing"));
+        var own = await owner.AskAsync(OpCode.Exists, w => new PathWatchRequest("/closed"u8, false).Write(w));
+        Assert.Equal(ErrorCode.Ok, own.Header.Error);
+    }
+
+    [Fact]
+    public async Task Handles_of_virtual_connections_are_not_close_to_each_other()
+    {
+        var tree = restricted.Grains.GetGrain<IZNodeTreeGrain>("root/1");
+        var (first, second) = (await tree.OpenConnection(new()), await tree.OpenConnection(new()));
+        Assert.InRange(Math.Abs(first - second), 1L << 32, long.MaxValue);
+    }
+
+    [Fact]
+    public async Task Orleans_client_cannot_deactivate_a_tree_by_a_collection_or_a_later_interface_version()
+    {
+        await using var bystander = await restricted.OpenSessionAsync(Caller.User);
+        using var host = await RestrictedServer.ConnectOrleansAsync(restricted.Server);
+        var grains = host.Services.GetRequiredService<IGrainFactory>();
+        await grains.GetGrain<IManagementGrain>(0).ForceActivationCollection(TimeSpan.FromTicks(1));
+        var tree = grains.GetGrain<IZNodeTreeGrain>("root/1");
+        var before = (await tree.GetStatus()).Incarnation;
+
+        tree.AsReference<ILaterVersionGrain>().Ping().Ignore();
+        await Eventually.Is(() => restricted.Server.Log.Contains("requests an interface version"), "the refusal");
+
+        await bystander.PingAsync();
+        Assert.Equal(before, (await restricted.Grains.GetGrain<IZNodeTreeGrain>("root/1").GetStatus()).Incarnation);
+    }
+
+    [Theory]
+    [InlineData("sys.client/a", "znodetree", 0x1_0000, true)]
+    [InlineData("sys.client/hosted-a", "znodetree", 0x1_0000, false)]
+    [InlineData("znodetree/a", "transaction", 0x1_0000, false)]
+    [InlineData("sys.client/a", "account", 0x1_0020, true)]
+    [InlineData("sys.client/a", "sys.svc.catalog", 0x1_0000, false)]
+    [InlineData("sys.client/a", "sys.svc.clustering", 0x3_0000, false)]
+    [InlineData("sys.client/a", "sys.svc.user.mine", 0x1_0000, true)]
+    [InlineData("sys.client/a", "sys.svc.stream.agent", 0x2_0000, true)]
+    public void Gateway_refuses_forged_senders_and_calls_to_internal_system_targets(
+        string sender, string target, uint flags, bool passes)
+    {
+        var header = new ArrayBufferWriter<byte>();
+        var writer = Writer.Create(header, session: null!);
+        writer.WriteUInt32(flags);
+        writer.WriteInt64(1);
+        foreach (var part in sender.Split('/').Append(target))
+        {
+            IdSpanCodec.WriteRaw(ref writer, IdSpan.Create(part));
+        }
+
+        writer.Commit();
+        var gateway = restricted.Server.Services.GetRequiredService<OrleansClientMiddleware>();
+        Assert.Equal(passes, gateway.FindRefusal(new ReadOnlySequence<byte>(header.WrittenMemory)) is null);
+    }
+
+    [Fact]
+    public async Task Each_header_is_checked_once_however_the_bytes_arrive()
+    {
+        byte[][] frames = [[2, 0, 0, 0, 9, 9], [2, 0, 0, 0, 3, 0, 0, 0, 5, 6, 9, 9, 9], [1, 0, 0, 0, 0, 0, 0, 0, 7]];
+        for (var size = 1; size <= frames.Sum(f => f.Length); size++)
+        {
+            var (pipe, seen, unread) = (new Pipe(), new List<byte>(), new Queue<byte[]>(frames));
+            var reader = new OrleansHeaderReader(pipe.Reader, header => seen.AddRange(header.ToArray()));
+            foreach (var chunk in frames.SelectMany(f => f).Chunk(size))
+            {
+                await pipe.Writer.WriteAsync(chunk);
+                var buffer = (await reader.ReadAsync()).Buffer;
+                var consumed = buffer.Length >= unread.Peek().Length ? unread.Dequeue().Length : 0;
+                reader.AdvanceTo(buffer.GetPosition(consumed), buffer.End);
+            }
+
+            Assert.Equal([5, 6, 7], seen);
+        }
+    }
+
+    [Fact]
+    public async Task Gateway_that_is_closed_to_Orleans_clients_still_serves_sessions_and_transactions()
+    {
+        await using var server = await EndpointServer.StartAsync(c => c with { AcceptsOrleansClients = false });
+        await using var orleans = await WireClient.DialAsync(server.GatewayPort);
+        await orleans.SendAsync(new byte[] { 100, 0, 0, 0 });
+        await orleans.ClosedAsync();
+        Assert.Contains("gateway.orleansClients is false", server.Log.ToString(), StringComparison.Ordinal);
+
+        await using var client = await GrainKeeperClient.ConnectAsync(OptionsOf(server));
+        var transaction = (await client.Transactions.BeginAsync())
+            .Tree("root", new TreeOperation.Create("/a", default));
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+    }
+
+    private static GrainKeeperClientOptions OptionsOf(EndpointServer server) => new()
+    {
+        Servers = ConnectString.Parse($"127.0.0.1:{server.GatewayPort}"),
+        ClusterId = "endpoint",
+        ConnectTimeout = TimeSpan.FromMinutes(1),
+    };
+}

@@ -1,0 +1,168 @@
+using System.Net;
+using System.Net.Security;
+using System.Net.Sockets;
+using System.Security.Authentication;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Endpoint.Tests.Hosting;
+using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Membership;
+using GrainKeeper.Silo.Transport;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Http;
+
+namespace GrainKeeper.Endpoint.Tests.Access;
+
+/// <summary>Tests <c>ssl.crl</c> and <c>ssl.ciphersuites</c>.</summary>
+public sealed class TlsRestrictionTests : IDisposable
+{
+    private static readonly TlsRestrictions Revocation = new(ChecksRevocation: true, CipherSuites: null);
+
+    private readonly TemporaryDirectory _directory = new();
+    private readonly CertificateAuthority _authority = new("CN=authority");
+    private readonly Clock _clock = new();
+
+    public void Dispose()
+    {
+        _authority.Dispose();
+        _directory.Dispose();
+    }
+
+    [Fact]
+    public async Task Both_TLS_ports_refuse_revoked_certificates_and_other_cipher_suites()
+    {
+        const TlsCipherSuite Permitted = TlsCipherSuite.TLS_AES_128_GCM_SHA256;
+        using var valid = _authority.Issue("CN=valid");
+        using var revoked = _authority.Issue("CN=revoked");
+        var trust = Write("trust.pem", _authority.Pem + _authority.Revoke(_clock.Now, revoked));
+        var own = Write("own.pem", _authority.IssuePem("CN=localhost"));
+        var tls = new ClientTlsOptions(own, null, trust, null, ClientCertificateRule.Need)
+        {
+            Restrictions = Revocation with { CipherSuites = PolicyOf(Permitted) },
+        };
+        await using var server = await EndpointServer.StartAsync(
+            c => c with { SecureClientPort = LoopbackPorts.Take(), Tls = tls });
+        foreach (var port in new[] { server.SecurePort, server.GatewayPort })
+        {
+            Assert.True(await IsServedAsync(port, valid, Permitted));
+            Assert.False(await IsServedAsync(port, revoked, Permitted));
+            Assert.False(await IsServedAsync(port, valid, TlsCipherSuite.TLS_AES_256_GCM_SHA384));
+            Assert.False(await IsServedAsync(port, valid, TlsCipherSuite.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256));
+        }
+
+        var peer = new PeerTlsOptions(own, null, trust, null, VerifyHostNames: false);
+        var restricted = PeerCertificates.Load(peer with { Restrictions = tls.Restrictions });
+        Assert.Equal("CN=revoked is revoked", PeerTlsMiddleware.ProblemOf(restricted, revoked, null, null));
+        Assert.Null(PeerTlsMiddleware.ProblemOf(PeerCertificates.Load(peer), revoked, null, null));
+    }
+
+    [Fact]
+    public void Revoking_an_intermediate_authority_refuses_its_certificates()
+    {
+        using var between = new CertificateAuthority("CN=between", _authority);
+        using var middle = X509Certificate2.CreateFromPem(between.Pem);
+        using var client = between.Issue("CN=client");
+        using var sent = new X509Chain { ChainPolicy = { ExtraStore = { middle } } };
+        Assert.Null(Trust().Validate(client, sent));
+        Assert.Equal("CN=between is revoked", Trust(_authority.Revoke(_clock.Now, middle)).Validate(client, sent));
+    }
+
+    [Fact]
+    public void Expired_or_damaged_list_in_the_trust_store_admits_no_certificate()
+    {
+        using var client = _authority.Issue("CN=client");
+        Assert.Equal(
+            "it is unknown whether CN=client is revoked: the trust store has no current list for it",
+            Trust(_authority.Revoke(_clock.Now.AddDays(-2))).Validate(client, null));
+        Assert.Throws<CryptographicException>(() => Trust(_authority.Revoke(_clock.Now)[..100]));
+    }
+
+    [Fact]
+    public async Task Downloaded_list_counts_only_if_it_is_signed_current_and_the_newest()
+    {
+        var (published, requests, port) = ("not a list", 0, LoopbackPorts.Take());
+        var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
+        builder.WebHost.UseKestrelCore().ConfigureKestrel(k => k.Listen(IPAddress.Loopback, port));
+        await using var site = builder.Build();
+        site.Run(context =>
+        {
+            requests++;
+            return context.Response.WriteAsync(published);
+        });
+        await site.StartAsync();
+        var (trust, url) = (Trust(), $"http://127.0.0.1:{port}/list");
+        using var client = _authority.Issue("CN=client", listUrl: url);
+        using var other = _authority.Issue("CN=other", listUrl: url);
+        using var stranger = new CertificateAuthority("CN=authority");
+        using var forged = stranger.Issue("CN=client", listUrl: url);
+
+        Assert.NotNull(trust.Validate(forged, null));
+        Assert.Equal(0, requests);
+        Assert.Contains("cannot be read", After(published), StringComparison.Ordinal);
+        Assert.EndsWith("has not signed the list", After(stranger.Revoke(_clock.Now)), StringComparison.Ordinal);
+        var empty = _authority.Revoke(_clock.Now);
+        Assert.Null(After(empty));
+        Assert.Null(After("an outage"));
+        Assert.Equal("CN=client is revoked", After(_authority.Revoke(_clock.Now, client)));
+        Assert.Equal("CN=client is revoked", After(empty));
+        Assert.Equal((null, 6), (trust.Validate(other, null), requests));
+        _clock.Now += TimeSpan.FromDays(1);
+        Assert.Contains("the list has expired", trust.Validate(other, null), StringComparison.Ordinal);
+
+        string? After(string list)
+        {
+            published = list;
+            _clock.Now += RevocationListCache.Interval;
+            return trust.Validate(client, null);
+        }
+    }
+
+    private static CipherSuitesPolicy? PolicyOf(TlsCipherSuite suite) =>
+        OperatingSystem.IsWindows() ? null : new CipherSuitesPolicy([suite]);
+
+    private static async Task<bool> IsServedAsync(int port, X509Certificate2 certificate, TlsCipherSuite suite)
+    {
+        using var socket = new TcpClient();
+        await socket.ConnectAsync(IPAddress.Loopback, port);
+        await using var stream = new SslStream(socket.GetStream());
+        try
+        {
+            await stream.AuthenticateAsClientAsync(new SslClientAuthenticationOptions
+            {
+                TargetHost = "localhost",
+                ClientCertificateContext = SslStreamCertificateContext.Create(certificate, null, offline: true),
+                RemoteCertificateValidationCallback = (_, shown, _, _) => shown?.Subject == "CN=localhost",
+                CipherSuitesPolicy = PolicyOf(suite),
+            });
+            await stream.WriteAsync("ruok"u8.ToArray());
+            return await stream.ReadAsync(new byte[4]) > 0;
+        }
+        catch (Exception e) when (e is IOException or AuthenticationException)
+        {
+            return false;
+        }
+    }
+
+    private TrustStore Trust(string lists = "") => new(Write("trust.pem", _authority.Pem + lists), null, Revocation)
+    {
+        Downloads = new RevocationListCache(_clock, TimeSpan.FromMinutes(1)),
+    };
+
+    private string Write(string name, string content)
+    {
+        File.WriteAllText(_directory.Below(name), content);
+        return _directory.Below(name);
+    }
+
+    private sealed class Clock : TimeProvider
+    {
+        public DateTimeOffset Now { get; set; } = DateTimeOffset.UtcNow;
+
+        public override long TimestampFrequency => TimeSpan.TicksPerSecond;
+
+        public override DateTimeOffset GetUtcNow() => Now;
+
+        public override long GetTimestamp() => Now.UtcTicks;
+    }
+}
