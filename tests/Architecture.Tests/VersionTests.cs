@@ -17,10 +17,10 @@ public sealed class VersionTests : IDisposable
     [Fact]
     public void Version_is_derived_from_git_tags_and_kept_in_archives()
     {
-        Assert.Equal("0.2.0-dev", Run("sh", "packaging/version"));
+        Assert.Equal("0.3.1-dev", Run("sh", "packaging/version"));
         Run("git", "init", "-q");
         Run("git", "add", "-A");
-        Assert.Equal("0.2.0-dev.1", Commit());
+        Assert.Equal("0.3.1-dev.1", Commit());
 
         // Release candidates are ordered numerically and precede their release. Other tags are ignored.
         string[] tags = ["v1.2.3-rc.9", "v1.2.3-rc.10", "v1.2", "vnext"];
@@ -30,6 +30,26 @@ public sealed class VersionTests : IDisposable
         Assert.Equal("1.2.4-dev.1", Commit());
         Assert.Equal("1.2.4-dev.2", Commit());
         Assert.Equal("1.2.4-dev.2 1.2.4-dev.2", Tag());
+    }
+
+    [Fact]
+    public void Builds_sort_after_the_last_release_without_its_tag()
+    {
+        var withoutHistory = Run("sh", "packaging/version");
+        Assert.Contains($">{withoutHistory}<", Repository.Read("Directory.Build.targets"), StringComparison.Ordinal);
+        Run("git", "init", "-q");
+        Run("git", "add", "-A");
+        Commit();
+        Tag("v0.2.0");
+        Commit();
+        var release = Run("git", "rev-parse", "HEAD");
+        Run("sed", "-i", $"s/^released_commit=.*/released_commit={release}/", "packaging/version");
+        Assert.Equal("0.3.0", Run("sh", "packaging/version"));
+
+        Assert.Equal("0.3.1-dev.1", Commit());
+        Assert.Equal("0.3.1-dev.1 0.3.1-dev", Tag());
+        Run("git", "tag", "-d", "v0.2.0");
+        Assert.Equal("0.3.1-dev.1 0.3.1-dev", Tag());
     }
 
     public void Dispose() => Directory.Delete(_clone, recursive: true);

@@ -1,6 +1,5 @@
 using System.Globalization;
 using GrainKeeper.Client;
-using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Process.Tests.Harness;
@@ -9,8 +8,9 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>
-/// Tests a rolling upgrade from an earlier release and the rolling downgrade back to it, under continuous writes. GRAINKEEPER_EARLIER is the path of the earlier program (<c>./check --long</c> builds version 0.2.0).
-/// Without it, the test only restarts the leader.
+/// Tests a rolling upgrade from an earlier release and the rolling downgrade back to it, under continuous writes.
+/// GRAINKEEPER_EARLIER is the path of the earlier program (<c>./check --long</c> builds version 0.3.0). Without it, the
+/// test only restarts the leader.
 /// </summary>
 public sealed class UpgradeTests(ITestOutputHelper output)
 {
@@ -50,10 +50,10 @@ public sealed class UpgradeTests(ITestOutputHelper output)
                 await CommitAsync(ensemble, $"/t{transactions++}");
                 foreach (var n in ensemble.Ids)
                 {
-                    await DeleteSubtreeAsync(ensemble, n, isKnown: programs[leader] == ServerProgram.Executable && programs[n] == ServerProgram.Executable);
+                    await DeleteSubtreeAsync(ensemble, n);
                 }
 
-                await AssertKeeperFeaturesAsync(ensemble, isOffered: programs.Skip(1).All(p => p == ServerProgram.Executable));
+                await AssertKeeperFeaturesAsync(ensemble);
                 output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"server {server} is now {next}, {leader} leads; {continuousWriters.Acknowledged} writes, failures: {continuousWriters.Failures}"));
             }
         }
@@ -95,32 +95,26 @@ public sealed class UpgradeTests(ITestOutputHelper output)
             async () => (await other.GetChildrenAsync("/")).Names.Count(c => c.StartsWith('t')) == Protocols.Length, "the other tree has applied its part of all transactions");
     }
 
-    /// <summary>
-    /// Deletes a subtree with one request if both the server and the leader support that operation, and otherwise
-    /// expects a refusal. All servers must be able to apply the deletion.
-    /// </summary>
-    private static async Task DeleteSubtreeAsync(Ensemble ensemble, int server, bool isKnown)
+    /// <summary>Deletes a subtree with one request. All servers must be able to apply the deletion.</summary>
+    private static async Task DeleteSubtreeAsync(Ensemble ensemble, int server)
     {
         await using var client = await GrainKeeperClient.ConnectAsync(ensemble.ClientOf(server));
         await client.CreateIfMissingAsync("/subtree");
         await client.CreateIfMissingAsync("/subtree/child");
-        if (!isKnown)
-        {
-            await Assert.ThrowsAsync<UnimplementedException>(() => client.DeleteSubtreeAsync("/subtree"));
-            return;
-        }
-
         await client.DeleteSubtreeAsync("/subtree");
         Assert.Null(await client.ExistsAsync("/subtree"));
     }
 
-    /// <summary>Asserts that every server offers ClickHouse the features of ClickHouse Keeper, or none does.</summary>
-    private static async Task AssertKeeperFeaturesAsync(Ensemble ensemble, bool isOffered)
+    /// <summary>Asserts that every server offers ClickHouse the features of ClickHouse Keeper.</summary>
+    private static async Task AssertKeeperFeaturesAsync(Ensemble ensemble)
     {
         foreach (var server in ensemble.Ids)
         {
             await using var client = await GrainKeeperClient.ConnectAsync(ensemble.ClientOf(server));
-            await Eventually.Is(async () => (await client.ReadManyAsync([new TreeRead.Data("/keeper/feature_flags")]))[0].Error == (isOffered ? ErrorCode.Ok : ErrorCode.NoNode), $"server {server} offers the features: {isOffered}");
+            var flags = new TreeRead.Data("/keeper/feature_flags");
+            await Eventually.Is(
+                async () => (await client.ReadManyAsync([flags]))[0].Error == ErrorCode.Ok,
+                $"server {server} offers the features");
         }
     }
 
