@@ -4,10 +4,11 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_CLI_UI_LANGUAGE=en
 # Profile-guided optimization pays off only after minutes. Without it, a newly started compiler builds everything in two thirds of the time.
 export DOTNET_TieredPGO=0
 
-results=$(mktemp -d)
-trap 'rm -rf "$results"' EXIT
-# timeout runs each project in its own process group, and passes the signal on to that group.
-trap 'trap "" INT TERM; pkill -f "^timeout .* --results-directory $results"; kill 0; exit 130' INT TERM
+# The logs stay here unless all tests pass.
+mkdir -p TestResults
+results=$(mktemp -d "$PWD/TestResults/$(date +%Y%m%d-%H%M%S)-XXX") || exit 1
+trap 'if [ $? -eq 0 ]; then rm -rf "$results"; else rmdir "$results" 2>/dev/null; fi' EXIT
+trap 'trap "" INT TERM; kill 0; exit 130' INT TERM
 
 refuse() { # prints why the tests could not run, and exits
   printf '%s\n' "$@" "0 passed, 1 failed"
@@ -24,7 +25,7 @@ build() {
   return $status
 }
 
-# run_project KIND NAME: runs a test project and prints its output at the end, so that the outputs of parallel projects are not mixed.
+# run_project KIND NAME: runs a test project. Prints its failures at the end, so that outputs are not mixed.
 run_project() {
   local kind=$1 name=$2 from=$SECONDS log=$results/$2.log status TIMEFORMAT='%U %S' worked
   { time { (
@@ -34,20 +35,20 @@ run_project() {
       # These projects start servers that run only for seconds. Recompiling frequently called methods would take two fifths of their processor time.
       export DOTNET_TC_CallCountingDelayMs=2000
     fi
-    # A project that hangs is killed and counts as failed.
-    exec timeout -k 30 "${GK_PROJECT_LIMIT:-900}" dotnet test "tests/$name/bin/Release/net10.0/GrainKeeper.$name.dll" \
-      --logger "trx;LogFileName=$name.trx" --results-directory "$results"
-  ) >"$log" 2>&1 </dev/null; }; } 2>"$results/$name.time"
+    exec tests/watchdog "$log" dotnet test "tests/$name/bin/Release/net10.0/GrainKeeper.$name.dll" \
+      --logger "trx;LogFileName=$name.trx" --results-directory "$results" \
+      --logger 'console;verbosity=normal' -- xUnit.ReporterSwitch=verbose
+  ) 2>&1 </dev/null; }; } 2>"$results/$name.time"
   status=$?
   worked=$(awk '{ printf "%.0f", $1 + $2 }' "$results/$name.time")
   {
     flock 9
     if [ $status -ne 0 ]; then
-      grep -avE '^(Test run for|A total of|VSTest version|Results File:|$)' "$log"
-      [ $status -ne 124 ] || echo "$name has exceeded its time limit"
+      grep -avE '^(\[xUnit.net |  Passed |Test run for|A total of|VSTest version|Results File:|$)' "$log"
       echo "$name" >>"$results/broken"
     fi
-    printf '%-20s %4d s, %4d s of processors  %s\n' "$name" $((SECONDS - from)) "$worked" "$(grep -aoE 'Failed: +[0-9]+, Passed: +[0-9]+, Skipped: +[0-9]+' "$log" | tail -1)"
+    printf '%-20s %4d s, %4d s of processors  %s\n' "$name" $((SECONDS - from)) "$worked" \
+      "$(grep -aE '^ +(Passed|Failed|Skipped): [0-9]+$' "$log" | xargs)"
   } 9>>"$results/lock"
 }
 
@@ -102,6 +103,7 @@ sum_up() {
   passed=$(grep -ac ' outcome="Passed"' "$results/tests")
   failed=$(grep -avc ' outcome="Passed"' "$results/tests")
   [ "$failed" -gt 0 ] || [ ! -s "$results/broken" ] || failed=$(sort -u "$results/broken" | wc -l)
+  [ "$failed" -eq 0 ] || echo "The logs are in $results"
   echo "$passed passed, $failed failed"
   [ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]
 }
