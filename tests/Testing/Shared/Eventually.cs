@@ -19,8 +19,14 @@ public static class Eventually
         var watch = Stopwatch.StartNew();
         while (!await condition())
         {
-            Assert.True(watch.ElapsedMilliseconds < milliseconds, $"not within {milliseconds} ms: {otherwise()}");
-            await Task.Delay(5);
+            var waited = watch.ElapsedMilliseconds;
+            if (waited >= milliseconds)
+            {
+                Assert.Fail($"not within {milliseconds} ms: {otherwise()}");
+            }
+
+            // Many conditions call servers, so a long wait checks less often.
+            await Task.Delay((int)Math.Clamp(waited / 20, 5, 50));
         }
     }
 
