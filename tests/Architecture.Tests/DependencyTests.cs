@@ -3,6 +3,7 @@ using System.Text.RegularExpressions;
 using System.Xml.Linq;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans;
+using Orleans.GrainDirectory;
 using Orleans.Metadata;
 using Orleans.Serialization;
 
@@ -147,7 +148,8 @@ public sealed partial class DependencyTests
         var grains = typeof(Grains.Placement.NullGrainDirectory).Assembly.GetTypes().Where(t => typeof(Grain).IsAssignableFrom(t) && !t.IsAbstract).ToArray();
         Assert.NotEmpty(grains);
         Assert.Empty(grains
-            .Where(t => t.GetCustomAttribute<Orleans.GrainDirectory.GrainDirectoryAttribute>()?.GrainDirectoryName != Grains.Placement.NullGrainDirectory.Name)
+            .Where(t => t.GetCustomAttribute<GrainDirectoryAttribute>()?.GrainDirectoryName
+                != Grains.Placement.NullGrainDirectory.Name)
             .Select(t => t.FullName));
     }
 
