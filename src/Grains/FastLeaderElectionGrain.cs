@@ -2,6 +2,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Grains.Elections;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Trees;
@@ -10,7 +11,18 @@ using Orleans.GrainDirectory;
 
 namespace GrainKeeper.Grains;
 
-/// <summary>Receives calls for this server's part in a tree's elections, and passes them to its <see cref="ElectionHost"/>.</summary>
+/// <summary>Owns this server's part in the leader elections of one tree. Its key is <c>tree/server</c>.</summary>
+/// <remarks>
+/// <para>
+/// <see cref="TreeManager"/> calls the grain when the tree starts, and the first call creates the election. The
+/// election ends with the activation or the tree.
+/// </para>
+/// <para>
+/// Whenever the replica of <see cref="ZNodeTreeGrain"/> has no leader, it starts a round with its epoch and last zxid.
+/// The election grains exchange votes through <see cref="DeliverPeerBatch"/>, and adopt the best one: the highest
+/// epoch, then zxid, then server id. When a quorum agrees, each grain reports the winner to the replica on its silo.
+/// </para>
+/// </remarks>
 [PinnedToServer]
 [GrainDirectory(NullGrainDirectory.Name)]
 [KeepAlive]
@@ -45,6 +57,13 @@ internal sealed class FastLeaderElectionGrain(LocalServer local, TreeHosts trees
         ? await election.GetStatusAsync()
         : new ElectionStatus(_key.Tree, _key.Server.Value, options.ElectionAlgorithm, ServerRole.Stopped, 0, 0, 0, 0, 0);
 
-    /// <summary>Starts the election with the first call; null if it must not run.</summary>
-    private ElectionHost? Start() => trees.Find(_key.Tree)?.StartElection();
+    /// <summary>Creates the election, and connects its result to the replica, which then leads or follows.</summary>
+    private static ElectionHost CreateElection(TreeHost tree) =>
+        new(tree.Context, elected: (leader, ticket) => tree.Replica?.Elected(leader, ticket));
+
+    /// <summary>
+    /// Starts the election unless it runs; null if it must not run. Every call checks this, because the activation
+    /// can outlive a tree that is deleted and created again.
+    /// </summary>
+    private ElectionHost? Start() => trees.Find(_key.Tree)?.GetOrStartElection(CreateElection);
 }

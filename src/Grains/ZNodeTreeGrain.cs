@@ -13,7 +13,20 @@ using Orleans.GrainDirectory;
 
 namespace GrainKeeper.Grains;
 
-/// <summary>Receives calls for this server's replica of a tree. The replica's event loop runs on this activation's scheduler.</summary>
+/// <summary>
+/// Owns this server's replica of one tree: nodes, sessions, watches and the log. Its key is <c>tree/server</c>.
+/// </summary>
+/// <remarks>
+/// <para>
+/// <see cref="TreeManager"/> calls the grain when the election runs, and that call creates the replica. Its event loop
+/// runs on this activation's scheduler. The replica ends with the activation or the tree.
+/// </para>
+/// <para>
+/// The replica loads its data, and asks the election of <see cref="FastLeaderElectionGrain"/> for a leader. The winner
+/// may write only after a quorum has promised it a new epoch and stored its history. That quorum rejects all earlier
+/// leaders, so only one silo can commit writes. The other replicas forward writes to it, and answer reads themselves.
+/// </para>
+/// </remarks>
 [PinnedToServer]
 [GrainDirectory(NullGrainDirectory.Name)]
 [KeepAlive]
@@ -76,6 +89,16 @@ internal sealed class ZNodeTreeGrain(LocalServer local, TreeHosts trees, GrainKe
         });
     }
 
-    /// <summary>Starts the replica with the first call; null if it must not run.</summary>
-    private ReplicaHost? Start() => trees.Find(_key.Tree)?.StartReplica();
+    /// <summary>Creates the replica, and connects it to the election, which it asks when it needs a leader.</summary>
+    private static ReplicaHost CreateReplica(TreeHost tree, ReplicaLoadTask? preloaded)
+    {
+        var replica = new ReplicaHost(tree.Context, election: tree, tree.TreesListed, preloaded);
+
+        // During a migration, ZooKeeper's leader takes the place of an elected one.
+        tree.Context.OutsideLeader?.Attach(replica);
+        return replica;
+    }
+
+    /// <summary>Starts the replica unless it runs; null if it must not run.</summary>
+    private ReplicaHost? Start() => trees.Find(_key.Tree)?.GetOrStartReplica(CreateReplica);
 }

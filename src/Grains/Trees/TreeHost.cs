@@ -5,13 +5,15 @@ using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Grains.Elections;
 using GrainKeeper.Grains.Replicas;
 
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>
-/// One tree on this server: its replica and its election. This class connects the two parts, because the election and ZAB do not
-/// reference each other. Each part has a grain that receives its calls; the replica also runs on the scheduler of its grain.
+/// One tree on this server. <see cref="FastLeaderElectionGrain"/> creates its election, and
+/// <see cref="ZNodeTreeGrain"/> its replica. This class lets the rest of the server reach both without a grain call,
+/// admits only one of each at a time, and stops them together.
 /// </summary>
 internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
 {
@@ -22,12 +24,10 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     private const int WriteTimeout = 250;
 
     private readonly Lock _gate = new();
-    private readonly Action<TreeListing> _treesListed;
     private ReplicaLoadTask? _loading;
     private ReplicaHost? _replica;
     private ElectionHost? _election;
     private Task _reset = Task.CompletedTask;
-    private bool _replicaStarted;
     private bool _stopped;
 
     /// <param name="context">The tree.</param>
@@ -36,11 +36,14 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     public TreeHost(TreeContext context, Action<TreeListing> treesListed, ReplicaLoadTask? loading = null)
     {
         Context = context;
-        _treesListed = treesListed;
+        TreesListed = treesListed;
         _loading = loading;
     }
 
     public TreeContext Context { get; }
+
+    /// <summary>Receives the list of trees, which only the root tree's replica has.</summary>
+    public Action<TreeListing> TreesListed { get; }
 
     /// <summary>Called for every replica that is started. Set it before the first start.</summary>
     public Action<TreeHost, ReplicaHost>? ReplicaStarted { get; set; }
@@ -72,52 +75,46 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
         }
     }
 
-    /// <summary>Whether the replica's grain must be called to start the replica, for the first time or again.</summary>
+    /// <summary>Whether the grains must be called to start the tree, for the first time or again.</summary>
     public bool NeedsStart
     {
         get
         {
             lock (_gate)
             {
-                return !_stopped && !_replicaStarted;
+                return !_stopped && _replica is null;
             }
         }
     }
 
-    /// <summary>Starts the replica on the caller's scheduler, unless it is running or the tree is stopped. Returns null while the previous replica still locks the directory, and if the tree is stopped.</summary>
-    public ReplicaHost? StartReplica()
+    /// <summary>
+    /// Returns the election, and creates it if there is none. Returns null during a reset, while the previous replica
+    /// still locks the directory, and if the tree is stopped.
+    /// </summary>
+    public ElectionHost? GetOrStartElection(Func<TreeHost, ElectionHost> create)
     {
         lock (_gate)
         {
-            if (_stopped || !_reset.IsCompleted)
-            {
-                return null;
-            }
+            return _stopped || !_reset.IsCompleted ? null : _election ??= create(this);
+        }
+    }
 
-            Make();
-            if (!_replicaStarted)
+    /// <summary>
+    /// Returns the replica. If there is none, creates it and starts it on the caller's scheduler. Returns null while
+    /// no election runs, because the replica's request for a leader would be lost.
+    /// </summary>
+    public ReplicaHost? GetOrStartReplica(Func<TreeHost, ReplicaLoadTask?, ReplicaHost> create)
+    {
+        lock (_gate)
+        {
+            if (_replica is null && _election is not null)
             {
-                _replicaStarted = true;
-                _replica!.Start();
+                _replica = create(this, TakeLoading());
+                _replica.Start();
                 ReplicaStarted?.Invoke(this, _replica);
             }
 
             return _replica;
-        }
-    }
-
-    /// <summary>Starts the election, unless it is running. Returns null in the same cases as <see cref="StartReplica"/>.</summary>
-    public ElectionHost? StartElection()
-    {
-        lock (_gate)
-        {
-            if (_stopped || !_reset.IsCompleted)
-            {
-                return null;
-            }
-
-            Make();
-            return _election;
         }
     }
 
@@ -233,19 +230,6 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
         }
     }
 
-    private void Make()
-    {
-        if (_replica is not null)
-        {
-            return;
-        }
-
-        var replica = new ReplicaHost(Context, this, _treesListed, TakeLoading());
-        _replica = replica;
-        Context.OutsideLeader?.Attach(replica);
-        _election = new ElectionHost(Context, replica.Elected);
-    }
-
     private ReplicaLoadTask? TakeLoading()
     {
         lock (_gate)
@@ -266,7 +250,6 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
             _reset = reset ?? _reset;
             _replica = null;
             _election = null;
-            _replicaStarted = false;
             return taken;
         }
     }

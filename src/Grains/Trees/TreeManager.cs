@@ -394,6 +394,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
             {
                 await _grains.GetGrain<IFastLeaderElectionGrain>(key).GetStatus().WaitAsync(TimeSpan.FromMilliseconds(ActivationTimeout), _stopping.Token);
                 await _grains.GetGrain<IZNodeTreeGrain>(key).GetStatus().WaitAsync(TimeSpan.FromMilliseconds(ActivationTimeout), _stopping.Token);
+                all &= !tree.NeedsStart;
             }
             catch (OperationCanceledException) when (_stopping.IsCancellationRequested)
             {

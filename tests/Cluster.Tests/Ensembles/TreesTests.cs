@@ -181,7 +181,8 @@ public sealed class TreesTests
         // Each grain of a tree resets the tree when it is deactivated, so resets can overlap. They must wait, because the busy replica still locks the directory.
         Task[] resets = [tree.ResetAsync(), tree.ResetAsync()];
         var hasEndedEarly = Array.Exists(resets, r => r.IsCompleted);
-        var startedEarly = tree.StartReplica();
+        var startedEarly = (object?)tree.GetOrStartElection(_ => throw new InvalidOperationException("early election"))
+            ?? tree.GetOrStartReplica((_, _) => throw new InvalidOperationException("early replica"));
         released.SetResult();
         await Task.WhenAll(resets);
 

@@ -9,9 +9,10 @@ using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Trees;
+namespace GrainKeeper.Grains.Elections;
 
 /// <summary>
 /// Runs one tree's election core on this server: passes it messages, time and configurations, sends its messages, and notifies the replica when a leader is elected. It starts when it is created.
