@@ -118,7 +118,7 @@ public sealed class DeadLeaderTests
     }
 
     /// <summary>Stops the coordinator of the next transaction after all participants have voted, before it decides.</summary>
-    private static Task StopBeforeDecision(IServiceProvider server)
+    internal static Task StopBeforeDecision(IServiceProvider server)
     {
         var silent = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         server.GetRequiredService<TransactionHosts>().StopsRoleBefore = (machine, effect) =>
