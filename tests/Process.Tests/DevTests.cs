@@ -12,6 +12,7 @@ namespace GrainKeeper.Process.Tests;
 public sealed partial class DevTests(ITestOutputHelper output)
 {
     private const int Servers = 3;
+    private const string InformationLine = "is elected in round";
 
     [Fact]
     public async Task Dev_command_restarts_killed_server_stops_all_on_interrupt_and_keeps_data()
@@ -53,6 +54,8 @@ public sealed partial class DevTests(ITestOutputHelper output)
 
         var before = ChildrenOf(command[4]);
         Assert.Equal(Servers, before.Count);
+        Assert.All(before, id => Assert.Contains($"] runs as process {id}\n", dev.Output, StringComparison.Ordinal));
+        Assert.DoesNotContain(InformationLine, dev.Output, StringComparison.Ordinal);
         Signals.Send(before[0], Signals.Kill);
         await Eventually.Is(() => ChildrenOf(command[4]) is { Count: Servers } now && !now.Contains(before[0]), "dev restarts the killed server", 90_000, () => dev.Tail);
         await Eventually.Is(() => NothingMissing().IsMatch(dev.Lines.LastOrDefault(l => l.StartsWith("Server ", StringComparison.Ordinal)) ?? string.Empty), "all servers run again", 90_000, () => dev.Tail);
@@ -66,7 +69,8 @@ public sealed partial class DevTests(ITestOutputHelper output)
 
     private static async Task SecondRunAsync(string[] command, int port)
     {
-        using var dev = ServerProgram.Start(command);
+        using var dev = ServerProgram.Start([.. command, "--set", "Logging:LogLevel:Default=Information"]);
+        await dev.WaitForLineAsync(l => l.Contains(InformationLine, StringComparison.Ordinal), TimeSpan.FromMinutes(2));
         await using (var client = await GrainKeeperClient.ConnectAsync(Options(port)))
         {
             Assert.Equal("first", Encoding.UTF8.GetString((await client.GetDataAsync("/kept")).Data.Span));

@@ -139,7 +139,8 @@ internal sealed class ConfigurationArguments
         Environment = ReadEnvironment(),
     };
 
-    private static Dictionary<string, string> ReadEnvironment() => Environment.GetEnvironmentVariables().Cast<DictionaryEntry>()
+    public static Dictionary<string, string> ReadEnvironment() => Environment.GetEnvironmentVariables()
+        .Cast<DictionaryEntry>()
         .Where(e => e.Value is not null)
         .ToDictionary(e => (string)e.Key, e => (string)e.Value!, StringComparer.Ordinal);
 }

@@ -18,7 +18,11 @@ internal static class DevCommand
             DefaultValueFactory = _ => DevOptions.DefaultBasePort,
             CustomParser = OptionValueParser.Number(1024, 65_000),
         };
-        var level = new Option<LogLevel?>("--log-level") { Description = "The servers' minimum log level; Information by default", CustomParser = OptionValueParser.Level };
+        var level = new Option<LogLevel?>("--log-level")
+        {
+            Description = "The servers' minimum log level; Warning by default",
+            CustomParser = OptionValueParser.Level,
+        };
         var set = new Option<string[]>("--set") { Description = "A setting for every server, key=value. May be repeated", DefaultValueFactory = _ => [] };
         var command = new Command("dev", "Runs a durable ensemble of several server processes on this machine, until Ctrl-C.") { servers, data, port, level, set };
         command.SetAction((parse, _) => RunAsync(new DevOptions(

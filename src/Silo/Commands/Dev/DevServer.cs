@@ -52,6 +52,7 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, TextWr
     private async Task<int> RunOnceAsync(CancellationToken cancellationToken)
     {
         using var process = Process.Start(start()) ?? throw new InvalidOperationException("the process of a server was not started");
+        WriteLine($"runs as process {process.Id}");
         var reading = Task.WhenAll(ForwardOutputAsync(process.StandardOutput), ForwardOutputAsync(process.StandardError));
         try
         {
@@ -135,7 +136,10 @@ internal static class DevServerStartInfo
             start.ArgumentList.Add(level.ToString());
         }
 
-        foreach (var setting in options.Settings.Prepend(string.Create(CultureInfo.InvariantCulture, $"admin.serverPort={options.AdminPortOf(server)}")).Append("dataDir=" + directory.DataOf(server)))
+        var adminPort = string.Create(CultureInfo.InvariantCulture, $"admin.serverPort={options.AdminPortOf(server)}");
+        var dataDir = "dataDir=" + directory.DataOf(server);
+        string[] settings = [adminPort, .. DevLogging.Defaults(options), .. options.Settings, dataDir];
+        foreach (var setting in settings)
         {
             start.ArgumentList.Add("--set");
             start.ArgumentList.Add(setting);
