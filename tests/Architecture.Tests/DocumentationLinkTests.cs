@@ -22,6 +22,17 @@ public sealed partial class DocumentationLinkTests
         Assert.Empty(broken);
     }
 
+    [Theory]
+    [InlineData("docs/use", "docs/use/README.md")]
+    [InlineData("docs/use", "docs/use/toc.yml")]
+    [InlineData("docs/inside", "docs/inside/toc.yml")]
+    public void Index_lists_every_page(string folder, string index)
+    {
+        var listed = Repository.Read(index).Split(' ', '(', ')', '#', '\n').Append(Path.GetFileName(index));
+        var pages = Directory.EnumerateFiles(Path.Combine(Repository.Root, folder), "*.md").Select(Path.GetFileName);
+        Assert.Empty(pages.Except(listed));
+    }
+
     [Fact]
     public void Documentation_pages_named_in_code_exist()
     {

@@ -24,10 +24,13 @@ public sealed class DocumentationTests
         Assert.Contains(string.Join('\n', rendered.Split('\n').Select(l => l.Length > 0 ? "    " + l : l)), Text, StringComparison.Ordinal);
     }
 
-    [Fact]
-    public void Documented_write_diagram_matches_current_output()
+    [Theory]
+    [InlineData("docs/inside/write")]
+    [InlineData("docs/images/commit")]
+    public void Documented_diagram_matches_current_output(string path)
     {
-        var drawn = SvgTraceRenderer.Render(ScenarioRunner.Run(ScenarioParser.Parse("write", Repository.Read("docs/inside/write.lab")), 1));
-        Assert.True(drawn == Repository.Read("docs/inside/write.svg"), "draw it again: gk lab run docs/inside/write.lab --svg docs/inside/write.svg");
+        var scenario = ScenarioParser.Parse(Path.GetFileName(path), Repository.Read($"{path}.lab"));
+        var drawn = SvgTraceRenderer.Render(ScenarioRunner.Run(scenario, 1));
+        Assert.True(drawn == Repository.Read($"{path}.svg"), $"draw it again: gk lab run {path}.lab --svg {path}.svg");
     }
 }

@@ -1,0 +1,48 @@
+- name: Start here
+  expanded: true
+  items:
+  - { name: Overview, href: README.md }
+  - { name: Concepts, href: concepts.md }
+  - { name: Tutorial, href: tutorial.md }
+  - { name: Guarantees, href: guarantees.md }
+- name: Write programs
+  expanded: true
+  items:
+  - { name: Client, href: client.md }
+  - { name: Namespaces, href: api.md }
+  - { name: Recipes, href: recipes.md }
+  - { name: Watches, href: watches.md }
+  - { name: Consistency, href: consistency.md }
+  - { name: Transactions, href: transactions.md }
+  - { name: PostgreSQL, href: transactions-postgres.md }
+  - { name: Your own connections, href: transactions-programs.md }
+  - { name: Transactions in doubt, href: transactions-in-doubt.md }
+  - { name: Test your program, href: test-your-program.md }
+  - { name: Hosting, href: hosting.md }
+  - { name: Orleans providers, href: orleans.md }
+  - { name: Laboratory, href: lab.md }
+- name: Operate servers
+  expanded: true
+  items:
+  - { name: Install, href: install.md }
+  - { name: First ensemble, href: first-ensemble.md }
+  - { name: Kubernetes, href: kubernetes.md }
+  - { name: Start and upgrade, href: run.md }
+  - { name: Monitoring, href: monitoring.md }
+  - { name: Operations, href: operations.md }
+  - { name: Overload, href: overload.md }
+  - { name: Change servers, href: change-servers.md }
+  - { name: Witness, href: witness.md }
+  - { name: Standby, href: standby.md }
+  - { name: Backup, href: backup.md }
+  - { name: Security, href: security.md }
+  - { name: Configuration, href: configuration.md }
+  - { name: Console, href: console.md }
+- name: Migrate from ZooKeeper
+  expanded: true
+  items:
+  - { name: Migrate, href: migrate.md }
+  - { name: Import, href: import.md }
+  - { name: Keys without effect, href: zookeeper-keys.md }
+  - { name: Differences for clients, href: wire-differences.md }
+  - { name: ClickHouse, href: clickhouse.md }
