@@ -1,4 +1,4 @@
 - { name: Manual, href: ../use/, topicHref: ../use/README.md }
-- { name: API, href: obj/api/, topicUid: GrainKeeper.Client }
+- { name: API, href: ../../artifacts/api/, topicUid: GrainKeeper.Client }
 - { name: Samples, href: ../../samples/README.md }
 - { name: Inside, href: ../inside/, topicHref: ../../ARCHITECTURE.md }
