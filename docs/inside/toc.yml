@@ -29,6 +29,7 @@
   - { name: Watches, href: watches.md }
   - { name: Wire, href: wire.md }
   - { name: Client protocol, href: client-protocol.md }
+  - { name: Access, href: access.md }
 - name: Transactions
   expanded: true
   items:
