@@ -1,5 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.Logging;
 
@@ -82,12 +83,21 @@ public static class DamagedReplicaQuarantine
     {
         var options = ServerIdentity.Read(files, directory)
             ?? throw new WrongDirectoryException($"{directory} has no valid identity: restore its file '{FileNames.Identity}', or stop the server and move the directory away", isDamaged: true);
-        if (!IsDamaged(files, options, state, logger))
+        var intact = LoadIfIntact(files, options, state, logger);
+        if (intact is { EmptyReason: not EmptyReason.NothingToRecover } && intact.CurrentEpoch == Epoch.None)
+        {
+            // The server was started with an empty directory, and no leader has synchronized it since.
+            OriginFiles.MarkVoter(files, directory);
+            return;
+        }
+
+        if (intact is not null)
         {
             throw new StorageException($"the replica in {directory} is not damaged: there is no loss to accept, and nothing was changed");
         }
 
         SetAside(files, options, Epoch.None, logger);
+        OriginFiles.MarkVoter(files, directory);
         EpochFile.Write(files, directory, FileNames.CurrentEpoch, Epoch.None);
         ClearLossMark(files, directory);
     }
@@ -191,15 +201,17 @@ public static class DamagedReplicaQuarantine
         }
     }
 
-    private static bool IsDamaged(IFileSystem files, StorageOptions options, IRecoveryTarget state, ILogger logger)
+    private static RecoveredHistory? LoadIfIntact(
+        IFileSystem files, StorageOptions options, IRecoveryTarget state, ILogger logger)
     {
         try
         {
-            return StorageRecovery.Run(files, options, state, logger).History.IsLost;
+            var history = StorageRecovery.Run(files, options, state, logger).History;
+            return history.IsLost ? null : history;
         }
         catch (StorageException e) when (e is StorageCorruptException or WrongDirectoryException { IsDamaged: true })
         {
-            return true;
+            return null;
         }
     }
 
@@ -216,7 +228,8 @@ public static class DamagedReplicaQuarantine
     }
 
     private static bool IsHistory(string name) =>
-        name == FileNames.Install || FileNames.TryParseLogSegment(name, out _) || FileNames.TryParseSnapshot(name, out _);
+        name is FileNames.Install or FileNames.HistoryId or FileNames.Voter
+        || FileNames.TryParseLogSegment(name, out _) || FileNames.TryParseSnapshot(name, out _);
 
     /// <summary>
     /// Marks the history of a witness as lost, and deletes it. A witness keeps no copy of damaged files: it has only the end of the log, from which

@@ -10,6 +10,10 @@ internal static class FileNames
     public const string Identity = "server";
     public const string AcceptedEpoch = "acceptedEpoch";
     public const string CurrentEpoch = "currentEpoch";
+    public const string HistoryId = "history";
+
+    /// <summary>Marks an empty replica that has nothing to recover, so that it counts in every quorum.</summary>
+    public const string Voter = "voter";
 
     /// <summary>Marks the history as lost (<see cref="DamagedReplicaQuarantine"/>), unless a <see cref="CurrentEpoch"/> exists.</summary>
     public const string Lost = "lost";

@@ -87,6 +87,14 @@ internal sealed class StorageEngine : IDisposable
                 DurableToken = current.Token;
                 break;
 
+            case ZabEffect.WriteHistoryId history:
+                Sync();
+                TakeToken(history.Token);
+                OriginFiles.WriteId(_files, _options.Directory, history.Id);
+                _logger.LogInformation("{Directory} belongs to history {Id}", _options.Directory, history.Id);
+                DurableToken = history.Token;
+                break;
+
             case ZabEffect.BeginSnapshotInstall begin:
                 AbandonInstall();
                 _install = new SnapshotFileWriter(_files, Path.Combine(_options.Directory, FileNames.InstallTemporary), begin.Zxid);
@@ -145,6 +153,7 @@ internal sealed class StorageEngine : IDisposable
         Invariant.That(epoch >= _currentEpoch && epoch <= _acceptedEpoch, $"current epoch {epoch} is not in {_currentEpoch} to {_acceptedEpoch}");
         EpochFile.Write(_files, _options.Directory, FileNames.CurrentEpoch, epoch);
         _currentEpoch = epoch;
+        OriginFiles.ClearVoterMark(_files, _options.Directory);
         if (_isLost)
         {
             // The leader's whole history and its epoch are on the disk.

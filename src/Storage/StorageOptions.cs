@@ -54,6 +54,9 @@ public sealed record StorageOptions
     /// </summary>
     public bool IsNew { get; init; }
 
+    /// <summary>Whether the tree existed before this server had any data, as after a disk was replaced.</summary>
+    public bool JoinedLater { get; init; }
+
     /// <summary>
     /// Whether it is certain that the directory has contained data before. An empty directory then counts as damaged, not as that of a new server.
     /// Default false.

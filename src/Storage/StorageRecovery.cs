@@ -70,6 +70,7 @@ internal sealed class StorageRecovery
         }
 
         var current = EpochFile.Read(_files, directory, FileNames.CurrentEpoch);
+        var id = OriginFiles.ReadId(_files, directory);
         if (SnapshotInstaller.FinishInterrupted(_files, directory))
         {
             _logger.LogInformation("Finished the install of the leader's snapshot that a crash had interrupted");
@@ -92,8 +93,12 @@ internal sealed class StorageRecovery
             last,
             accepted,
             current);
-        return new RecoveryResult(
-            new RecoveredHistory(accepted, current, last, catalog.Oldest, [.. _recent]), catalog, snapshots);
+        var history = new RecoveredHistory(accepted, current, last, catalog.Oldest, [.. _recent])
+        {
+            Id = id,
+            EmptyReason = OriginFiles.ReadEmptyReason(_files, _options),
+        };
+        return new RecoveryResult(history, catalog, snapshots);
     }
 
     private void RemoveTemporaryFiles()
@@ -138,6 +143,11 @@ internal sealed class StorageRecovery
         EpochFile.Write(_files, directory, FileNames.AcceptedEpoch, Epoch.None);
         EpochFile.Write(_files, directory, FileNames.CurrentEpoch, Epoch.None);
         ServerIdentity.Write(_files, _options);
+        if (_options.IsNew)
+        {
+            OriginFiles.MarkVoter(_files, directory);
+        }
+
         _logger.LogInformation("Prepared the new data directory {Directory}", directory);
     }
 

@@ -35,15 +35,20 @@ public sealed class QuorumPeer
             case QuorumPeerInput.Unloaded:
                 // Withdraw from the election, so that other servers do not follow this server while it loads. Loading can take long, and never finishes if
                 // the data is damaged.
-                Volatile.Write(ref _ticket, _ticket + 1);
-                effects.Add(new QuorumPeerEffect.ToElection(new ElectionInput.Withdraw(), _ticket));
+                Withdraw(effects);
                 break;
             case QuorumPeerInput.RoleChanged(var change, var isHistoryLost):
                 NoteLeadership(change);
                 (_role, _phase) = (change.Role, change.Phase);
-                if (_role == ReplicaRole.Looking)
+                if (change.IsExcluded)
                 {
-                    var failedToLead = change.FailedToLead || _failedLeaderships >= MaxFailedLeaderships;
+                    Withdraw(effects);
+                }
+                else if (_role == ReplicaRole.Looking)
+                {
+                    // A leader that waited for voters stays a candidate, or empty servers could elect each other.
+                    var failedToLead = !change.AwaitedVoters
+                        && (change.FailedToLead || _failedLeaderships >= MaxFailedLeaderships);
                     StartElection(new ElectionInput.StartLooking(change.LastLogged, change.CurrentEpoch, FailedToLead: failedToLead), isHistoryLost, effects);
                 }
                 else if (_phase == ZabPhase.Broadcast)
@@ -73,10 +78,10 @@ public sealed class QuorumPeer
         }
     }
 
-    /// <summary>Counts the consecutive times that this server was elected but did not reach the broadcast phase, for any reason.</summary>
+    /// <summary>Counts the consecutive times that this server was elected but failed to serve.</summary>
     private void NoteLeadership(ZabEffect.RoleChanged change)
     {
-        if (change.Phase == ZabPhase.Broadcast)
+        if (change.Phase == ZabPhase.Broadcast || change.AwaitedVoters)
         {
             _failedLeaderships = 0;
         }
@@ -84,6 +89,12 @@ public sealed class QuorumPeer
         {
             _failedLeaderships++;
         }
+    }
+
+    private void Withdraw(List<Effect> effects)
+    {
+        Volatile.Write(ref _ticket, _ticket + 1);
+        effects.Add(new QuorumPeerEffect.ToElection(new ElectionInput.Withdraw(), _ticket));
     }
 
     private bool Awaits(long ticket) => ticket == _ticket && _role == ReplicaRole.Looking;

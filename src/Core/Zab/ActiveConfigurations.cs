@@ -113,6 +113,16 @@ internal sealed class ActiveConfigurations
         return IsQuorum(left);
     }
 
+    /// <summary>The servers whose vote has weight in any configuration in force.</summary>
+    public IEnumerable<ServerId> Voters =>
+        InForce.SelectMany(c => c.Participants.Where(p => c.WeightOf(p) > 0)).Distinct();
+
+    private IEnumerable<QuorumConfiguration> InForce => _pending.Select(e => e.Configuration).Prepend(Committed);
+
+    /// <summary>Whether every quorum of every configuration in force contains one of the servers.</summary>
+    public bool MeetsEveryQuorum(IReadOnlyCollection<ServerId> servers) =>
+        InForce.All(c => !c.IsQuorum([.. c.Participants.Except(servers)]));
+
     /// <summary>Whether any configuration in force contains the server.</summary>
     public bool Contains(ServerId id) => Committed.Contains(id) || _pending.Exists(e => e.Configuration.Contains(id));
 

@@ -11,7 +11,8 @@ namespace GrainKeeper.Core.Zab;
 /// replies one round trip earlier than by ACK and COMMIT. The leader sends it a COMMIT only if the learner's disk takes too long.
 /// </para>
 /// </remarks>
-internal sealed class CommitRule(ZabPeer peer, LearnerTable learners, ProposalBroadcast broadcast, Synchronizer synchronizer)
+internal sealed class CommitRule(
+    ZabPeer peer, LearnerTable learners, ProposalBroadcast broadcast, Synchronizer synchronizer, OriginCheck origins)
 {
     /// <summary>
     /// Milliseconds after which a learner that can commit by itself gets a COMMIT if its disk has not confirmed the transactions. The disk is nearly
@@ -134,6 +135,7 @@ internal sealed class CommitRule(ZabPeer peer, LearnerTable learners, ProposalBr
     private void Establish(Now now, List<Effect> effects)
     {
         synchronizer.IsEstablished = true;
+        origins.OnEstablished(effects);
         History.Commit(synchronizer.InitialEnd, now, effects);
         peer.Advance(ZabPhase.Broadcast, $"a quorum has the history of epoch {History.AcceptedEpoch}", now, effects);
         for (var i = 0; i < learners.Count; i++)

@@ -3,7 +3,13 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>Phase 1 on the leader: learners join, the leader chooses an epoch and proposes it, and a quorum promises it. <see cref="EpochNegotiation"/> counts joins and promises.</summary>
-internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegotiation choice, WitnessHistory witness)
+internal sealed class Discovery(
+    ZabPeer peer,
+    LearnerTable learners,
+    EpochNegotiation choice,
+    WitnessHistory witness,
+    OriginCheck origins,
+    EmptyVoters emptyVoters)
 {
     private long _promiseToken = long.MaxValue;
     private long _epochToken = long.MaxValue;
@@ -25,6 +31,11 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
     public LearnerProgress? Join(ServerId learner, ZabEnvelope first, Now now, List<Effect> effects)
     {
         var info = (ZabMessage.FollowerInfo)first.Message;
+        if (!origins.TryAdmit(learner, first, effects))
+        {
+            return null;
+        }
+
         if (info.AcceptedEpoch.Value == int.MaxValue)
         {
             effects.Add(new ZabEffect.PeerProtocolViolation(learner, $"it has accepted epoch {info.AcceptedEpoch}, which is the last possible one"));
@@ -44,6 +55,8 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
         var link = new LearnerProgress(learner, place, new ZabChannel(learner, first.Channel), info, choice.Join(learner, info.AcceptedEpoch), now.Monotonic);
         link.Channel.Receive(first);
         learners.Add(link);
+        origins.Announce(link, effects);
+        emptyVoters.NoteOrigin(info.Origin);
         peer.NoteAcceptedEpoch(info.AcceptedEpoch);
         if (choice.Chosen is { } chosen && info.AcceptedEpoch > chosen)
         {
@@ -90,6 +103,8 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
             return false;
         }
 
+        var isEmpty = emptyVoters.NoteHistory(link.Id, link.Origin, m.CurrentEpoch, m.LastZxid);
+        link.AdmissionRound = isEmpty && peer.Phase != ZabPhase.Discovery ? 0 : null;
         link.LastZxid = m.LastZxid;
         link.OldestZxid = m.OldestZxid;
         link.State = LearnerProgress.Stage.HistoryKnown;
@@ -130,6 +145,10 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
         {
             peer.Leave($"too many servers had promised epoch {History.AcceptedEpoch} before, server {link.Id} too: another epoch is needed");
         }
+        else if (peer.AwaitsVoters && History.Configurations.Voters.Except(choice.Promised).Contains(link.Id))
+        {
+            peer.Leave($"server {link.Id} is needed, but had promised epoch {History.AcceptedEpoch} before");
+        }
 
         return false;
     }
@@ -138,6 +157,11 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
     /// <returns>Whether discovery has ended now.</returns>
     public bool TryEnd(Now now, List<Effect> effects)
     {
+        if (peer.Phase == ZabPhase.Discovery && emptyVoters.NeedsMorePromises)
+        {
+            return false;
+        }
+
         if (peer.Phase != ZabPhase.Discovery || !choice.IsPromisedByQuorum() || !witness.TrySettle())
         {
             return false;
@@ -145,6 +169,7 @@ internal sealed class Discovery(ZabPeer peer, LearnerTable learners, EpochNegoti
 
         // The leader's whole history is durable: the promise was written after it, and nothing has been appended since.
         Invariant.That(History.IsDiskIdle, $"server {peer.Self} ends discovery with disk effects in progress");
+        origins.OnDiscoveryEnded(emptyVoters.IsFirstEpoch, effects);
         _epochToken = History.EnterEpoch(History.AcceptedEpoch, effects);
         peer.Advance(ZabPhase.Synchronization, $"a quorum promised epoch {History.AcceptedEpoch}", now, effects);
         return true;
@@ -179,6 +204,9 @@ internal sealed class EpochNegotiation(ActiveConfigurations configurations, Serv
 
     /// <summary>Why the promise of the witness does not count, with the remedy; null if it may count.</summary>
     public string? Obstacle { get; set; }
+
+    /// <summary>The servers whose promise counts.</summary>
+    public IReadOnlyCollection<ServerId> Promised => _promised;
 
     /// <summary>The epoch chosen, or null.</summary>
     public Epoch? Chosen { get; private set; }

@@ -23,6 +23,8 @@ internal sealed class LeaderRole : PeerRole
 {
     private readonly IReadOnlyCollection<KeyValuePair<ServerId, ZabEnvelope>> _waiting;
     private readonly WitnessHistory _witness;
+    private readonly OriginCheck _origins;
+    private readonly EmptyVoters _emptyVoters;
     private readonly Discovery _discovery;
     private readonly Synchronizer _synchronizer;
     private readonly LearnerHealthMonitor _learnerHealth;
@@ -38,9 +40,11 @@ internal sealed class LeaderRole : PeerRole
         Confirmation = new LeadershipConfirmation(peer, Learners);
         _witness = new WitnessHistory(peer, choice);
         Learners.HistorySourceLost = _witness.OnDisconnected;
-        _discovery = new Discovery(peer, Learners, choice, _witness);
+        _origins = new OriginCheck(peer, Learners);
+        _emptyVoters = new EmptyVoters(peer, choice);
+        _discovery = new Discovery(peer, Learners, choice, _witness, _origins, _emptyVoters);
         _synchronizer = new Synchronizer(peer, Learners, Broadcast);
-        Commits = new CommitRule(peer, Learners, Broadcast, _synchronizer);
+        Commits = new CommitRule(peer, Learners, Broadcast, _synchronizer, _origins);
         _learnerHealth = new LearnerHealthMonitor(peer, Learners, choice);
     }
 
@@ -89,6 +93,16 @@ internal sealed class LeaderRole : PeerRole
         }
     }
 
+    public void OnWitnessIsEmpty(ZabInput.WitnessIsEmpty answer, Now now, List<Effect> effects)
+    {
+        if (Peer.AwaitsVoters && answer.Epoch == History.AcceptedEpoch)
+        {
+            _emptyVoters.NoteEmptyWitness(answer.Witness);
+            _learnerHealth.NoteProgress(now);
+            TryEndDiscovery(now, effects);
+        }
+    }
+
     public override void MessageReceived(ServerId from, ZabEnvelope envelope, Now now, List<Effect> effects)
     {
         if (!Learners.TryGet(from, out var link) || link.Channel.Number != envelope.Channel)
@@ -117,6 +131,7 @@ internal sealed class LeaderRole : PeerRole
 
         _learnerHealth.OnMessageReceived(link, envelope.Message, now);
         Handle(link, envelope.Message, now, effects);
+        AdmitEmptyVoters(now, effects);
     }
 
     public override void PartialMessageReceived(ServerId from, Now now)
@@ -168,6 +183,8 @@ internal sealed class LeaderRole : PeerRole
         {
             _learnerHealth.NoteProgress(now);
         }
+
+        AdmitEmptyVoters(now, effects);
     }
 
     public override void LogRead(ZabInput.LogRead answer, Now now, List<Effect> effects)
@@ -206,6 +223,12 @@ internal sealed class LeaderRole : PeerRole
         {
             Broadcast.ClearMessages();
             Confirmation.AskRemainingVoters(effects);
+            if (Peer.Phase == ZabPhase.Discovery && !_witness.IsPending)
+            {
+                _emptyVoters.ReportWait(effects);
+            }
+
+            _origins.Continue(effects);
             _learnerHealth.CheckTimeouts(now, effects);
         }
     }
@@ -260,6 +283,7 @@ internal sealed class LeaderRole : PeerRole
             case ZabMessage.AckEpoch or ZabMessage.SnapshotChunkReceived or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Application
                 or ZabMessage.FollowerInfo or ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot
                 or ZabMessage.SnapshotChunk or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Proposals or ZabMessage.Commit
+                or ZabMessage.HistoryInfo
                 or ZabMessage.Ping or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
                 Learners.DropForFault(link, $"unexpected {message} in stage {link.State}; the last zxid sent was {link.Sent}", now, effects);
                 break;
@@ -287,6 +311,31 @@ internal sealed class LeaderRole : PeerRole
         else if (_witness.IsPending)
         {
             TryTakeHistory(now, effects);
+        }
+    }
+
+    /// <summary>Synchronizes late empty voters once a quorum has confirmed that this server still leads.</summary>
+    private void AdmitEmptyVoters(Now now, List<Effect> effects)
+    {
+        for (var i = 0; i < Learners.Count; i++)
+        {
+            var link = Learners[i];
+            if (link.AdmissionRound is null || Peer.Phase != ZabPhase.Broadcast || Peer.IsLeaving)
+            {
+                continue;
+            }
+
+            if (link.AdmissionRound == 0)
+            {
+                link.AdmissionRound = Confirmation.Request();
+            }
+
+            Confirmation.Begin(effects);
+            if (Confirmation.Confirmed >= link.AdmissionRound)
+            {
+                link.AdmissionRound = null;
+                _synchronizer.Start(link, now, effects);
+            }
         }
     }
 

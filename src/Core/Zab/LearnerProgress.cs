@@ -50,6 +50,15 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>Whether the learner keeps only the end of the log.</summary>
     public bool IsWitness { get; } = info.Witness;
 
+    /// <summary>The origin of the learner's data when it joined; null if it runs 0.3.0 or earlier.</summary>
+    public HistoryOrigin? Origin { get; } = info.Origin;
+
+    /// <summary>
+    /// For an empty voter that joins after discovery: the confirmation round that must end before it is synchronized,
+    /// or 0 until that round is requested. Null for a learner that need not wait.
+    /// </summary>
+    public long? AdmissionRound { get; set; }
+
     /// <summary>If the learner is a witness: its log has all transactions after this one.</summary>
     public Zxid LogStart { get; set; }
 

@@ -35,6 +35,7 @@ internal sealed class LearnerRole : PeerRole
     private long _lastMessageAt;
     private long _progressAt;
     private long _nextTick;
+    private string? _refusal;
 
     /// <param name="peer">This server.</param>
     /// <param name="leader">The leader to follow.</param>
@@ -75,7 +76,9 @@ internal sealed class LearnerRole : PeerRole
     {
         _lastMessageAt = _progressAt = now.Monotonic;
         _nextTick = now.Monotonic + Options.HeartbeatInterval;
-        Send(new ZabMessage.FollowerInfo(History.AcceptedEpoch, _label == ReplicaRole.Observing, Peer.Configuration.Version, Options.IsWitness), effects);
+        var info = new ZabMessage.FollowerInfo(
+            History.AcceptedEpoch, _label == ReplicaRole.Observing, Peer.Configuration.Version, Options.IsWitness);
+        Send(Options.ChecksOrigin ? info with { Origin = History.Origin } : info, effects);
     }
 
     public override void Exit(string reason, List<Effect> effects)
@@ -89,6 +92,11 @@ internal sealed class LearnerRole : PeerRole
         if (from != _leader || envelope.Channel != _channel.Number)
         {
             AnswerOtherServer(from, envelope, effects);
+            return;
+        }
+
+        if (_refusal is not null)
+        {
             return;
         }
 
@@ -171,6 +179,11 @@ internal sealed class LearnerRole : PeerRole
     public override void Tick(Now now, List<Effect> effects)
     {
         _nextTick = now.Monotonic + Options.HeartbeatInterval;
+        if (_refusal is not null)
+        {
+            Peer.Leave(_refusal);
+        }
+
         if (!Peer.IsPeerSilenceReliable(now))
         {
             return;
@@ -237,6 +250,9 @@ internal sealed class LearnerRole : PeerRole
             case ZabMessage.LeaderInfo m when _stage == Stage.AwaitingEpoch:
                 OnLeaderInfo(m, now, effects);
                 break;
+            case ZabMessage.HistoryInfo m:
+                OnHistoryInfo(m, effects);
+                break;
             case ZabMessage.HistoryRequest m when _stage == Stage.AwaitingSync:
                 _historySource.OnRequested(m.After, effects);
                 break;
@@ -292,6 +308,25 @@ internal sealed class LearnerRole : PeerRole
                 break;
             default:
                 throw new UnreachableException($"unknown message {message.GetType().Name}");
+        }
+    }
+
+    private void OnHistoryInfo(ZabMessage.HistoryInfo m, List<Effect> effects)
+    {
+        if (!History.Origin.ConflictsWith(m.Id))
+        {
+            History.Identify(m.Id, effects);
+        }
+        else if (m.IsEstablished)
+        {
+            Peer.Exclude(_leader, m.Id);
+        }
+        else
+        {
+            // Either history may still get a quorum. Leaving only at the next tick limits the rate of attempts.
+            _refusal = $"server {_leader} has data of another origin (history {m.Id}, here {History.Id}): "
+                + "start all voting servers";
+            Peer.LeadershipObstacle = _refusal;
         }
     }
 

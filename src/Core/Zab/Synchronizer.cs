@@ -36,6 +36,11 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
             return;
         }
 
+        if (link.AdmissionRound is not null)
+        {
+            return;
+        }
+
         var last = link.LastZxid;
         if (last < History.RecentLog.Before)
         {

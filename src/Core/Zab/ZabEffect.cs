@@ -37,6 +37,23 @@ public abstract record ZabEffect : Effect
     /// <param name="Token">The token to confirm.</param>
     public sealed record WriteCurrentEpoch(Epoch Epoch, long Token) : ZabEffect;
 
+    /// <summary>Replaces the file with the identity of the history.</summary>
+    /// <param name="Id">The identity.</param>
+    /// <param name="Token">The token to confirm.</param>
+    public sealed record WriteHistoryId(HistoryId Id, long Token) : ZabEffect;
+
+    /// <summary>
+    /// Reports at each heartbeat that this elected leader waits for more voters than a quorum, because some have no
+    /// data.
+    /// </summary>
+    /// <param name="Reason">The servers and the remedy, for the server's log.</param>
+    /// <param name="Witness">
+    /// The witness, if only it is missing. The host asks for its status, and passes
+    /// <see cref="ZabInput.WitnessIsEmpty"/> if it answers that its history is lost.
+    /// </param>
+    /// <param name="Epoch">The epoch that this leader proposes.</param>
+    public sealed record VotersAwaited(string Reason, ServerId? Witness, Epoch Epoch) : ZabEffect;
+
     /// <summary>Starts to write a state from the leader, beside the present data.</summary>
     /// <param name="Zxid">The zxid after which the log will continue.</param>
     public sealed record BeginSnapshotInstall(Zxid Zxid) : ZabEffect;
@@ -86,5 +103,15 @@ public abstract record ZabEffect : Effect
     /// <param name="Reason">The reason, for the server's log.</param>
     /// <param name="FailedToLead">Whether this server was elected, but could not synchronize a quorum with its history although a quorum was connected.</param>
     public sealed record RoleChanged(
-        ReplicaRole Role, ZabPhase Phase, ServerId? Leader, Epoch CurrentEpoch, Zxid LastLogged, string Reason, bool FailedToLead = false) : ZabEffect;
+        ReplicaRole Role, ZabPhase Phase, ServerId? Leader, Epoch CurrentEpoch, Zxid LastLogged, string Reason, bool FailedToLead = false) : ZabEffect
+    {
+        /// <summary>Whether a leadership has ended while it waited for more voters than a quorum.</summary>
+        public bool AwaitedVoters { get; init; }
+
+        /// <summary>
+        /// Whether this server's history has another origin than that of the ensemble. The server takes no further
+        /// part in the tree, and <see cref="Reason"/> has the remedy.
+        /// </summary>
+        public bool IsExcluded { get; init; }
+    }
 }

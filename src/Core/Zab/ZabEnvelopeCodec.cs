@@ -19,6 +19,13 @@ public static class ZabEnvelopeCodec
     private const byte ObserverFlag = 1;
     private const byte WitnessFlag = 2;
 
+    // Servers up to 0.3.0 reject a longer FOLLOWERINFO, but ignore its configuration version. So the origin takes
+    // the place of that version. From the highest byte down: this mark, a byte of flags, and the identity.
+    private const long OriginMark = 0x7f;
+    private const int OriginMarkShift = 56;
+    private const long EmptyReasonMask = 3;
+    private const long TransactionsFlag = 4;
+
     /// <summary>The maximum length of a reason in characters. Longer ones are truncated.</summary>
     public const int MaxReasonLength = 200;
 
@@ -46,6 +53,7 @@ public static class ZabEnvelopeCodec
         Confirmed = 20,
         HistoryRequest = 21,
         HistoryPart = 22,
+        HistoryInfo = 23,
     }
 
     /// <summary>Appends the bytes of an envelope.</summary>
@@ -62,7 +70,12 @@ public static class ZabEnvelopeCodec
                 w.Header(envelope, Tag.FollowerInfo);
                 w.Int(m.AcceptedEpoch.Value);
                 w.Byte((byte)((m.Observer ? ObserverFlag : 0) | (m.Witness ? WitnessFlag : 0)));
-                w.Long(m.ConfigurationVersion.Value);
+                w.Long(m.Origin is { } origin ? Pack(origin) : m.ConfigurationVersion.Value);
+                break;
+            case ZabMessage.HistoryInfo m:
+                w.Header(envelope, Tag.HistoryInfo);
+                w.Long(m.Id.Value);
+                w.Bool(m.IsEstablished);
                 break;
             case ZabMessage.LeaderInfo m:
                 w.Header(envelope, Tag.LeaderInfo);
@@ -211,6 +224,7 @@ public static class ZabEnvelopeCodec
             Tag.Confirmed => new ZabMessage.LeadershipConfirmed(r.Long("round")),
             Tag.HistoryRequest => new ZabMessage.HistoryRequest(r.Zxid()),
             Tag.HistoryPart => DecodeHistoryPart(ref r),
+            Tag.HistoryInfo => new ZabMessage.HistoryInfo(r.Identity(), r.Bool("established")),
             _ => throw r.CreateError("type", $"{(byte)tag} is unknown"),
         };
         r.ExpectEnd();
@@ -221,9 +235,33 @@ public static class ZabEnvelopeCodec
     {
         var epoch = r.Epoch();
         var flags = r.Byte("role");
-        return flags <= (ObserverFlag | WitnessFlag)
+        var info = flags <= (ObserverFlag | WitnessFlag)
             ? new ZabMessage.FollowerInfo(epoch, (flags & ObserverFlag) != 0, r.Zxid(), (flags & WitnessFlag) != 0)
             : throw r.CreateError("role", $"{flags} is unknown");
+        var packed = info.ConfigurationVersion.Value;
+        if (packed >> OriginMarkShift != OriginMark)
+        {
+            return info;
+        }
+
+        var bits = packed >> HistoryId.Bits;
+        var reason = (EmptyReason)(bits & EmptyReasonMask);
+        var origin = new HistoryOrigin(new HistoryId(packed), (bits & TransactionsFlag) != 0, reason);
+        return reason <= EmptyReason.JoinedLater && Pack(origin) == packed
+            ? info with { ConfigurationVersion = default, Origin = origin }
+            : throw r.CreateError("origin", $"0x{packed:x} has unknown flags");
+    }
+
+    private static long Pack(HistoryOrigin origin) =>
+        (OriginMark << OriginMarkShift)
+        | (((long)origin.EmptyReason | (origin.HasTransactions ? TransactionsFlag : 0)) << HistoryId.Bits)
+        | origin.Id.Value;
+
+    private static HistoryId Identity(this ref FixedWidthReader r)
+    {
+        var value = r.Long("identity");
+        var id = new HistoryId(value);
+        return value > 0 && id.Value == value ? id : throw r.CreateError("identity", $"0x{value:x} is out of range");
     }
 
     private static ZabMessage.HistoryPart DecodeHistoryPart(ref FixedWidthReader r)

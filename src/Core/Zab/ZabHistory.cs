@@ -11,6 +11,7 @@ internal sealed class ZabHistory
     private readonly ZabOptions _options;
     private readonly IZabApplication _application;
     private readonly PendingDiskWrites _disk;
+    private readonly EmptyReason _emptyReason;
 
     public ZabHistory(QuorumConfiguration configuration, ZabOptions options, RecoveredHistory recovered, IZabApplication application)
     {
@@ -22,6 +23,8 @@ internal sealed class ZabHistory
         CurrentEpoch = recovered.CurrentEpoch;
         OldestLogged = recovered.OldestLogged;
         IsLost = recovered.IsLost;
+        Id = recovered.Id;
+        _emptyReason = recovered.EmptyReason;
         Configurations = new ActiveConfigurations(configuration);
         RecentLog = new RecentTxnLog(recovered.LastLogged);
         if (recovered.Recent.Count > 0)
@@ -41,6 +44,11 @@ internal sealed class ZabHistory
     /// that epoch is then on its disk.
     /// </summary>
     public bool IsLost { get; private set; }
+
+    public HistoryId Id { get; private set; }
+
+    public HistoryOrigin Origin =>
+        new(Id, LastLogged != Zxid.Zero, CurrentEpoch == Epoch.None ? _emptyReason : EmptyReason.Unknown);
 
     public Zxid LastLogged => RecentLog.Last;
 
@@ -149,6 +157,17 @@ internal sealed class ZabHistory
         OldestLogged = zxid;
         _disk.Replace();
         effects.Add(new ZabEffect.CommitSnapshotInstall(zxid, _disk.Issue(zxid)));
+    }
+
+    /// <summary>Stores the identity of the history, unless this server has it already.</summary>
+    public void Identify(HistoryId id, List<Effect> effects)
+    {
+        Invariant.That(!Origin.ConflictsWith(id), $"transactions of history {Id} would become part of history {id}");
+        if (id != Id)
+        {
+            Id = id;
+            effects.Add(new ZabEffect.WriteHistoryId(id, _disk.Issue(LastLogged)));
+        }
     }
 
     public long AcceptEpoch(Epoch epoch, List<Effect> effects)
@@ -347,4 +366,11 @@ public sealed record RecoveredHistory(
     Zxid LastLogged,
     Zxid OldestLogged,
     IReadOnlyList<Txn> Recent,
-    bool IsLost = false);
+    bool IsLost = false)
+{
+    /// <summary>The identity of the history, if the server has stored one.</summary>
+    public HistoryId Id { get; init; }
+
+    /// <summary>Why the server has no data. Ignored if it has entered an epoch.</summary>
+    public EmptyReason EmptyReason { get; init; }
+}

@@ -61,6 +61,11 @@ public abstract record ZabInput
     /// <param name="Version">The zxid of the reconfiguration.</param>
     public sealed record ConfigurationCommitted(Zxid Version) : ZabInput;
 
+    /// <summary>The answer to <see cref="ZabEffect.VotersAwaited"/>: the witness runs, but has no history.</summary>
+    /// <param name="Witness">The witness.</param>
+    /// <param name="Epoch">The epoch of the request.</param>
+    public sealed record WitnessIsEmpty(ServerId Witness, Epoch Epoch) : ZabInput;
+
     /// <summary><see cref="ZabPeer.NextDeadline"/> has passed.</summary>
     public sealed record Tick : ZabInput;
 }

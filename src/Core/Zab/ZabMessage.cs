@@ -16,9 +16,21 @@ public abstract record ZabMessage
     /// <summary>Phase 1: a learner joins. The first message of a channel (ZooKeeper's FOLLOWERINFO and OBSERVERINFO).</summary>
     /// <param name="AcceptedEpoch">The learner's accepted epoch.</param>
     /// <param name="Observer">Whether it has no vote.</param>
-    /// <param name="ConfigurationVersion">The configuration it knows.</param>
+    /// <param name="ConfigurationVersion">The configuration it knows. Not sent together with an origin.</param>
     /// <param name="Witness">Whether it keeps only the end of the log, and no tree.</param>
-    public sealed record FollowerInfo(Epoch AcceptedEpoch, bool Observer, Zxid ConfigurationVersion, bool Witness = false) : ZabMessage;
+    public sealed record FollowerInfo(Epoch AcceptedEpoch, bool Observer, Zxid ConfigurationVersion, bool Witness = false) : ZabMessage
+    {
+        /// <summary>The origin of the learner's data. Null from servers up to 0.3.0.</summary>
+        public HistoryOrigin? Origin { get; init; }
+    }
+
+    /// <summary>
+    /// In any phase: the identity of the leader's history. Sent only to a learner that has reported its origin. The
+    /// learner stores the identity, or leaves if it has transactions of another history.
+    /// </summary>
+    /// <param name="Id">The identity.</param>
+    /// <param name="IsEstablished">Whether a quorum follows the leader.</param>
+    public sealed record HistoryInfo(HistoryId Id, bool IsEstablished) : ZabMessage;
 
     /// <summary>Phase 1: the epoch that the leader proposes (LEADERINFO).</summary>
     /// <param name="NewEpoch">The epoch; greater than every accepted epoch of a quorum.</param>

@@ -63,6 +63,15 @@ public sealed record ZabOptions
     /// <summary>Whether this server is a witness: it votes and keeps the end of the log, but no tree, so it never leads. Default false.</summary>
     public bool IsWitness { get; init; }
 
+    /// <summary>
+    /// The identity that this server gives to a history if it has to create one. A server uses a new random value at
+    /// each load. The default, <see cref="HistoryId.None"/>, selects the protocol of 0.3.0, which assumes that all
+    /// disks belong to one history and were never emptied.
+    /// </summary>
+    public HistoryId NewHistoryId { get; init; }
+
+    internal bool ChecksOrigin => NewHistoryId != HistoryId.None;
+
     /// <summary>The range of each option. In addition, the timeouts are at least two heartbeats.</summary>
     public static OptionRanges<ZabOptions> Ranges { get; } = new(
         (nameof(HeartbeatInterval), o => o.HeartbeatInterval, 10, 60_000),

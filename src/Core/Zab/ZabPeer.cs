@@ -34,6 +34,7 @@ public sealed class ZabPeer
     private string? _leaving;
     private bool _failedToLead;
     private bool _restarting;
+    private bool _isExcluded;
     private CopiedState? _copiedState;
     private long _channels;
     private long _requests;
@@ -89,6 +90,9 @@ public sealed class ZabPeer
     /// <summary>The last epoch for which the whole history is durable on this server.</summary>
     public Epoch CurrentEpoch => History.CurrentEpoch;
 
+    /// <summary>The identity of the history; <see cref="HistoryId.None"/> while this server knows none.</summary>
+    public HistoryId HistoryId => History.Id;
+
     /// <summary>Whether this server has lost transactions that it acknowledged. Then it takes no part in elections, and waits for <see cref="ZabInput.EstablishedLeaderFound"/>.</summary>
     public bool IsHistoryLost => History.IsLost;
 
@@ -131,7 +135,7 @@ public sealed class ZabPeer
     /// </summary>
     public bool IsIrreplaceable => _role is LeaderRole leader && leader.Learners.IsLeaderIrreplaceable;
 
-    /// <summary>A message that explains why this server, as leader, cannot count the witness in its quorum, and states the remedy. Null if no obstacle is known.</summary>
+    /// <summary>A message that explains why a quorum is not enough for this server to lead, or null.</summary>
     public string? LeadershipObstacle { get; internal set; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
@@ -168,6 +172,9 @@ public sealed class ZabPeer
 
     /// <summary>The highest acceptedEpoch that a learner has reported. The next epoch that this server proposes must exceed it, so that all these learners can follow.</summary>
     internal Epoch HighestAcceptedSeen { get; private set; }
+
+    /// <summary>Whether this elected leader has reported that it waits for more voters than a quorum.</summary>
+    internal bool AwaitsVoters { get; set; }
 
     internal bool IsLeaving => _leaving is not null || _restarting;
 
@@ -377,8 +384,13 @@ public sealed class ZabPeer
         Phase = phase;
         LeadershipObstacle = phase == ZabPhase.Broadcast ? null : LeadershipObstacle;
         Application.RoleChanged(Role, Phase, Leader, now, effects);
-        effects.Add(new ZabEffect.RoleChanged(Role, Phase, Leader, CurrentEpoch, LastLogged, reason, _failedToLead));
+        effects.Add(new ZabEffect.RoleChanged(Role, Phase, Leader, CurrentEpoch, LastLogged, reason, _failedToLead)
+        {
+            AwaitedVoters = AwaitsVoters && Role == ReplicaRole.Looking,
+            IsExcluded = _isExcluded,
+        });
         _failedToLead = false;
+        AwaitsVoters = false;
         if (entered)
         {
             role.Enter(now, effects);
@@ -389,6 +401,15 @@ public sealed class ZabPeer
     /// <param name="reason">The reason, for the server's log.</param>
     /// <param name="failedToLead">Whether this server was elected and had a quorum connected, but could not synchronize that quorum.</param>
     internal void Leave(string reason, bool failedToLead = false) => (_leaving, _failedToLead) = (_leaving ?? reason, _failedToLead || failedToLead);
+
+    /// <summary>Ends the present role and takes no other, because the ensemble has another history.</summary>
+    internal void Exclude(ServerId other, HistoryId ofOther)
+    {
+        _isExcluded = true;
+        _leaving = $"{HistoryOrigin.Conflict} (history {History.Id}) than that of server {other} "
+            + $"(history {ofOther}), so it keeps its files and copies nothing. Stop the servers, move the unwanted "
+            + "data away, and start the server with the wanted data first (docs/use/operations.md)";
+    }
 
     /// <summary>Ends this core. The host builds another one from the data on the disk.</summary>
     internal void Restart(string reason, List<Effect> effects)
@@ -442,7 +463,7 @@ public sealed class ZabPeer
         {
             case ZabInput.Elected elected:
                 // If this server has lost its history, ignore the result: the election relied on that history.
-                if (!History.IsLost)
+                if (!History.IsLost && !_isExcluded)
                 {
                     HandleElected(elected.Leader, now, effects);
                 }
@@ -485,6 +506,9 @@ public sealed class ZabPeer
                 break;
             case ZabInput.ConfigurationCommitted settled:
                 HandleConfigurationCommitted(settled.Version);
+                break;
+            case ZabInput.WitnessIsEmpty empty:
+                (_role as LeaderRole)?.OnWitnessIsEmpty(empty, now, effects);
                 break;
             case ZabInput.Tick:
                 break;

@@ -46,6 +46,10 @@ internal sealed record EnsembleStatusPoll(ServerId? Leader, Epoch Epoch, Epoch? 
         }
     }
 
+    /// <summary>Whether a server answers that it has no history of the tree, and waits for a leader.</summary>
+    public static async Task<bool> HasLostHistoryAsync(TreeContext context, ServerId server) =>
+        await AskAsync(context, server, CancellationToken.None) is { Damage: not null, CurrentEpoch: 0 };
+
     private static async Task<ServerStatus?> AskAsync(TreeContext context, ServerId server, CancellationToken cancellationToken)
     {
         try

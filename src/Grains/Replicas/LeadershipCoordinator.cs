@@ -40,6 +40,11 @@ internal sealed class LeadershipCoordinator(
     /// <summary>Passes an event to the <see cref="QuorumPeer"/>, and carries out the effects.</summary>
     public void HandleInput(QuorumPeerInput input)
     {
+        if (input is QuorumPeerInput.RoleChanged { Change: { IsExcluded: true } excluded })
+        {
+            loader.OnExcluded(excluded.Reason);
+        }
+
         List<Effect> effects = [];
         _member.Step(input, effects);
         foreach (var effect in effects)

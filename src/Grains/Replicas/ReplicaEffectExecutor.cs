@@ -60,6 +60,8 @@ internal sealed class ReplicaEffectExecutor(
     private bool _mustReportTrees;
     private long _nextRefusal;
     private IDisposable? _keptLog;
+    private string? _loggedWait;
+    private Task _witnessQuery = Task.CompletedTask;
 
     /// <summary>Whether this server leads, or is about to.</summary>
     public bool Leads { get; private set; }
@@ -73,6 +75,7 @@ internal sealed class ReplicaEffectExecutor(
         switch (effect)
         {
             case ZabEffect.TruncateLog or ZabEffect.WriteAcceptedEpoch or ZabEffect.WriteCurrentEpoch or ZabEffect.BeginSnapshotInstall
+                or ZabEffect.WriteHistoryId
                 or ZabEffect.SnapshotInstallChunk or ZabEffect.CommitSnapshotInstall or ZabEffect.AbandonSnapshotInstall:
                 storage.Execute((ZabEffect)effect);
                 break;
@@ -81,6 +84,9 @@ internal sealed class ReplicaEffectExecutor(
                 break;
             case ReplicaEffect.ReadHistory history:
                 _ = ReadAsync(async () => new ReplicaInput.HistoryRead(await Task.Run(() => NodeHistoryReader.SearchLogAsync(storage, history.Query))));
+                break;
+            case ZabEffect.VotersAwaited voters:
+                OnVotersAwaited(voters);
                 break;
             case ZabEffect.Restart restart:
                 RestartReason = restart.Reason;
@@ -185,7 +191,35 @@ internal sealed class ReplicaEffectExecutor(
         }
     }
 
-    private void ListTrees(IReadOnlyList<ListedTree> trees, bool isCommitted) => treesListed(new TreeListing(trees, isCommitted, storage.Recovered.LastLogged));
+    private void ListTrees(IReadOnlyList<ListedTree> trees, bool isCommitted)
+    {
+        // Without an epoch, the log is an incomplete copy. It does not show in which trees this server has taken part.
+        var recovered = storage.Recovered.CurrentEpoch == Epoch.None ? Zxid.Zero : storage.Recovered.LastLogged;
+        treesListed(new TreeListing(trees, isCommitted, recovered));
+    }
+
+    private void OnVotersAwaited(ZabEffect.VotersAwaited awaited)
+    {
+        if (awaited.Reason != _loggedWait)
+        {
+            _loggedWait = awaited.Reason;
+            logger.LogWarning("Tree {Tree} has no leader yet: {Reason}", context.Tree, awaited.Reason);
+        }
+
+        if (awaited.Witness is { } witness && _witnessQuery.IsCompleted)
+        {
+            _witnessQuery = AskWitnessAsync(witness, awaited.Epoch);
+        }
+    }
+
+    private async Task AskWitnessAsync(ServerId witness, Epoch epoch)
+    {
+        if (await EnsembleStatusPoll.HasLostHistoryAsync(context, witness))
+        {
+            var answer = new ReplicaInput.Zab(new ZabInput.WitnessIsEmpty(witness, epoch));
+            queue.Add(new ReplicaEvent.GenerationInput(answer, generation));
+        }
+    }
 
     private void LogRefusal(ReplicaEffect.ReadRefused refused)
     {
@@ -259,6 +293,7 @@ internal sealed class ReplicaEffectExecutor(
         {
             roles.OnLeaderAvailable();
             _mustReportTrees = true;
+            _loggedWait = null;
         }
 
         leadership.HandleInput(new QuorumPeerInput.RoleChanged(change, core.Status.IsHistoryLost));

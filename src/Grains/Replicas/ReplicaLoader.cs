@@ -1,7 +1,9 @@
+using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;
@@ -77,6 +79,13 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
 
     /// <summary>Called when the replica has its whole history again.</summary>
     public void OnRepaired() => _damage = null;
+
+    /// <summary>Called when the replica's data turns out to be of another origin than that of the ensemble.</summary>
+    public void OnExcluded(string reason)
+    {
+        _damage = reason;
+        logger.LogCritical("Tree {Tree}: this server cannot join the others: {Reason}", context.Tree, reason);
+    }
 
     /// <summary>Releases the load that was passed to the constructor, if <see cref="LoadAsync"/> has not used it.</summary>
     public ValueTask DisposeAsync()
@@ -163,6 +172,7 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
             Server = tree.Self,
             Tree = tree.Tree,
             IsNew = tree.IsNew,
+            JoinedLater = tree.JoinedLater,
             HadData = tree.HadData,
         };
 
@@ -183,6 +193,8 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     private static ReplicaOptions OptionsOf(TreeLoadContext tree)
     {
         var options = tree.Options.Replica with { Tree = tree.Tree, Standby = tree is TreeContext { OutsideLeader.IsActive: true } };
+        var newId = HistoryId.From(RandomNumberGenerator.GetBytes(sizeof(long)));
+        options = options with { Zab = options.Zab with { NewHistoryId = newId } };
         return tree.Ensemble.Text.IsEmpty ? options : options with { Membership = Encoding.UTF8.GetBytes(MembershipListFormat.Format(tree.Ensemble.List.Servers)) };
     }
 }

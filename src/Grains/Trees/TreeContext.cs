@@ -77,6 +77,9 @@ internal record TreeLoadContext(string Tree, Zxid Created, GrainKeeperServerOpti
     /// <summary>Whether the tree was created after everything that this server had on disk. If so, an empty directory does not mean that data was lost.</summary>
     public bool IsNew { get; init; }
 
+    /// <summary>Whether this server has started without data, and has then found that the tree exists.</summary>
+    public bool JoinedLater { get; init; }
+
     /// <summary>
     /// Whether this process has found data of the tree before, intact or damaged. If so, an empty directory means that the
     /// replica may have lost writes that it acknowledged and epochs that it promised. Set by one load, and read by the next.

@@ -22,11 +22,21 @@ public sealed class DiskImage
             // The current epoch is written only after the leader's whole history is on the disk. So a damaged disk is complete again at this point.
             _currentEpoch = value;
             Lost = null;
+            IsReplaced = false;
         }
     }
 
     /// <summary>The data before the disk was damaged; null if the disk was not damaged or is complete again.</summary>
     public DiskImage? Lost { get; private set; }
+
+    /// <summary>Whether the data is <see cref="Lost"/> without a trace, so that the server looks new.</summary>
+    public bool IsReplaced { get; private set; }
+
+    /// <summary>The content of the file with the identity of the history.</summary>
+    public HistoryId HistoryId { get; set; }
+
+    /// <summary>What the server knows about the reason why it has no data.</summary>
+    public EmptyReason EmptyReason { get; set; }
 
     /// <summary>The log contains all transactions after this one.</summary>
     public Zxid LogStart { get; private set; }
@@ -99,12 +109,22 @@ public sealed class DiskImage
         Empty();
     }
 
+    /// <summary>Replaces the disk by an empty one.</summary>
+    public void Replace()
+    {
+        Lose();
+        AcceptedEpoch = Epoch.None;
+        IsReplaced = true;
+    }
+
     /// <summary>Deletes the log and the snapshots. After disk damage, this removes an incomplete copy of a leader's history.</summary>
     public void Empty()
     {
         _log.Clear();
         _snapshots.Clear();
         LogStart = Zxid.Zero;
+        HistoryId = HistoryId.None;
+        EmptyReason = EmptyReason.Unknown;
     }
 
     /// <summary>Appends a transaction to the log.</summary>
@@ -228,6 +248,9 @@ public sealed class DiskImageWriter
             case ZabEffect.WriteCurrentEpoch current:
                 Image.CurrentEpoch = current.Epoch;
                 return current.Token;
+            case ZabEffect.WriteHistoryId history:
+                Image.HistoryId = history.Id;
+                return history.Token;
             case ZabEffect.BeginSnapshotInstall when _installing is null:
                 _installing = [];
                 return null;
@@ -284,7 +307,8 @@ public static class DiskImageRecovery
     /// </summary>
     public static RecoveredHistory Begin(DiskImage image, int recent)
     {
-        if (image.Lost is not null)
+        var isLost = image is { Lost: not null, IsReplaced: false };
+        if (isLost)
         {
             image.Empty();
         }
@@ -295,6 +319,10 @@ public static class DiskImageRecovery
             image.Last,
             image.LogStart,
             [.. image.Log.Skip(Math.Max(0, image.Log.Count - recent))],
-            IsLost: image.Lost is not null);
+            IsLost: isLost)
+        {
+            Id = image.HistoryId,
+            EmptyReason = image.EmptyReason,
+        };
     }
 }

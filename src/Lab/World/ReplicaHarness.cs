@@ -33,6 +33,9 @@ public abstract class ReplicaHarness
             case ZabEffect.RoleChanged changed:
                 OnRoleChanged(changed);
                 break;
+            case ZabEffect.VotersAwaited awaited:
+                OnVotersAwaited(awaited);
+                break;
             case ZabEffect disk:
                 Write(disk);
                 break;
@@ -76,6 +79,11 @@ public abstract class ReplicaHarness
 
     /// <summary>Called when the replica reports another server as faulty. That is a defect unless a test makes servers faulty.</summary>
     protected virtual void OnPeerAtFault(ServerId peer, string problem) => throw new PropertyViolatedException("no server is faulty", $"server {peer} is reported as faulty: {problem}");
+
+    /// <summary>Called while the replica, as elected leader, waits for more voters than a quorum.</summary>
+    protected virtual void OnVotersAwaited(ZabEffect.VotersAwaited awaited)
+    {
+    }
 
     /// <summary>Sends frames to a client.</summary>
     protected virtual void SendToClient(ConnectionId connection, ReadOnlyMemory<byte> frames)

@@ -281,6 +281,16 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     }
 
     /// <inheritdoc/>
+    protected sealed override void OnVotersAwaited(ZabEffect.VotersAwaited awaited)
+    {
+        if (Ensemble.FirstOrDefault(s => s.Id == awaited.Witness) is { Replica.Status.IsHistoryLost: true } witness)
+        {
+            var answer = ForThisCore();
+            _loop.After(AnswerDelay, () => answer(new ZabInput.WitnessIsEmpty(witness.Id, awaited.Epoch)));
+        }
+    }
+
+    /// <inheritdoc/>
     protected sealed override void Restart(string reason)
     {
         Unload();

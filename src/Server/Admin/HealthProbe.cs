@@ -71,6 +71,11 @@ internal static class HealthEvaluator
             return new HealthReport(ServerHealth.Ready, status.Role == ReplicaRole.Leading ? $"leads tree {tree}" : $"follows server {status.Leader} in tree {tree}", status.Role);
         }
 
+        if (HistoryOrigin.IsConflict(damage))
+        {
+            return new HealthReport(ServerHealth.Broken, $"this server cannot join tree {tree}: {damage}");
+        }
+
         if (damage is not null && status is null or { IsHistoryLost: true })
         {
             return new HealthReport(ServerHealth.Broken, $"the replica of tree {tree} is damaged, and will be restored from the other servers as soon as a quorum of them serves: {damage}");
@@ -93,8 +98,19 @@ internal static class HealthEvaluator
                 : new HealthReport(ServerHealth.NotPermitted, $"waits until {standby.Record.Remote.Name} permits it to serve tree {tree}: check 'gk standby status'", status.Role);
         }
 
+        var missing = quorum.Participants.Where(p => p != status.Self && !isUp(p)).ToArray();
         if (status is { Role: not ReplicaRole.Looking, Leader: { } leader } && leader != status.Self)
         {
+            if (status.CurrentEpoch == Epoch.None && missing.Length > 0 && quorum.Contains(leader)
+                && quorum.IsQuorum([status.Self, .. missing]))
+            {
+                return new HealthReport(
+                    ServerHealth.WithoutQuorum,
+                    $"this server has no data of tree {tree}, so it cannot complete a majority: "
+                        + $"start server {string.Join(", ", missing)}",
+                    status.Role);
+            }
+
             return new HealthReport(
                 ServerHealth.CatchingUp,
                 quorum.Contains(leader) ? $"synchronizing with server {leader} in tree {tree}" : $"follows ZooKeeper in tree {tree}: 'gk migrate status' shows the progress",
@@ -106,7 +122,6 @@ internal static class HealthEvaluator
             return new HealthReport(ServerHealth.WithoutQuorum, $"no server can lead tree {tree}: {obstacle}", status.Role);
         }
 
-        var missing = quorum.Participants.Where(p => p != status.Self && !isUp(p)).ToArray();
         return quorum.IsQuorum([.. quorum.Participants.Except(missing)])
             ? new HealthReport(ServerHealth.Electing, $"the servers are electing a leader for tree {tree}", status.Role)
             : new HealthReport(ServerHealth.WithoutQuorum, $"start more servers, or repair their network: {string.Join(", ", missing)} of {string.Join(", ", quorum.Participants)} cannot be reached", status.Role);

@@ -19,7 +19,7 @@ internal static class AcceptLossCommand
 
     public static Command Create()
     {
-        var directory = new Argument<string>("DIR") { Description = "The damaged replica's directory, for example dataDir/trees/root" };
+        var directory = new Argument<string>("DIR") { Description = "A damaged or empty replica: dataDir/trees/TREE" };
         var yes = new Option<bool>("--yes") { Description = "Confirms the loss" };
         var command = new Command("accept-loss", "Resets a damaged replica to an empty one that votes, for the case that a quorum of other servers can no longer be restored. Its damaged files are kept. " + Loss) { directory, yes };
         command.SetAction(parse => Run(parse.GetValue(directory)!, parse.GetValue(yes)));

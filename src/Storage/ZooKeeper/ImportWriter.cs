@@ -1,4 +1,6 @@
 using System.Buffers;
+using System.Runtime.InteropServices;
+using System.Security.Cryptography;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
@@ -49,7 +51,7 @@ internal static class ImportWriter
 
     private static async Task WriteAsync(StorageOptions options, ReplicaState state, Epoch epoch)
     {
-        var listener = new ImportListener(lastToken: 3);
+        var listener = new ImportListener(lastToken: 4);
         await using var storage = ReplicaStorage.Open(options, new ReplicaRecoveryTarget(), listener);
         var zxid = state.LastApplied;
         storage.Execute(new ZabEffect.BeginSnapshotInstall(zxid));
@@ -66,7 +68,15 @@ internal static class ImportWriter
         storage.Execute(new ZabEffect.CommitSnapshotInstall(zxid, Token: 1));
         storage.Execute(new ZabEffect.WriteAcceptedEpoch(epoch, Token: 2));
         storage.Execute(new ZabEffect.WriteCurrentEpoch(epoch, Token: 3));
+        storage.Execute(new ZabEffect.WriteHistoryId(IdOf(state), Token: 4));
         await listener.Done;
+    }
+
+    /// <summary>Derives the identity from the data, because each server of an ensemble runs its own import.</summary>
+    private static HistoryId IdOf(ReplicaState state)
+    {
+        ReadOnlySpan<long> facts = [state.LastApplied.Value, state.Tree.Count, state.Tree.DataBytes];
+        return HistoryId.From(SHA256.HashData(MemoryMarshal.AsBytes(facts)));
     }
 
     private static async Task CheckAsync(StorageOptions options, ReplicaState state, Epoch epoch)

@@ -84,6 +84,25 @@ public sealed class QuorumPeerTests
         Assert.Equal([NextElection, NextElection, failedToLead], FailLeadership(3));
     }
 
+    [Fact]
+    public void Leader_that_waited_for_voters_stays_a_candidate()
+    {
+        Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));
+        FailLeadership(3);
+        var looking = Now(ReplicaRole.Looking, ZabPhase.Election);
+        var waited = looking with { Change = looking.Change with { FailedToLead = true, AwaitedVoters = true } };
+        Assert.Equal([new QuorumPeerEffect.ToElection(NextElection, 5)], Step(waited));
+    }
+
+    [Fact]
+    public void Peer_with_data_of_another_origin_leaves_the_election()
+    {
+        Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));
+        var looking = Now(ReplicaRole.Looking, ZabPhase.Election);
+        var excluded = looking with { Change = looking.Change with { IsExcluded = true } };
+        Assert.Equal([new QuorumPeerEffect.ToElection(new ElectionInput.Withdraw(), 2)], Step(excluded));
+    }
+
     private List<ElectionInput> FailLeadership(int times) => [.. Enumerable.Range(0, times).Select(_ =>
     {
         Step(Now(ReplicaRole.Leading, ZabPhase.Discovery));

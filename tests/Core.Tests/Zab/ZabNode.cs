@@ -32,6 +32,8 @@ internal sealed class ZabNode : ReplicaHarness
 
     public bool IsUp { get; private set; }
 
+    public HistoryId NewHistoryId { get; set; }
+
     public int RecentOnStart { get; set; } = int.MaxValue;
 
     /// <summary>Log reads that wait until the disk is flushed.</summary>
@@ -57,7 +59,8 @@ internal sealed class ZabNode : ReplicaHarness
         Application.OnRole = (role, phase) => _network.OnRole(this, role, phase);
         // The newest configuration according to the log. The fake state does not record which configurations are committed.
         var configuration = Application.Configuration is { } last && last.Version <= Disk.Image.LogStart ? last : _initial;
-        Peer = new ZabPeer(Id, configuration, _options, history, Application, ++_incarnation << 20);
+        var options = _options with { NewHistoryId = NewHistoryId };
+        Peer = new ZabPeer(Id, configuration, options, history, Application, ++_incarnation << 20);
     }
 
     public void Crash(int survivingEffects)

@@ -95,6 +95,7 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
     public void DiskChanged(ICheckedServer server, IEnumerable<ICheckedServer> all)
     {
         var view = View(server.Id);
+        view.Accepted = server.Image.IsReplaced ? Epoch.None : view.Accepted;
         Require(server.Image.AcceptedEpoch >= view.Accepted, "epochs", server.Id, $"its accepted epoch on disk fell from {view.Accepted} to {server.Image.AcceptedEpoch}");
         Require(server.Image.CurrentEpoch >= view.Current || server.Image.Lost is not null, "epochs", server.Id, $"its current epoch on disk fell from {view.Current} to {server.Image.CurrentEpoch}");
         view.Accepted = server.Image.AcceptedEpoch;
@@ -129,7 +130,8 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         if (ended && view.EndedDiscovery != status.CurrentEpoch)
         {
             var epoch = status.CurrentEpoch;
-            var promised = Disks.Where(d => d.Image.AcceptedEpoch >= epoch).Select(d => d.Id).ToList();
+            var promised = Disks.Where(d => d.Image.AcceptedEpoch >= epoch || Acknowledged(d).AcceptedEpoch >= epoch)
+                .Select(d => d.Id).ToList();
             Require(_rule.IsQuorum(promised), "promises are durable", server.Id, $"ends discovery of epoch {epoch}, which only servers {string.Join(", ", promised)} have durably promised");
         }
 
@@ -221,6 +223,11 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
                 break;
             case ZabEffect.WriteAcceptedEpoch accepted:
                 CheckToken(server, view, accepted.Token);
+                break;
+            case ZabEffect.WriteHistoryId history:
+                CheckToken(server, view, history.Token);
+                var isOnly = Disks.All(d => d.Image.HistoryId == HistoryId.None || d.Image.HistoryId == history.Id);
+                Require(isOnly, "a history has one identity", server.Id, $"stores a second one, {history.Id}");
                 break;
             case ZabEffect.WriteCurrentEpoch current:
                 CheckToken(server, view, current.Token);

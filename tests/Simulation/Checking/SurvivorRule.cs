@@ -14,8 +14,12 @@ public static class SurvivorRule
     /// <param name="left">The servers.</param>
     public static bool CanServe(World world, IEnumerable<SimServer> left)
     {
-        // Servers that have lost their data have no vote.
-        var voters = left.Where(s => s.Disk.Image.Lost is null && world.Profile.PlaceOf(s.Id) <= world.Profile.Participants).ToList();
+        // Servers that have lost their data have no vote. Once a history exists, that applies to all empty servers.
+        var isNew = world.Servers.TrueForAll(s => s.Image.HistoryId == default && s.Image.Last == Zxid.Zero);
+        var voters = left
+            .Where(s => s.Image.Lost is null && (isNew || s.Image.CurrentEpoch != Epoch.None))
+            .Where(s => world.Profile.PlaceOf(s.Id) <= world.Profile.Participants)
+            .ToList();
         var full = voters.Where(s => !s.IsWitness).ToList();
         if (world.Quorum.IsQuorum([.. full.Select(s => s.Id)]))
         {

@@ -33,6 +33,13 @@ public sealed class SimDisk(EventLoop loop, SimRandom random, SimulationProfile 
         Changed();
     }
 
+    /// <summary>Replaces the disk of a process that is down by an empty one.</summary>
+    public void Replace()
+    {
+        Image.Replace();
+        Changed();
+    }
+
     /// <inheritdoc/>
     public override long Latency() => _random.Chance(profile.SlowFlush)
         ? _random.Between(profile.MinFlush, 1_500 * EventLoop.Millisecond)

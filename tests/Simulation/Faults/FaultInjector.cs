@@ -189,16 +189,30 @@ public sealed class FaultInjector(World world, SimRandom random, SimRandom damag
     private void DamagePerhaps(SimServer server)
     {
         if (Profile.DamagedDisks > 0 && damage.Chance(Profile.DamagedDisks)
-            && world.Quorum.IsQuorum([.. world.Servers.Where(s => s != server && s.Disk.Image.Lost is null).Select(s => s.Id)])
+            && world.Quorum.IsQuorum([.. world.Servers.Where(s => s != server && HasData(s)).Select(s => s.Id)])
             && (!Profile.HasWitness || SurvivorRule.CanServe(world, world.Servers.Where(s => s != server))))
         {
             // After the damage, only the other servers' data is left. They are a quorum, so they have everything that was committed, unless only the witness
             // had a transaction and has dropped it. The last condition above excludes that case.
             Damages++;
+
+            // Servers without any trace of the history must not be a quorum, because they would form a new ensemble.
+            var unaware = world.Servers.Where(s => s == server || !KnowsHistory(s.Image)).Select(s => s.Id);
+            if (!server.IsWitness && damage.Chance(0.5) && !world.Quorum.IsQuorum([.. unaware]))
+            {
+                world.Trace.Write(server.Name, $"gets an empty disk");
+                server.Disk.Replace();
+                return;
+            }
+
             world.Trace.Write(server.Name, $"has a damaged disk");
             server.Disk.Damage();
         }
     }
+
+    private static bool HasData(SimServer server) => server.Image.CurrentEpoch.Value > 0;
+
+    private static bool KnowsHistory(DiskImage image) => image.Lost is null && image.HistoryId != default;
 
     private void StartLater(SimServer server) => Loop.After(
         random.Chance(0.5) ? random.Between(0, 300 * EventLoop.Millisecond) : random.Between(0, 6 * EventLoop.Second),

@@ -3,6 +3,7 @@ using System.Text.Json.Serialization;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
@@ -34,6 +35,15 @@ internal static class EnsembleDiagnostics
         var summary = leader is null ? WithoutLeader(servers, quorum, leaderlessFor, findings) : WithLeader(leader, servers, quorum, findings);
         foreach (var server in servers.Where(s => s.Current?.Damage is not null))
         {
+            if (HistoryOrigin.IsConflict(server.Current!.Damage))
+            {
+                findings.Add(new Finding(
+                    HealthLevel.Weakened,
+                    $"Server {server.Id} cannot join the others: {server.Current.Damage}",
+                    "Decide which data to keep. Nothing is repaired automatically."));
+                continue;
+            }
+
             findings.Add(new Finding(
                 HealthLevel.Weakened,
                 $"The data of server {server.Id} is damaged: {server.Current!.Damage}",

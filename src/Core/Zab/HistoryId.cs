@@ -1,0 +1,58 @@
+using System.Globalization;
+
+namespace GrainKeeper.Core.Zab;
+
+/// <summary>
+/// Identifies the origin of a tree's history in one ensemble. It is created once and never changes. Epochs and zxids
+/// are comparable only within one history, because every new ensemble counts from the same start.
+/// </summary>
+public readonly record struct HistoryId
+{
+    /// <summary>The number of bits in an identity.</summary>
+    public const int Bits = 48;
+
+    /// <summary>Creates the identity that consists of the low <see cref="Bits"/> bits of a number.</summary>
+    public HistoryId(long value) => Value = value & ((1L << Bits) - 1);
+
+    /// <summary>The value of a replica that knows no identity.</summary>
+    public static HistoryId None => default;
+
+    /// <summary>The number; 0 for <see cref="None"/>.</summary>
+    public long Value { get; }
+
+    /// <summary>Creates an identity other than <see cref="None"/> from 8 random bytes or the start of a hash.</summary>
+    public static HistoryId From(ReadOnlySpan<byte> bytes) => new(BitConverter.ToInt64(bytes) | 1);
+
+    /// <inheritdoc/>
+    public override string ToString() => Value.ToString("x12", CultureInfo.InvariantCulture);
+}
+
+/// <summary>What a server knows about the origin of its data.</summary>
+/// <param name="Id">The identity that it has stored, or <see cref="HistoryId.None"/>.</param>
+/// <param name="HasTransactions">Whether it has transactions. Without any, it may adopt another identity.</param>
+/// <param name="EmptyReason">Valid only while the server has not entered an epoch.</param>
+public readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, EmptyReason EmptyReason)
+{
+    /// <summary>The first words of the problem that a server with data of another origin reports.</summary>
+    internal const string Conflict = "its data has another origin";
+
+    /// <summary>Whether the problem in a server's status is data of another origin, which no leader repairs.</summary>
+    public static bool IsConflict(string? problem) => problem?.StartsWith(Conflict, StringComparison.Ordinal) == true;
+
+    /// <summary>Whether the server has transactions of another history than the given one.</summary>
+    public bool ConflictsWith(HistoryId other) =>
+        HasTransactions && Id != HistoryId.None && other != HistoryId.None && Id != other;
+}
+
+/// <summary>Why a replica has never entered an epoch. The values are sent between servers.</summary>
+public enum EmptyReason
+{
+    /// <summary>The server is new, or it has lost its data.</summary>
+    Unknown = 0,
+
+    /// <summary>The tree is newer than the server's other data, or the operator has accepted the loss.</summary>
+    NothingToRecover = 1,
+
+    /// <summary>The tree is older than the server's data directory, so other servers may have its history.</summary>
+    JoinedLater = 2,
+}

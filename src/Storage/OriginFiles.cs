@@ -1,0 +1,62 @@
+using System.Globalization;
+using System.Text;
+using GrainKeeper.Core.Zab;
+using GrainKeeper.Storage.Files;
+
+namespace GrainKeeper.Storage;
+
+/// <summary>Stores the origin of a replica's data: the identity of its history, and why it may be empty.</summary>
+internal static class OriginFiles
+{
+    private const string Magic = "GKHISTORY1";
+    private const string VoterMark = "GKVOTER1\n";
+
+    /// <summary>Reads the identity; <see cref="HistoryId.None"/> if the directory has none.</summary>
+    /// <exception cref="StorageCorruptException">The file is damaged.</exception>
+    public static HistoryId ReadId(IFileSystem files, string directory)
+    {
+        var path = Path.Combine(directory, FileNames.HistoryId);
+        if (!files.FileExists(path))
+        {
+            return HistoryId.None;
+        }
+
+        var text = AtomicFile.Read(files, path);
+        return text.Split(' ') is [Magic, var digits, _]
+            && long.TryParse(digits, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var value)
+            && text == Format(new HistoryId(value))
+            ? new HistoryId(value)
+            : throw new StorageCorruptException(
+                path, 0, "it is not an identity with a valid checksum", StorageCorruptException.TakeFromLeader);
+    }
+
+    /// <summary>Replaces the identity durably.</summary>
+    public static void WriteId(IFileSystem files, string directory, HistoryId id) =>
+        AtomicFile.Replace(files, directory, FileNames.HistoryId, Format(id));
+
+    /// <summary>Returns why a replica that has not entered an epoch is empty.</summary>
+    public static EmptyReason ReadEmptyReason(IFileSystem files, StorageOptions options) =>
+        files.FileExists(Path.Combine(options.Directory, FileNames.Voter)) ? EmptyReason.NothingToRecover
+        : options.JoinedLater ? EmptyReason.JoinedLater
+        : EmptyReason.Unknown;
+
+    /// <summary>Records durably that an empty replica has nothing to recover.</summary>
+    public static void MarkVoter(IFileSystem files, string directory) =>
+        AtomicFile.Replace(files, directory, FileNames.Voter, VoterMark);
+
+    /// <summary>Removes that mark. This need not be durable: the mark is ignored once an epoch is entered.</summary>
+    public static void ClearVoterMark(IFileSystem files, string directory)
+    {
+        var path = Path.Combine(directory, FileNames.Voter);
+        if (files.FileExists(path))
+        {
+            files.Delete(path);
+        }
+    }
+
+    private static string Format(HistoryId id)
+    {
+        var line = $"{Magic} {id}";
+        return string.Create(CultureInfo.InvariantCulture, $"{line} {Crc32C.Of(Encoding.ASCII.GetBytes(line)):x8}\n");
+    }
+}

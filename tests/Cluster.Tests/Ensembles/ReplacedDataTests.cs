@@ -1,0 +1,111 @@
+using GrainKeeper.Client;
+using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Cluster.Tests.Ensembles;
+
+/// <summary>Tests servers that start with an empty data directory, or with the data of another history.</summary>
+public sealed class ReplacedDataTests
+{
+    [Fact]
+    public async Task Emptied_server_waits_for_the_server_that_has_its_acknowledged_write()
+    {
+        await using var cluster = await Ensemble.StartAsync(3);
+        await cluster.WaitForLeaderAsync();
+        await CreateAsync(cluster, 3, "/first");
+        await cluster.KillAsync(3);
+        await cluster.WaitForLeaderAsync();
+        await CreateAsync(cluster, 2, "/second");
+        await EmptyAsync(cluster, 1);
+        await cluster.KillAsync(2);
+
+        await cluster.StartAsync(1, 3);
+        await WaitForObstacleAsync(cluster, 3, "server 1 has no data and may have lost writes that only server 2 has");
+        await cluster.StartAsync(2);
+        await cluster.WaitForLeaderAsync();
+        Assert.Equal(["first", "second", "zookeeper"], await cluster.ChildrenAsync(1, "/"));
+    }
+
+    [Theory]
+    [InlineData(MemberRole.Participant)]
+    [InlineData(MemberRole.Witness)]
+    public async Task All_trees_are_restored_from_the_data_of_one_server(MemberRole third)
+    {
+        await using var cluster = await Ensemble.StartAsync(3, c => c with
+        {
+            Servers = [.. c.Servers.Select(s => s.Id.Value == 3 ? s with { Role = third } : s)],
+            Replica = c.Replica with
+            {
+                SuperDigest = "super:b8n9d90aGP2J8rOQe8IcvpL0hBM=",
+                Zab = c.Replica.Zab with { IsWitness = c.Self.Value == 3 && third == MemberRole.Witness },
+            },
+        });
+        await cluster.WaitForLeaderAsync();
+        await using (var root = await cluster.ConnectAsync(1))
+        {
+            await root.AddAuthAsync("digest", "super:of the trees"u8.ToArray());
+            await new TreeDirectory(root).CreateAsync("orders");
+        }
+
+        await cluster.WaitForLeaderAsync("orders");
+        await CreateAsync(cluster, 1, "/kept", "orders");
+        await EmptyAsync(cluster, 2);
+        await EmptyAsync(cluster, 3);
+
+        await cluster.StartAsync(2);
+        await WaitForObstacleAsync(cluster, 1, "server 2 has no data and may have lost writes that only server 3 has");
+        await cluster.StartAsync(3);
+        await cluster.WaitForLeaderAsync();
+        await cluster.WaitForLeaderAsync("orders");
+        Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(2, "/", "orders"));
+    }
+
+    [Fact]
+    public async Task Server_keeps_its_data_when_empty_servers_have_formed_an_ensemble_without_it()
+    {
+        await using var cluster = await Ensemble.StartAsync(3);
+        await cluster.WaitForLeaderAsync();
+        await CreateAsync(cluster, 1, "/old");
+        await cluster.WaitUntilSynchronizedAsync();
+        await cluster.KillAsync(1);
+        await EmptyAsync(cluster, 2);
+        await EmptyAsync(cluster, 3);
+        await cluster.StartAsync(2, 3);
+        await cluster.WaitForLeaderAsync();
+        await CreateAsync(cluster, 2, "/new");
+
+        await cluster.StartAsync(1);
+        await WaitAsync(cluster, 1, s => HistoryOrigin.IsConflict(s.Damage) && s.Role == ServerRole.Looking);
+        Assert.Equal(["new", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
+
+        // The remedy that the server states.
+        await cluster.KillAsync(1);
+        await EmptyAsync(cluster, 2);
+        await EmptyAsync(cluster, 3);
+        await cluster.StartAsync(1, 2);
+        await WaitForObstacleAsync(cluster, 1, "server 2 has no data");
+        await cluster.StartAsync(3);
+        await cluster.WaitForLeaderAsync();
+        Assert.Equal(["old", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
+    }
+
+    private static async Task CreateAsync(MiniCluster cluster, int server, string path, string tree = "root")
+    {
+        await using var client = await cluster.ConnectAsync(server, tree);
+        await client.CreateAsync(path);
+    }
+
+    private static async Task EmptyAsync(MiniCluster cluster, int server)
+    {
+        await cluster.KillAsync(server);
+        Directory.Delete(cluster.ConfigurationOf(server).DataDirectory, recursive: true);
+    }
+
+    private static Task WaitForObstacleAsync(MiniCluster cluster, int server, string start) =>
+        WaitAsync(cluster, server, s => s.LeadershipObstacle?.StartsWith(start, StringComparison.Ordinal) == true);
+
+    private static Task WaitAsync(MiniCluster cluster, int server, Func<ServerStatus, bool> holds) => Eventually.Is(
+        async () => holds(await cluster[server].StatusAsync()), () => cluster.Describe(), Ensemble.TimeoutMilliseconds);
+}

@@ -1,0 +1,51 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+using GrainKeeper.Storage.Tests.Fakes;
+using Microsoft.Extensions.Logging.Abstractions;
+using static GrainKeeper.Storage.Tests.Fakes.StorageHarness;
+
+namespace GrainKeeper.Storage.Tests;
+
+public sealed class OriginFilesTests
+{
+    private readonly SimFileSystem _files = new();
+
+    [Fact]
+    public void Identity_survives_a_power_failure_and_is_set_aside_when_it_is_damaged()
+    {
+        using (var storage = Open(_files))
+        {
+            storage.Execute(new ZabEffect.WriteHistoryId(new HistoryId(0xabc), storage.NextToken()));
+        }
+
+        var files = _files.LosePower(new Random(1));
+        Assert.Equal(new HistoryId(0xabc), Load(files).Id);
+
+        var path = StorageHarness.Path(FileNames.HistoryId);
+        files.FlipBit(path, 15);
+        Assert.Equal(path, Assert.Throws<StorageCorruptException>(() => Open(files)).File);
+        DamagedReplicaQuarantine.SetAside(files, Options, Epoch.None, NullLogger.Instance);
+        Assert.Equal((true, HistoryId.None), (Load(files).IsLost, Load(files).Id));
+    }
+
+    [Fact]
+    public void Replica_of_a_new_tree_remembers_that_it_has_nothing_to_recover()
+    {
+        Open(_files, Options with { IsNew = true }).Dispose();
+        Assert.Equal(EmptyReason.NothingToRecover, Load(_files).EmptyReason);
+    }
+
+    [Fact]
+    public void AcceptLoss_lets_a_replica_vote_that_has_started_with_an_empty_directory()
+    {
+        Assert.Equal(EmptyReason.Unknown, Load(_files).EmptyReason);
+        DamagedReplicaQuarantine.AcceptLoss(_files, StorageHarness.Directory, new FakeState(), NullLogger.Instance);
+        Assert.Equal(EmptyReason.NothingToRecover, Load(_files).EmptyReason);
+    }
+
+    private static RecoveredHistory Load(SimFileSystem files)
+    {
+        using var storage = Open(files);
+        return storage.History;
+    }
+}
