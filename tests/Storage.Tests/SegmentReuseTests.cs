@@ -91,6 +91,32 @@ public sealed class SegmentReuseTests
         Assert.DoesNotContain(storage.Logger.Lines, l => l.Level >= LogLevel.Warning);
     }
 
+    [Theory]
+    [InlineData(5_000, 1, 0u, false)]
+    [InlineData(1_000, 1, 0u, true)]
+    [InlineData(5_000, 2, 0u, true)]
+    [InlineData(5_000, 1, LogFormat.MarkType, true)]
+    public void Single_matching_checksum_after_many_false_headers_is_no_proof_of_damage(
+        int index, int valid, uint type, bool isDamage)
+    {
+        const int Count = 6_000;
+        static int OffsetOf(int i) => LogFormat.HeaderSize + (i * LogFormat.RecordHeaderSize);
+        var content = new byte[OffsetOf(Count)];
+        for (var i = 0; i < Count; i++)
+        {
+            var salt = i >= index && i < index + valid ? 2ul : 1ul;
+            LogFormat.WriteHeader(content.AsSpan(OffsetOf(i)), salt, OffsetOf(i), Z(1, 42).Value, type, 0, []);
+        }
+
+        _files.Overwrite(LastSegment, content);
+        using var file = _files.OpenRead(LastSegment);
+        var header = new LogSegmentHeader(2, 1, Z(1, 40), Z(1, 41), IsReused: true);
+
+        var result = TailInspector.Inspect(file, header, LogFormat.HeaderSize, Z(1, 40), new Epoch(1));
+
+        Assert.Equal(new TailInspectionResult(!isDamage, isDamage ? OffsetOf(index) : null), result);
+    }
+
     [Fact]
     public void Record_of_a_later_accepted_epoch_is_proof_of_damage_in_a_reused_file()
     {

@@ -21,6 +21,9 @@ internal static class TailInspector
 
     private const int MinBatchSize = 65_536;
 
+    /// <summary>Among this many false headers, a checksum matches by chance in one of four million cases.</summary>
+    private const int TrustedCandidates = 1_024;
+
     /// <summary>Inspects the bytes after the last valid record.</summary>
     /// <param name="file">The segment.</param>
     /// <param name="header">Its header.</param>
@@ -37,7 +40,8 @@ internal static class TailInspector
         // In a reused file, old client data can look like millions of records, and one of their 32-bit checksums could match by chance. Ignoring
         // records with an epoch above the accepted one excludes nearly all of them.
         var maxEpoch = header.IsReused && accepted >= last.Epoch && accepted >= header.First.Epoch ? accepted : null;
-        if (FindRecord(file, header.Salt, badOffset, last, onlyProof: false, maxEpoch) is null)
+        if (FindRecord(file, header.Salt, badOffset, last, onlyProof: false, maxEpoch) is not { } found
+            || (header.IsReused && IsChanceMatch(file, header.Salt, badOffset, last, maxEpoch, found)))
         {
             return new TailInspectionResult(header.IsReused && !BeginsNextRecord(file, badOffset, last), ProofOffset: null);
         }
@@ -52,15 +56,25 @@ internal static class TailInspector
     /// <param name="last">Only records with a greater zxid count.</param>
     /// <param name="onlyProof">Whether to accept only a record that was written after the invalid one was durable.</param>
     /// <param name="maxEpoch">If given, records of later epochs are ignored.</param>
+    /// <param name="after">If given, records up to this offset are ignored.</param>
+    /// <param name="maxCandidates">The number of possible records after which the search ends.</param>
     /// <returns>Its offset, or null.</returns>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)] // See RecordScanner.MoveNext.
-    public static long? FindRecord(IStorageFile file, ulong salt, long badOffset, Zxid last, bool onlyProof, Epoch? maxEpoch = null)
+    public static long? FindRecord(
+        IStorageFile file,
+        ulong salt,
+        long badOffset,
+        Zxid last,
+        bool onlyProof,
+        Epoch? maxEpoch = null,
+        long? after = null,
+        long maxCandidates = long.MaxValue)
     {
         var length = file.Length;
         var chunk = new byte[(int)Math.Min(ChunkSize + LogFormat.RecordHeaderSize, Math.Max(0, length - badOffset))];
         var candidates = new RecordCandidates(file, salt);
         var batchSize = Math.Max(MinBatchSize, length / BytesPerCandidate);
-        for (var start = badOffset + 8; start < length; start += ChunkSize)
+        for (var start = (after ?? badOffset) + 8; start < length; start += ChunkSize)
         {
             var read = file.Read(start, chunk);
             for (var at = 0; at < ChunkSize && at + LogFormat.RecordHeaderSize <= read; at += 8)
@@ -74,6 +88,11 @@ internal static class TailInspector
                 }
 
                 candidates.Add(offset, header);
+                if (--maxCandidates == 0)
+                {
+                    return candidates.TakeFirstValid();
+                }
+
                 if (candidates.Count == batchSize && candidates.TakeFirstValid() is { } found)
                 {
                     return found;
@@ -100,6 +119,21 @@ internal static class TailInspector
         }
 
         return dirty;
+    }
+
+    /// <summary>
+    /// Whether the first valid record after the end of a reused file's log is old data whose checksum matches by
+    /// chance. That takes many false headers before it, and no other trace of a write: it is no durability mark, no
+    /// valid record follows it, and no record begins at the end of the log.
+    /// </summary>
+    private static bool IsChanceMatch(IStorageFile file, ulong salt, long end, Zxid last, Epoch? maxEpoch, long found)
+    {
+        Span<byte> header = stackalloc byte[LogFormat.RecordHeaderSize];
+        return file.Read(found, header) == header.Length
+            && !LogRecordHeader.Read(header).IsMark
+            && !BeginsNextRecord(file, end, last)
+            && FindRecord(file, salt, end, last, onlyProof: false, maxEpoch, maxCandidates: TrustedCandidates) is null
+            && FindRecord(file, salt, end, last, onlyProof: false, maxEpoch, after: found) is null;
     }
 
     /// <summary>
