@@ -56,6 +56,12 @@ public sealed record CommitOptions
     /// <summary>3PC: the time for which a participant waits for a substitute coordinator.</summary>
     public int SubstituteWait => 6 * RoundTrip;
 
+    /// <summary>
+    /// Paxos Commit: whether this server's acceptor may have lost records of a transaction, according to its
+    /// <see cref="PaxosCommit.AcceptorHorizon"/>. The host sets it; null means that the log is complete.
+    /// </summary>
+    public Func<TransactionId, bool>? MayHaveLostVotes { get; init; }
+
     /// <summary>The range of each option. In addition, <see cref="Validate"/> checks their order.</summary>
     public static OptionRanges<CommitOptions> Ranges { get; } = new(
         (nameof(VoteTimeout), o => o.VoteTimeout, 10, Hour),

@@ -27,6 +27,8 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     private readonly IPeerLiveness _liveness;
     private readonly IServerFailureHandler _failures;
     private readonly ILogger _logger;
+    private readonly IGrainFactory _grains;
+    private volatile AcceptorHorizonTracker? _horizon;
     private TransactionHost? _acceptor;
     private AcceptorLog? _acceptorLog;
     private bool _stopped;
@@ -42,6 +44,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         ILogger<TransactionHosts> logger)
     {
         (_options, _trees, ParticipantRegistry, _ensemble, _liveness, _failures, _logger) = (options, trees, kinds, ensemble, liveness, failures, logger);
+        _grains = grains;
         Router = new TransactionMessageRouter(options, LeaderOf, kinds, ensemble, liveness, grains, logger);
         Existence = new TreeExistenceChecker(options.Self, trees, grains, liveness, CallTimeout, logger);
         trees.ReplicaStarted = OnReplicaStarted;
@@ -103,6 +106,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
                 TaskCreationOptions.LongRunning,
                 TaskScheduler.Default);
             incarnation = directory.NextIncarnation();
+            _horizon = new AcceptorHorizonTracker(directory, _trees, _grains, _logger);
         }
         catch (StorageCorruptException e)
         {
@@ -117,7 +121,9 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
             return;
         }
 
-        var acceptor = _acceptor = new TransactionHost(Context("the acceptor", null));
+        var commit = _options.Transactions.Commit with { MayHaveLostVotes = _horizon.MayHaveLostVotes };
+        var context = Context("the acceptor", null) with { Options = _options.Transactions with { Commit = commit } };
+        var acceptor = _acceptor = new TransactionHost(context);
         acceptor.Lead(log, incarnation, log.Stored);
     }
 
@@ -144,6 +150,11 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         foreach (var host in hosts)
         {
             await host.DisposeAsync();
+        }
+
+        if (_horizon is not null)
+        {
+            await _horizon.DisposeAsync();
         }
 
         if (_acceptorLog is { } log)
@@ -174,6 +185,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     // Roles that wait for an answer of this tree's leader repeat their requests at growing intervals. With the new leader they can repeat them immediately.
     private void OnEstablished(string tree)
     {
+        _horizon?.OnLeaderAvailable();
         foreach (var host in Hosts)
         {
             host.NotifyLeaderAvailable((id, terms) => id.Home == tree || terms?.Participants.Any(p => ParticipantRegistry.LogTreeOf(p) == tree) == true);

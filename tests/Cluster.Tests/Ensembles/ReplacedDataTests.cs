@@ -1,8 +1,12 @@
 using GrainKeeper.Client;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Cluster.Tests.Transactions;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Grains.Transactions;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
@@ -89,6 +93,33 @@ public sealed class ReplacedDataTests
         await cluster.StartAsync(3);
         await cluster.WaitForLeaderAsync();
         Assert.Equal(["old", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
+    }
+
+    [Fact]
+    public async Task Acceptor_of_a_replaced_server_abstains_only_from_older_transactions_also_after_a_restart()
+    {
+        await using var cluster = await Ensemble.StartAsync(3);
+        await cluster.WaitForLeaderAsync();
+        await CreateAsync(cluster, 1, "/first");
+        var older = await AllotAsync();
+        await EmptyAsync(cluster, 1);
+        await cluster.StartAsync(1);
+        await cluster.WaitForLeaderAsync();
+        var newer = older;
+        await Eventually.Is(
+            async () => !Abstains(newer = await AllotAsync()), () => cluster.Describe(), Ensemble.TimeoutMilliseconds);
+        Assert.True(Abstains(older));
+
+        await cluster.KillAsync(1);
+        await cluster.StartAsync(1);
+        await cluster.WaitForLeaderAsync();
+        Assert.Equal((true, false), (Abstains(older), Abstains(newer)));
+
+        async Task<TransactionId> AllotAsync() =>
+            TransactionId.Parse((await cluster.CallCoordinatorAsync(g => g.AllotTransaction())).Transaction!);
+
+        bool Abstains(TransactionId id) => cluster[1].Services.GetRequiredService<TransactionHosts>()
+            .Acceptor!.Context.Options.Commit.MayHaveLostVotes!(id);
     }
 
     private static async Task CreateAsync(MiniCluster cluster, int server, string path, string tree = "root")

@@ -7,12 +7,14 @@ public sealed class CommitSimulation
 {
     private readonly CommitSimulationWorld _world;
     private readonly SimRandom _random;
+    private readonly SimRandom _disks;
     private bool _faultsEnded;
 
     private CommitSimulation(CommitSimulationProfile profile, long seed, Action<string>? listener)
     {
         _world = new CommitSimulationWorld(profile, ((ulong)seed * 0x9E3779B97F4A7C15UL) + (ulong)profile.Protocol, listener);
         _random = new SimRandom(((ulong)seed * 0xD1B54A32D192ED03UL) ^ (ulong)profile.Protocol);
+        _disks = new SimRandom((ulong)seed);
     }
 
     private EventLoop Loop => _world.Loop;
@@ -41,7 +43,11 @@ public sealed class CommitSimulation
 
     private void Run()
     {
-        _world.AfterDeath = StartLater;
+        _world.AfterDeath = node =>
+        {
+            ReplaceDiskPerhaps(node);
+            StartLater(node);
+        };
         if (Profile.DiesInStep > 0)
         {
             _world.CrashBefore = (_, _, effect) => !_faultsEnded
@@ -180,7 +186,19 @@ public sealed class CommitSimulation
         if (node.Running)
         {
             node.Crash();
+            ReplaceDiskPerhaps(node);
             StartLater(node);
+        }
+    }
+
+    /// <summary>Gives an acceptor an empty disk, as long as a majority of the acceptors keeps theirs.</summary>
+    private void ReplaceDiskPerhaps(CommitSimulationNode node)
+    {
+        var replaced = _world.Nodes.Count(n => n == node || n.Disk.Older.Count > 0);
+        if (node.Number > Profile.Participants && replaced <= Profile.Acceptors / 2 && _disks.Chance(0.5))
+        {
+            _world.Trace.Write(node.Name, $"gets an empty disk");
+            node.Disk.Replace(_world.Begun);
         }
     }
 

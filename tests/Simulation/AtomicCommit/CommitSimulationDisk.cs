@@ -40,6 +40,16 @@ public sealed class CommitSimulationDisk(EventLoop loop, SimRandom random, Commi
         _pending.Clear();
     }
 
+    /// <summary>The transactions that are older than this disk.</summary>
+    public HashSet<TransactionId> Older { get; } = [];
+
+    /// <summary>Replaces the disk of a process that is down by an empty one.</summary>
+    public void Replace(IEnumerable<TransactionId> begun)
+    {
+        _durable.Clear();
+        Older.UnionWith(begun);
+    }
+
     /// <summary>Removes the records of one party of a transaction.</summary>
     public void Remove(TransactionId id, TransactionRole owner)
     {

@@ -63,6 +63,10 @@ public sealed class PaxosAcceptor : TransactionStateMachine
             case TransactionMessage.Phase1A or TransactionMessage.Phase2A when Decision is { } decision:
                 Send(from, new TransactionMessage.Decide(decision));
                 break;
+            case TransactionMessage.Phase1A a when TryInitialize(a.Descriptor) && Abstains(a.Ballot):
+            case TransactionMessage.Phase2A b when TryInitialize(b.Descriptor) && Abstains(b.Ballot):
+                Note("abstains: the transaction may be older than this acceptor's log");
+                break;
             case TransactionMessage.Phase1A m when TryInitialize(m.Descriptor) && m.Ballot.IsValid && m.Ballot != Ballot.Zero:
                 OnPhase1A(from, m.Ballot);
                 break;
@@ -123,6 +127,13 @@ public sealed class PaxosAcceptor : TransactionStateMachine
     private bool Fits(TransactionMessage.Phase2A message) =>
         message.Ballot.IsValid && message.Votes.Count > 0
         && message.Votes.All(v => v.Ballot == message.Ballot && v.Participant >= 0 && v.Participant < _accepted.Length);
+
+    /// <summary>
+    /// An acceptor that may have lost promises and votes must not complete a majority. It still takes part in unanimous
+    /// ballots, which reach the other members of every majority that it has belonged to.
+    /// </summary>
+    private bool Abstains(Ballot ballot) =>
+        !ballot.IsUnanimous && Descriptor!.Acceptors > 1 && Options.MayHaveLostVotes?.Invoke(Id) == true;
 
     private void OnPhase1A(TransactionRole from, Ballot ballot)
     {

@@ -151,6 +151,8 @@ public sealed class PaxosLeader : CoordinatorStateMachine
     /// </summary>
     private bool IsTooLate => Now.Monotonic - _recoveringSince >= Options.Retention / 2;
 
+    private int Quorum => _ballot.IsUnanimous ? Descriptor!.Acceptors : Descriptor!.Majority;
+
     private bool IsFresh(TransactionRole from, Ballot ballot) =>
         State == CoordinatorState.Recovering && ballot == _ballot && !IsTooLate && from.Kind == TransactionRoleKind.Acceptor && from.Number >= 1 && from.Number <= Descriptor!.Acceptors;
 
@@ -195,6 +197,12 @@ public sealed class PaxosLeader : CoordinatorStateMachine
         _proposal = null;
         _highestRound = checked(_highestRound + 1);
         _ballot = new Ballot(_highestRound, _number, _incarnation);
+        if (_number > 0 && Options.MayHaveLostVotes?.Invoke(Id) == true)
+        {
+            // The acceptor beside this leader abstains from other ballots, and the remaining ones may be too few.
+            _ballot = _ballot.ToUnanimous();
+        }
+
         SendToAcceptors(new TransactionMessage.Phase1A(_ballot, Descriptor!));
         Set(TransactionTimer.Termination, Options.Pause(Options.ResendInterval, _attempts++) + ((long)_number * Options.ResendInterval / 4));
     }
@@ -202,12 +210,12 @@ public sealed class PaxosLeader : CoordinatorStateMachine
     private void OnPhase1B(int acceptor, TransactionMessage.Phase1B message)
     {
         _promises[acceptor] = message.Accepted;
-        if (_promises.Count < Descriptor!.Majority)
+        if (_promises.Count < Quorum)
         {
             return;
         }
 
-        var votes = new AcceptedVote[Descriptor.Participants.Count];
+        var votes = new AcceptedVote[Descriptor!.Participants.Count];
         for (var i = 0; i < votes.Length; i++)
         {
             votes[i] = new AcceptedVote(i, _ballot, Prepared: false);
@@ -228,9 +236,10 @@ public sealed class PaxosLeader : CoordinatorStateMachine
     private void OnPhase2B(int acceptor)
     {
         _accepted.Add(acceptor);
-        if (_accepted.Count >= Descriptor!.Majority)
+        if (_accepted.Count >= Quorum)
         {
-            var missing = _proposal!.Where(v => !v.Prepared).Select(v => Descriptor.Participants[v.Participant]).ToList();
+            var missing = _proposal!.Where(v => !v.Prepared).Select(v => Descriptor!.Participants[v.Participant])
+                .ToList();
             Finish(
                 missing.Count == 0 ? AtomicCommit.Decision.Commit : AtomicCommit.Decision.Abort,
                 missing.Count == 0 ? string.Empty : $"ballot {_ballot} found no vote of {string.Join(", ", missing.Take(8))}");

@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Replicas;
@@ -224,6 +225,13 @@ internal sealed class AcceptorDirectory(GrainKeeperServerOptions options)
     /// <param name="fail">Called when the disk fails.</param>
     /// <exception cref="StorageException">See <see cref="AcceptorLog.Open"/>.</exception>
     public AcceptorLog Open(Action<Exception> fail) => AcceptorLog.Open(DiskFileSystem.Instance, _path, options.ClusterId, options.Self, fail);
+
+    /// <summary>Reads the horizon. The log must be open.</summary>
+    public AcceptorHorizon ReadHorizon() => AcceptorHorizonFile.Read(DiskFileSystem.Instance, _path);
+
+    /// <summary>Stores the horizon durably.</summary>
+    public void WriteHorizon(AcceptorHorizon horizon) =>
+        AcceptorHorizonFile.Write(DiskFileSystem.Instance, _path, horizon);
 
     /// <summary>Returns the number of a new incarnation of the acceptor.</summary>
     /// <remarks>

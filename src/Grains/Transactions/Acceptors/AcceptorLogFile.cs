@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
@@ -57,6 +58,8 @@ internal sealed class AcceptorLogFile : IDisposable
 
         if (newest == 0)
         {
+            // The server may have had another log. The horizon is durable before this one exists.
+            AcceptorHorizonFile.Write(files, directory, AcceptorHorizon.Unknown);
             return Create(files, directory, identity, 1, []);
         }
 

@@ -1,0 +1,63 @@
+using System.Globalization;
+using System.Text;
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.PaxosCommit;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
+
+namespace GrainKeeper.Grains.Transactions.Acceptors;
+
+/// <summary>Stores an <see cref="AcceptorHorizon"/> beside the acceptor's log.</summary>
+internal static class AcceptorHorizonFile
+{
+    private const string Name = "horizon";
+    private const string Magic = "GKHORIZON1";
+    private const int MaxLength = 4 * 1024 * 1024;
+
+    /// <summary>
+    /// Reads the horizon. A log without the file was created by 0.3.0 or earlier, and counts as complete. A damaged
+    /// file counts as unknown, which is always safe.
+    /// </summary>
+    public static AcceptorHorizon Read(IFileSystem files, string directory)
+    {
+        var path = Path.Combine(directory, Name);
+        if (!files.FileExists(path))
+        {
+            return AcceptorHorizon.Complete;
+        }
+
+        using var file = files.OpenRead(path);
+        var bytes = new byte[Math.Min(file.Length, MaxLength)];
+        var text = Encoding.ASCII.GetString(bytes, 0, file.Read(0, bytes));
+        var horizon = AcceptorHorizon.Unknown;
+        foreach (var line in text.Split('\n'))
+        {
+            if (line.Split(' ') is [var key, var digits]
+                && long.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out var zxid))
+            {
+                horizon = TransactionId.TryParse(key, out var id)
+                    ? horizon with { FirstIds = horizon.FirstIds.SetItem(new Zxid(zxid), id) }
+                    : horizon with { Root = new Zxid(zxid) };
+            }
+        }
+
+        return text == Format(horizon) ? horizon : AcceptorHorizon.Unknown;
+    }
+
+    /// <summary>Replaces the file durably.</summary>
+    public static void Write(IFileSystem files, string directory, AcceptorHorizon horizon) =>
+        AtomicFile.Replace(files, directory, Name, Format(horizon));
+
+    private static string Format(AcceptorHorizon horizon)
+    {
+        var text = new StringBuilder().Append(CultureInfo.InvariantCulture, $"{Magic} {horizon.Root?.Value}\n");
+        foreach (var (created, id) in horizon.FirstIds)
+        {
+            text.Append(CultureInfo.InvariantCulture, $"{id} {created.Value}\n");
+        }
+
+        var checksum = Crc32C.Of(Encoding.ASCII.GetBytes(text.ToString()));
+        return text.Append(CultureInfo.InvariantCulture, $"{checksum:x8}\n").ToString();
+    }
+}
