@@ -101,6 +101,7 @@ internal struct TransactionAnswerSurrogate
     [Id(7)] public long Until;
     [Id(8)] public byte[]? Seal;
     [Id(9)] public bool IsLeaderZero;
+    [Id(10)] public int DefaultAcceptors;
 }
 
 [RegisterConverter]
@@ -112,6 +113,7 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         Until = surrogate.Until,
         Seal = surrogate.Seal ?? [],
         IsLeaderZero = surrogate.IsLeaderZero,
+        DefaultAcceptors = surrogate.DefaultAcceptors,
     };
 
     public TransactionAnswerSurrogate ConvertToSurrogate(in TransactionAnswer value) => new()
@@ -126,6 +128,7 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         Until = value.Until,
         Seal = value.Seal,
         IsLeaderZero = value.IsLeaderZero,
+        DefaultAcceptors = value.DefaultAcceptors,
     };
 }
 

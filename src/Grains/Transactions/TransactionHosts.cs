@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
@@ -82,6 +83,9 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
 
     /// <summary>Returns the servers that can host acceptors, running ones first.</summary>
     public int[] SelectAcceptors() => [.. _ensemble.Quorum.Participants.OrderByDescending(s => s == _options.Self || _liveness.IsUp(s)).ThenBy(s => s.Value).Take(TransactionDescriptor.MaxAcceptors).Select(s => s.Value)];
+
+    /// <summary>Returns how many of those servers a transaction uses by default.</summary>
+    public int CountDefaultAcceptors() => AcceptorCount.DefaultFor(_ensemble.Quorum, _liveness.IsUp);
 
     /// <summary>Returns the host of a tree; null if the tree has not run on this server yet.</summary>
     public TransactionHost? HostOf(string tree) => _hosts.GetValueOrDefault(tree);

@@ -18,6 +18,7 @@ public static class TransactionCallCodec
         writer.Long(answer.Until);
         writer.Bytes(answer.Seal);
         writer.Bool(answer.IsLeaderZero);
+        writer.Int(answer.DefaultAcceptors);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -28,6 +29,7 @@ public static class TransactionCallCodec
             Until = reader.Long(),
             Seal = reader.Bytes(),
             IsLeaderZero = reader.Bool(),
+            DefaultAcceptors = reader.Int(),
         };
 
     /// <summary>Writes the fields.</summary>

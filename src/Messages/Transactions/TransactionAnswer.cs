@@ -20,6 +20,12 @@ public sealed record TransactionAnswer(
     /// <summary>With <see cref="TransactionStatus.Allotted"/>: servers that can host acceptors of Paxos Commit, the best first.</summary>
     public int[] Sites { get; init; } = [];
 
+    /// <summary>
+    /// With <see cref="TransactionStatus.Allotted"/>: how many of the <see cref="Sites"/> a transaction uses unless its
+    /// settings name a number. 0 from servers up to 0.3.0.
+    /// </summary>
+    public int DefaultAcceptors { get; init; }
+
     /// <summary>With <see cref="TransactionStatus.Allotted"/>: the deadline for submitting the id, by the servers' clocks, in milliseconds since the Unix epoch.</summary>
     public long Until { get; init; }
 

@@ -31,6 +31,7 @@ public sealed record TransactionSettings
     public TimeSpan? VoteTimeout { get; init; }
 
     /// <summary>Paxos Commit: the number of acceptors, an odd number from 1 to 15, at most the number of voting servers. 0 (default): 3 if the ensemble has as many voting servers, otherwise 1.</summary>
+    /// <remarks>With a witness, the default is enough acceptors to survive the loss of a site.</remarks>
     public int Acceptors { get; init; }
 
     /// <summary>Checks the ranges of all settings.</summary>
