@@ -1,6 +1,7 @@
 using System.CommandLine;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Console.Live;
+using GrainKeeper.Core.Zab;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.Commands;
@@ -73,6 +74,13 @@ internal static class StatusCommand
 
         foreach (var server in report.Servers.Where(s => s.Status?.Damage is not null))
         {
+            if (HistoryOrigin.IsConflict(server.Status!.Damage))
+            {
+                await context.Terminal.Error.WriteLineAsync(
+                    $"gk: server {server.Server.Id} cannot join tree {server.Tree}: {server.Status.Damage}");
+                continue;
+            }
+
             await context.Terminal.Error.WriteLineAsync(
                 $"gk: server {server.Server.Id}, tree {server.Tree}: the replica is damaged and excluded from the quorum until it has received a copy from a leader: {server.Status!.Damage!.ReplaceLineEndings(" ")}");
         }

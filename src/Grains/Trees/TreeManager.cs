@@ -44,6 +44,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
     private readonly ILogger _logger;
     private Dictionary<string, Zxid> _wanted = [];
     private Zxid? _earlierEnd;
+    private bool _hadLog;
     private TreeListing? _listed;
     private Task _loop = Task.CompletedTask;
     private Task? _shutdown;
@@ -296,6 +297,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         {
             // If this server has recovered no log, it may have lost the data of any existing tree.
             _earlierEnd = listing.Recovered != Zxid.Zero ? listing.Recovered : listing.Trees.Select(t => t.Created).DefaultIfEmpty().Max();
+            _hadLog = listing.Recovered != Zxid.Zero;
         }
 
         if (listing.IsCommitted)
@@ -328,7 +330,9 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
             running++;
             _refused.Remove(name);
             _logger.LogInformation("Tree {Tree}, created at {Created}, is starting", name, created);
-            _trees.Add(new TreeHost(Context(name, created) with { IsNew = created > _earlierEnd }, static _ => { }));
+            var isNew = created > _earlierEnd;
+            var context = Context(name, created) with { IsNew = isNew, JoinedLater = !isNew && !_hadLog };
+            _trees.Add(new TreeHost(context, static _ => { }));
             shortage = _options.Shortage();
         }
 
