@@ -55,6 +55,7 @@ internal sealed class TransactionGrain(
         }
 
         var until = servers.Time + answer.AskWithin;
+        answer = answer with { DefaultAcceptors = servers.CountDefaultAcceptors() };
         return answer with { Sites = servers.SelectAcceptors(), Until = until, Seal = tickets.Seal(answer.Transaction!, until) };
     }
 

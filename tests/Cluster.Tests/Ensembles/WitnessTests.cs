@@ -1,11 +1,14 @@
 using System.Text;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -164,6 +167,35 @@ public sealed class WitnessTests
         // Through another server the list is complete, which 'gk migrate back' requires.
         string[] list = ["--server", $"127.0.0.1:{cluster.ConfigurationOf(1).SelfEntry.GatewayPort}", "--cluster", witness.ClusterId, "tx", "list"];
         await Eventually.Is(async () => ((code, _, error) = await Gk.RunAsync(list)) is (ExitCode.Ok, _, ""), () => error, Ensemble.TimeoutMilliseconds);
+    }
+
+    [Fact]
+    public async Task Paxos_commit_that_began_with_all_sites_ends_without_the_first_one()
+    {
+        await using var cluster = await Ensemble.StartAsync(5, WithWitness);
+        await cluster.WaitForLeaderAsync();
+        var future = new TransactionId(TreeName.Root, long.MaxValue, 1);
+        await Eventually.Is(
+            () => cluster.Running.Select(s => s.Services.GetRequiredService<TransactionHosts>().Acceptor!)
+                .All(a => !a.Context.Options.Commit.MayHaveLostVotes!(future)),
+            "acceptors that recognize new transactions",
+            Ensemble.TimeoutMilliseconds);
+        await using var client = await cluster.ConnectAsync([4, 5]);
+        var settings = new TransactionSettings
+        {
+            Protocol = CommitProtocol.PaxosCommit,
+            Timeout = TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds),
+        };
+        var transaction = await client.Transactions.BeginAsync(settings);
+        Assert.Equal([1, 2, 3, 4, 5], transaction.Ticket.Sites.Order());
+
+        await cluster.KillAsync(1);
+        await cluster.KillAsync(2);
+        await cluster.WaitForLeaderAsync();
+
+        // It aborts if its coordinator was at the lost site.
+        var outcome = await transaction.Tree(TreeName.Root, new TreeOperation.Check("/", -1)).CommitAsync();
+        Assert.True(outcome is TransactionOutcome.Committed or TransactionOutcome.Aborted, $"{outcome}");
     }
 
     private static string TreeOf(MiniCluster cluster, string tree) =>

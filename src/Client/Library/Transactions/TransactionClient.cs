@@ -51,7 +51,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             throw new TransactionRefusedException($"no transaction can start in tree '{settings.Home}': {answer.Reason}");
         }
 
-        return new TransactionBuilder(this, settings, new TransactionTicket(id, SitesOf(settings, answer.Sites), answer.Until, answer.Seal));
+        var sites = SitesOf(settings, answer.Sites, answer.DefaultAcceptors);
+        return new TransactionBuilder(this, settings, new TransactionTicket(id, sites, answer.Until, answer.Seal));
     }
 
     /// <inheritdoc/>
@@ -224,14 +225,16 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         _ => null,
     };
 
-    private static int[] SitesOf(TransactionSettings settings, int[] offered)
+    private static int[] SitesOf(TransactionSettings settings, int[] offered, int byDefault)
     {
         if (settings.Protocol != CommitProtocol.PaxosCommit)
         {
             return [];
         }
 
-        var wanted = settings.Acceptors > 0 ? settings.Acceptors : offered.Length >= 3 ? 3 : 1;
+        var wanted = settings.Acceptors > 0 ? settings.Acceptors
+            : byDefault > 0 && byDefault <= offered.Length ? byDefault
+            : offered.Length >= 3 ? 3 : 1;
         return wanted <= offered.Length
             ? offered[..wanted]
             : throw new TransactionRefusedException($"{wanted} acceptors were requested, but only {offered.Length} servers can be acceptors: reduce Acceptors");
