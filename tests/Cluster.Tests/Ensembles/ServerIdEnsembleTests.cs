@@ -10,6 +10,11 @@ public sealed class ServerIdEnsembleTests
         await using var cluster = new MiniCluster([0, 256, 257], withGrains: true);
         await cluster.StartAsync(0, 256);
         Assert.Equal(256, await cluster.WaitForLeaderAsync());
+
+        // Server 257 joins once, because a server without any data does not complete a majority.
+        await cluster.StartAsync(257);
+        await cluster.WaitForLeaderAsync();
+        await cluster.KillAsync(257);
         await using (var client = await cluster.ConnectAsync([0]))
         {
             await client.CreateAsync("/by-0");
