@@ -103,7 +103,8 @@ public abstract record ZabEffect : Effect
     /// <param name="Reason">The reason, for the server's log.</param>
     /// <param name="FailedToLead">Whether this server was elected, but could not synchronize a quorum with its history although a quorum was connected.</param>
     public sealed record RoleChanged(
-        ReplicaRole Role, ZabPhase Phase, ServerId? Leader, Epoch CurrentEpoch, Zxid LastLogged, string Reason, bool FailedToLead = false) : ZabEffect
+        ReplicaRole Role, ZabPhase Phase, ServerId? Leader, Epoch CurrentEpoch, Zxid LastLogged, string Reason,
+        bool FailedToLead = false) : ZabEffect
     {
         /// <summary>Whether a leadership has ended while it waited for more voters than a quorum.</summary>
         public bool AwaitedVoters { get; init; }

@@ -18,7 +18,8 @@ public abstract record ZabMessage
     /// <param name="Observer">Whether it has no vote.</param>
     /// <param name="ConfigurationVersion">The configuration it knows. Not sent together with an origin.</param>
     /// <param name="Witness">Whether it keeps only the end of the log, and no tree.</param>
-    public sealed record FollowerInfo(Epoch AcceptedEpoch, bool Observer, Zxid ConfigurationVersion, bool Witness = false) : ZabMessage
+    public sealed record FollowerInfo(
+        Epoch AcceptedEpoch, bool Observer, Zxid ConfigurationVersion, bool Witness = false) : ZabMessage
     {
         /// <summary>The origin of the learner's data. Null from servers up to 0.3.0.</summary>
         public HistoryOrigin? Origin { get; init; }

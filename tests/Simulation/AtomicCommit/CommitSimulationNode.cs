@@ -24,7 +24,8 @@ public sealed class CommitSimulationNode : VirtualTransactionHost
 
     private CommitSimulationNode(CommitSimulationWorld world, int number, string name, SimRandom random, CommitSimulationDisk disk, SimResource resource)
         : base(
-            name, world.Loop, random, resource, world.Profile.Options with { MayHaveLostVotes = disk.Older.Contains }) =>
+            name, world.Loop, random, resource,
+            world.Profile.Options with { MayHaveLostVotes = disk.Older.Contains }) =>
         (_world, Number, Disk, Resource) = (world, number, disk, resource);
 
     /// <summary>Its number.</summary>
