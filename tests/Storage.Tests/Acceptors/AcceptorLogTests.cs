@@ -67,7 +67,7 @@ public sealed class AcceptorLogTests
             await log.WriteAsync(1, Entry(2, 1));
         }
 
-        var path = Assert.Single(files.List(Directory));
+        var path = Assert.Single(files.List(Directory), n => n != "horizon");
         var whole = files.ReadAll(Path.Combine(Directory, path));
         var shorter = Stored(files).Count;
         Assert.Equal(2, shorter);
@@ -98,7 +98,7 @@ public sealed class AcceptorLogTests
             }
         }
 
-        var path = Path.Combine(Directory, Assert.Single(files.List(Directory)));
+        var path = Path.Combine(Directory, Assert.Single(files.List(Directory), n => n != "horizon"));
         var whole = files.ReadAll(path);
         var frame = (whole.Length - 28) / 3;
         for (var at = 0; at < whole.Length - frame - 8; at += 3)
