@@ -58,7 +58,7 @@ public sealed record CommitOptions
 
     /// <summary>
     /// Paxos Commit: whether this server's acceptor may have lost records of a transaction, according to its
-    /// <see cref="PaxosCommit.AcceptorHorizon"/>. The host sets it; null means that the log is complete.
+    /// <c>AcceptorHorizon</c>. The host sets it; null means that the log is complete.
     /// </summary>
     public Func<TransactionId, bool>? MayHaveLostVotes { get; init; }
 

@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;

@@ -1,5 +1,5 @@
-using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Transactions;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit;
 

@@ -1,8 +1,8 @@
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 

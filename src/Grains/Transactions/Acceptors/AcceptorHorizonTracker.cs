@@ -1,8 +1,8 @@
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;

@@ -1,7 +1,7 @@
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Trees;

@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.PaxosCommit;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;

@@ -1,6 +1,7 @@
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 
-namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
+namespace GrainKeeper.Core.Replica.Transactions;
 
 /// <summary>Chooses the number of acceptors for transactions that do not name one.</summary>
 public static class AcceptorCount

@@ -1,7 +1,8 @@
 using System.Collections.Immutable;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 
-namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
+namespace GrainKeeper.Core.Replica.Transactions;
 
 /// <summary>
 /// Separates the transactions that are newer than an acceptor's log from those that may be older. An acceptor with a
