@@ -30,8 +30,14 @@ internal sealed class SiloCluster(GrainKeeperFixture grainKeeperFixture)
     /// <summary>The name of cluster and service.</summary>
     public string Name { get; } = $"cluster/{Guid.NewGuid():N}";
 
+    /// <summary>The timeout of transactions' locks. A test that shortens it must expect aborts at any time.</summary>
+    public int LockSeconds { get; set; } = 60;
+
     /// <summary>Runs one silo until the process is killed: the program of <see cref="StartProcessAsync"/>.</summary>
-    /// <param name="args">The port of the GrainKeeper server, the cluster's name, the silo's name, its port, the session timeout in seconds, and whether it pauses before a commit.</param>
+    /// <param name="args">
+    /// The port of the GrainKeeper server, the cluster's name, the silo's name, its port, the session timeout in
+    /// seconds, whether it pauses before a commit, and <see cref="LockSeconds"/>.
+    /// </param>
     public static async Task Main(string[] args)
     {
         var builder = Host.CreateApplicationBuilder();
@@ -47,6 +53,7 @@ internal sealed class SiloCluster(GrainKeeperFixture grainKeeperFixture)
             args[1],
             args[2],
             int.Parse(args[3], CultureInfo.InvariantCulture),
+            int.Parse(args[6], CultureInfo.InvariantCulture),
             bool.Parse(args[5])));
         using var host = builder.Build();
         await host.StartAsync();
@@ -63,7 +70,8 @@ internal sealed class SiloCluster(GrainKeeperFixture grainKeeperFixture)
 
     /// <summary>Starts a silo in this process.</summary>
     public Task<IHost> StartSiloAsync(string name) =>
-        StartAsync((builder, port) => builder.UseOrleans(silo => Configure(silo, grainKeeperFixture.Configure, Name, name, port)));
+        StartAsync((builder, port) => builder.UseOrleans(
+            silo => Configure(silo, grainKeeperFixture.Configure, Name, name, port, LockSeconds)));
 
     /// <summary>Starts a silo in a process of its own.</summary>
     /// <param name="name">The silo's name.</param>
@@ -71,8 +79,12 @@ internal sealed class SiloCluster(GrainKeeperFixture grainKeeperFixture)
     /// <param name="pausesCommit">Whether it prints <c>committing</c> before it stores the commit of a transaction that has changed several wallets, waits for a line, and then prints the result.</param>
     public async Task<ChildProcess> StartProcessAsync(string name, int sessionSeconds, bool pausesCommit = false)
     {
-        var process = ChildProcess.Start("dotnet", [
-            typeof(SiloCluster).Assembly.Location, .. new object[] { grainKeeperFixture.Server.GatewayPort, Name, name, LoopbackPorts.TakeRange(2), sessionSeconds, pausesCommit }.Select(a => $"{a}")]);
+        object[] arguments =
+        [
+            typeof(SiloCluster).Assembly.Location, grainKeeperFixture.Server.GatewayPort, Name, name,
+            LoopbackPorts.TakeRange(2), sessionSeconds, pausesCommit, LockSeconds,
+        ];
+        var process = ChildProcess.Start("dotnet", arguments.Select(a => $"{a}"));
         _processes.Add(process);
         await process.WaitForLineAsync(line => line == "started", _processStart);
         return process;
@@ -100,12 +112,17 @@ internal sealed class SiloCluster(GrainKeeperFixture grainKeeperFixture)
         }
     }
 
-    private static void Configure(ISiloBuilder silo, Action<GrainKeeperClientSettings> connect, string cluster, string name, int port, bool pausesCommit = false) => silo
+    private static void Configure(
+        ISiloBuilder silo, Action<GrainKeeperClientSettings> connect, string cluster, string name, int port,
+        int lockSeconds, bool pausesCommit = false) => silo
         .UseGrainKeeperClustering((GrainKeeperClusteringOptions o) => connect(o.Client))
         .AddGrainKeeperGrainDirectory()
         .AddGrainKeeperGrainStorageAsDefault((GrainKeeperGrainStorageOptions o) => o.EnforceSingleActivation = true)
         .AddGrainKeeperGrainStorage(TransactionStorage)
-        .ConfigureServices(services => services.AddGrainStorage(WalletStorage, (provider, _) => new PausingStorage(provider.GetRequiredKeyedService<IGrainStorage>(TransactionStorage), pausesCommit)))
+        .ConfigureServices(services => services
+            .AddSingleton(p => new FailingStorage(p.GetRequiredKeyedService<IGrainStorage>(TransactionStorage)))
+            .AddGrainStorage(
+                WalletStorage, (p, _) => new PausingStorage(p.GetRequiredService<FailingStorage>(), pausesCommit)))
         .UseGrainKeeperReminders()
         .UseTransactions()
         .ConfigureEndpoints(IPAddress.Loopback, port, port + 1)
@@ -113,10 +130,15 @@ internal sealed class SiloCluster(GrainKeeperFixture grainKeeperFixture)
         .Configure<ReminderOptions>(o => o.MinimumReminderPeriod = TimeSpan.FromSeconds(1))
         .Configure<SiloOptions>(o => o.SiloName = name)
 
-        // Failures are detected and repaired in a tenth of the time that Orleans takes by default.
-        .Configure<ClusterMembershipOptions>(o => (o.ProbeTimeout, o.NumMissedProbesLimit, o.NumVotesForDeathDeclaration) = (TimeSpan.FromSeconds(1), 2, 1))
-        .Configure<TransactionalStateOptions>(o => (o.LockTimeout, o.LockAcquireTimeout, o.PrepareTimeout, o.RemoteTransactionPingFrequency, o.ConfirmationRetryDelay) =
-            (TimeSpan.FromSeconds(1), TimeSpan.FromSeconds(2), TimeSpan.FromSeconds(2), TimeSpan.FromSeconds(2), TimeSpan.FromSeconds(1)));
+        // A stall costs only the probe that is in flight. Orleans ends the process of a silo that was declared dead.
+        .Configure<ClusterMembershipOptions>(o =>
+            (o.ProbeTimeout, o.NumMissedProbesLimit, o.NumVotesForDeathDeclaration) = (TimeSpan.FromSeconds(1), 10, 1))
+        .Configure<TransactionalStateOptions>(o =>
+        {
+            o.RemoteTransactionPingFrequency = o.ConfirmationRetryDelay = TimeSpan.FromSeconds(1);
+            o.LockTimeout = TimeSpan.FromSeconds(lockSeconds);
+            o.LockAcquireTimeout = o.PrepareTimeout = 2 * o.LockTimeout;
+        });
 
     private async Task<IHost> StartAsync(Action<HostApplicationBuilder, int> configure)
     {

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Runtime.Placement;
+using Orleans.Transactions;
 
 namespace GrainKeeper.Orleans.Tests;
 
@@ -30,6 +31,7 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
     [MemberData(nameof(Failures))]
     public async Task Balances_agree_and_no_wallet_stays_locked_after_silos_fail(int failures)
     {
+        _cluster.LockSeconds = 1;
         var survivor = await _cluster.StartSiloAsync(Survivor);
         var membership = survivor.Services.GetRequiredService<IClusterMembershipService>();
         var grains = survivor.Services.GetRequiredService<IGrainFactory>();
@@ -43,11 +45,11 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         for (var wallet = 0; wallet < Wallets; wallet++)
         {
             PlaceOnAnother(membership, Random.Shared);
-            Assert.Equal(100, await grains.GetGrain<IWalletGrain>(wallet).AddAsync(100));
+            Assert.Equal(100, await RetryAsync(() => grains.GetGrain<IWalletGrain>(wallet).SetAsync(100)));
         }
 
         await Assert.ThrowsAnyAsync<Exception>(() => teller.TransferAsync(0, 1, 101));
-        Assert.Equal(Total, await teller.TotalAsync(Wallets));
+        Assert.Equal(Total, await RetryAsync(() => teller.TotalAsync(Wallets)));
 
         var load = Task.WhenAll(Enumerable.Range(0, 4).Select(async seed =>
         {
@@ -120,6 +122,49 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
     }
 
     /// <summary>
+    /// The wallet that decides stores the commit, and later deletes its record. The other one stores its prepared
+    /// state, and then the commit. Each of these writes fails before and after it takes effect.
+    /// </summary>
+    [Fact]
+    public async Task Transfer_is_atomic_and_its_outcome_is_true_whichever_write_fails()
+    {
+        _cluster.LockSeconds = 1;
+        var silo = await _cluster.StartSiloAsync(Survivor);
+        var grains = silo.Services.GetRequiredService<IGrainFactory>();
+        var storage = silo.Services.GetRequiredService<FailingStorage>();
+        var faults =
+            from wallet in new[] { 0, 1 }
+            from write in new[] { 1, 2 }
+            from isStored in new[] { false, true }
+            select (Wallet: wallet, Write: write, IsStored: isStored);
+
+        await Task.WhenAll(faults.Select(async (fault, n) =>
+        {
+            IWalletGrain[] wallets = [grains.GetGrain<IWalletGrain>(2 * n), grains.GetGrain<IWalletGrain>((2 * n) + 1)];
+            await RetryAsync(() => wallets[0].SetAsync(Total));
+            await RetryAsync(() => wallets[1].SetAsync(0));
+            var (failing, committed, inDoubt) = (wallets[fault.Wallet].GetGrainId(), 0, 0);
+            storage.Fail(failing, fault.Write, fault.IsStored);
+
+            await Eventually.Is(
+                async () =>
+                {
+                    var isAfterFault = storage.HasFailed(failing);
+                    var error = await Record.ExceptionAsync(
+                        () => grains.GetGrain<ITellerGrain>(n).TransferAsync(2 * n, (2 * n) + 1, 1));
+                    committed += error is null ? 1 : 0;
+                    inDoubt += error is null or OrleansTransactionAbortedException ? 0 : 1;
+                    return isAfterFault && error is null;
+                },
+                $"a transfer after the fault {fault}");
+
+            var received = await RetryAsync(() => wallets[1].AddAsync(0));
+            Assert.Equal((fault, Total - received), (fault, await RetryAsync(() => wallets[0].AddAsync(0))));
+            Assert.InRange(received, committed, committed + inDoubt);
+        }));
+    }
+
+    /// <summary>
     /// A silo is suspended while it stores a commit. The other participants ask the grain's next activation for the
     /// outcome. That activation does not know the commit, so they abort.
     /// </summary>
@@ -178,6 +223,14 @@ public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IA
         {
             RequestContext.Set(IPlacementDirector.PlacementHintKey, others[random.Next(others.Length)]);
         }
+    }
+
+    /// <summary>Repeats a transaction until it commits, and returns its result.</summary>
+    private static async Task<int> RetryAsync(Func<Task<int>> run)
+    {
+        int? result = null;
+        await Eventually.Is(async () => (result = await TryAsync(run)) is not null, "a committed transaction");
+        return result!.Value;
     }
 
     /// <summary>Returns the result of a transaction; null if it failed.</summary>

@@ -9,6 +9,10 @@ public interface IWalletGrain : IGrainWithIntegerKey
     /// <summary>Adds an amount and returns the balance. 0 only reads it.</summary>
     [Transaction(TransactionOption.CreateOrJoin)]
     Task<int> AddAsync(int amount);
+
+    /// <summary>Sets the balance and returns it. Can be repeated after an unknown outcome.</summary>
+    [Transaction(TransactionOption.Create)]
+    Task<int> SetAsync(int balance);
 }
 
 /// <summary>Runs transactions over several wallets.</summary>
@@ -28,6 +32,8 @@ public interface ITellerGrain : IGrainWithIntegerKey
 public sealed class WalletGrain([TransactionalState("balance", SiloCluster.WalletStorage)] ITransactionalState<Account> account) : Grain, IWalletGrain
 {
     public Task<int> AddAsync(int amount) => amount == 0 ? account.PerformRead(a => a.Balance) : account.PerformUpdate(a => a.Balance += amount);
+
+    public Task<int> SetAsync(int balance) => account.PerformUpdate(a => a.Balance = balance);
 }
 
 /// <summary>See <see cref="ITellerGrain"/>. Runs on the caller's silo.</summary>
