@@ -20,7 +20,12 @@ public sealed class CrashPointTests(ITestOutputHelper output)
     private sealed record StoredState(string Applied, Zxid Last, int Accepted, int Current)
     {
         public static StoredState Of(FakeState state, Zxid last, int accepted, int current) =>
-            new(string.Join(' ', state.Applied.Select(p => string.Create(CultureInfo.InvariantCulture, $"{p.Key:x}={p.Value.TrimEnd('x')}"))), last, accepted, current);
+            new(string.Join(' ', state.Applied.Select(TextOf)), last, accepted, current);
+
+        // TrimEnd would inspect the long padding character by character.
+        private static string TextOf(KeyValuePair<long, string> txn) => string.Create(
+            CultureInfo.InvariantCulture,
+            $"{txn.Key:x}={txn.Value.AsSpan(0, txn.Value.LastIndexOfAnyExcept('x') + 1)}");
     }
 
     /// <summary>A run of the script. It tracks the states that a crash may leave on disk, and discards those that a confirmed write has ruled out.</summary>
@@ -413,9 +418,9 @@ public sealed class CrashPointTests(ITestOutputHelper output)
             script(storageHarness, scriptRun);
             storageHarness.Dispose();
         }
-        catch (Exception e) when (e is SimulatedCrashException or StorageException)
+        catch (Exception e) when (e is SimulatedCrashException or StorageException && files.FaultTriggered)
         {
-            Assert.True(files.FaultTriggered, e.ToString());
+            // The fault has ended the script.
         }
 
         return scriptRun;
@@ -450,8 +455,10 @@ public sealed class CrashPointTests(ITestOutputHelper output)
             throw new InvalidOperationException($"{context}: recovery refused: {e.Message}", e);
         }
 
-        Assert.True(
-            possible.Contains(found), $"{context}: recovered {found}, expected one of\n{string.Join('\n', possible.TakeLast(20))}");
+        if (!possible.Contains(found))
+        {
+            Assert.Fail($"{context}: recovered {found}, expected one of\n{string.Join('\n', possible.TakeLast(20))}");
+        }
 
         // The data that recovery reports is durable from then on.
         for (var loss = 0; loss < 2; loss++)

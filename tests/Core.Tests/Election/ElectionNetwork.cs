@@ -18,7 +18,8 @@ internal sealed class ElectionNetwork : VirtualNetwork
     private readonly int _algorithm;
     private readonly ElectionOptions _options;
     private readonly Random _random;
-    private readonly SortedDictionary<ServerId, ElectionServer> _servers = [];
+    private readonly Dictionary<ServerId, ElectionServer> _servers = [];
+    private readonly ElectionServer[] _inOrder;
     private readonly Dictionary<(ServerId Server, int Incarnation, ServerId Peer), int> _connected = [];
 
     internal ElectionNetwork(int algorithm, QuorumConfiguration configuration, int seed, NetworkFaults? faults = null, ElectionOptions? options = null)
@@ -34,6 +35,7 @@ internal sealed class ElectionNetwork : VirtualNetwork
             _servers[member.Id] = new ElectionServer(member.Id);
         }
 
+        _inOrder = [.. _servers.Values.OrderBy(s => s.Id)];
         Schedule(SupervisionInterval, Supervise);
     }
 
@@ -53,7 +55,7 @@ internal sealed class ElectionNetwork : VirtualNetwork
 
     internal ElectionServer this[int id] => _servers[new ServerId(id)];
 
-    internal IEnumerable<ElectionServer> Running => _servers.Values.Where(s => s.Running);
+    internal IEnumerable<ElectionServer> Running => _inOrder.Where(s => s.Running);
 
     internal static QuorumConfiguration Ensemble(int participants, int observers = 0) =>
         new(Zxid.Zero, Enumerable.Range(1, participants + observers)
@@ -90,7 +92,7 @@ internal sealed class ElectionNetwork : VirtualNetwork
     internal void Isolate(params int[] ids)
     {
         ElectionServer[] inside = [.. ids.Select(id => this[id])];
-        ElectionServer[] outside = [.. _servers.Values.Except(inside)];
+        ElectionServer[] outside = [.. _inOrder.Except(inside)];
         foreach (var one in inside)
         {
             foreach (var other in outside.Where(o => CanTalk(one, o)))

@@ -11,6 +11,8 @@ public sealed class TransactionLogClientTests
     [Fact]
     public async Task New_leader_finishes_many_remembered_transactions_without_refusing_other_requests()
     {
+        // xunit's context would start a thread for each of the thousands of continuations.
+        SynchronizationContext.SetSynchronizationContext(null);
         var posted = Channel.CreateUnbounded<TransactionLogRequest>();
         var log = new TransactionLogClient("tree", posted.Writer.TryWrite, _ => true, NullLogger.Instance);
         var id = TransactionId.Parse("tree:1:1");
