@@ -30,7 +30,8 @@ run_project() {
   local kind=$1 name=$2 from=$SECONDS log=$results/$2.log status TIMEFORMAT='%U %S' worked
   { time { (
     if [ "$kind" = computes ]; then
-      renice -n 10 "$BASHPID" >/dev/null
+      # With a still lower priority, other programs on the machine would starve these tests.
+      renice -n 5 "$BASHPID" >/dev/null
     else
       # These projects start servers that run only for seconds. Recompiling frequently called methods would take two fifths of their processor time.
       export DOTNET_TC_CallCountingDelayMs=2000
@@ -74,12 +75,12 @@ run_projects() {
   for kind in computes serves waits; do
     grep "^$kind " "$1" >"$results/$kind"
   done
-  work "$results/serves" "$results/waits" &
-  work "$results/waits" "$results/serves" &
+  work "$results/serves" "$results/waits" "$results/computes" &
+  work "$results/waits" "$results/serves" "$results/computes" &
   {
     (
-      renice -n 10 "$BASHPID" >/dev/null
-      look_into_packages
+      renice -n 5 "$BASHPID" >/dev/null
+      DOTNET_TC_CallCountingDelayMs=2000 look_into_packages
     )
     work "$results/computes" "$results/waits"
   } &
