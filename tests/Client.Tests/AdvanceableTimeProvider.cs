@@ -1,11 +1,12 @@
 namespace GrainKeeper.Client.Tests;
 
-/// <summary>The system's clock, which a test can advance. Timers that become due fire immediately.</summary>
+/// <summary>The system's clock, which a test can advance or stop. Timers that become due fire immediately.</summary>
 internal sealed class AdvanceableTimeProvider : TimeProvider
 {
     private readonly Lock _lock = new();
     private readonly HashSet<AdvanceableTimer> _timers = [];
     private long _ahead;
+    private long? _stoppedAt;
 
     /// <inheritdoc/>
     public override long TimestampFrequency => TimeSpan.TicksPerSecond;
@@ -17,7 +18,13 @@ internal sealed class AdvanceableTimeProvider : TimeProvider
     internal Action? CreatingTimer { get; set; }
 
     /// <inheritdoc/>
-    public override long GetTimestamp() => (Environment.TickCount64 * TimeSpan.TicksPerMillisecond) + Interlocked.Read(ref _ahead);
+    public override long GetTimestamp()
+    {
+        lock (_lock)
+        {
+            return ((_stoppedAt ?? Environment.TickCount64) * TimeSpan.TicksPerMillisecond) + _ahead;
+        }
+    }
 
     /// <inheritdoc/>
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
@@ -27,12 +34,31 @@ internal sealed class AdvanceableTimeProvider : TimeProvider
         return new AdvanceableTimer(this, callback, state, dueTime);
     }
 
+    /// <summary>Stops the clock, so that no further timer becomes due.</summary>
+    internal void Stop()
+    {
+        lock (_lock)
+        {
+            _stoppedAt = Environment.TickCount64;
+        }
+    }
+
+    /// <summary>Lets a stopped clock catch up with the system's, and continue.</summary>
+    internal void Resume()
+    {
+        lock (_lock)
+        {
+            _stoppedAt = null;
+            Advance(TimeSpan.Zero);
+        }
+    }
+
     /// <summary>Advances the clock.</summary>
     internal void Advance(TimeSpan time)
     {
         lock (_lock)
         {
-            Interlocked.Add(ref _ahead, time.Ticks);
+            _ahead += time.Ticks;
             foreach (var timer in _timers)
             {
                 timer.Arm();

@@ -11,9 +11,16 @@ internal static class ConnectFailure
     internal static async Task HasReasonAsync(GrainKeeperClientOptions options, string reason)
     {
         var reported = string.Empty;
-        var hasty = options with { AttemptTimeout = TimeSpan.FromSeconds(2), ConnectTimeout = TimeSpan.FromSeconds(2) };
+        var timeout = TimeSpan.FromMilliseconds(250);
         await Eventually.Is(
-            async () => (reported = (await Assert.ThrowsAsync<ConnectionLossException>(() => GrainKeeperClient.ConnectAsync(hasty))).Message).Contains(reason, StringComparison.Ordinal),
+            async () =>
+            {
+                timeout *= 2;
+                var hasty = options with { AttemptTimeout = timeout, ConnectTimeout = timeout };
+                var error = await Assert.ThrowsAsync<ConnectionLossException>(
+                    () => GrainKeeperClient.ConnectAsync(hasty));
+                return (reported = error.Message).Contains(reason, StringComparison.Ordinal);
+            },
             () => reported);
     }
 }

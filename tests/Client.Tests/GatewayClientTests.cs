@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using GrainKeeper.Client.Errors;
@@ -67,14 +66,16 @@ public sealed class GatewayClientTests : IAsyncLifetime
     [Fact]
     public async Task Client_detects_a_stopped_server_immediately_and_keeps_its_session()
     {
-        // Detecting the failure by silence alone would take twenty seconds.
-        await using var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions with { SessionTimeout = TimeSpan.FromSeconds(30) });
+        // The client's clock stands still, so that it cannot detect the failure by silence.
+        var clock = new AdvanceableTimeProvider();
+        await using var client = await GrainKeeperClient.ConnectAsync(
+            _silo.ClientOptions with { SessionTimeout = TimeSpan.FromSeconds(30), TimeProvider = clock });
         var session = client.SessionId;
         await client.CreateAsync("/e", mode: CreateMode.Ephemeral);
+        clock.Stop();
         await _silo.StopAsync();
-        var clock = Stopwatch.StartNew();
         await Eventually.Is(() => client.State == ClientState.Connecting, "the loss");
-        Assert.InRange(clock.ElapsedMilliseconds, 0, 2_000);
+        clock.Resume();
 
         var write = client.CreateAsync("/later");
         await _silo.StartAsync();

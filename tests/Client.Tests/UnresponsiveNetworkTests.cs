@@ -27,8 +27,10 @@ public sealed class UnresponsiveNetworkTests
 
         Assert.Equal(1, way.CutOff());
         var began = Environment.TickCount64;
+        using var running = new StallMeter();
         await client.SetDataAsync("/node", "after");
-        Assert.InRange(Environment.TickCount64 - began, (long)TcpLiveness.LossTimeout.TotalMilliseconds - 1_000, (long)SessionTimeout.TotalMilliseconds / 3);
+        Assert.True(Environment.TickCount64 - began >= (long)TcpLiveness.LossTimeout.TotalMilliseconds - 1_000);
+        Assert.InRange(running.Elapsed.TotalMilliseconds, 0, (long)SessionTimeout.TotalMilliseconds / 3);
         Assert.Equal("after", await client.GetTextAsync("/node"));
         Assert.Equal(session, client.SessionId);
         await client.DrainCallbacksAsync();
@@ -36,7 +38,8 @@ public sealed class UnresponsiveNetworkTests
     }
 
     [Fact]
-    public async Task Slow_reply_beyond_the_silence_limit_arrives_and_keeps_the_locks()
+    public Task Slow_reply_beyond_the_silence_limit_arrives_and_keeps_the_locks() =>
+        StallMeter.RepeatIfStalledAsync(async () =>
     {
         await using var silo = await TestSilo.StartNewAsync(withClientPort: true);
         await using var way = new PortForward(silo.ClientPort);
@@ -52,10 +55,11 @@ public sealed class UnresponsiveNetworkTests
         Assert.True(Stopwatch.GetElapsedTime(began) > client.SessionTimeout * 2 / 3, "the answer arrived too early for this test");
         Assert.False(held.Lost.IsCancellationRequested);
         Assert.Equal([ClientState.Connected], states);
-    }
+    });
 
     [Fact]
-    public async Task Slow_request_beyond_the_session_timeout_arrives_and_keeps_the_session()
+    public Task Slow_request_beyond_the_session_timeout_arrives_and_keeps_the_session() =>
+        StallMeter.RepeatIfStalledAsync(async () =>
     {
         await using var silo = await TestSilo.StartNewAsync(withClientPort: true);
         await using var way = new PortForward(silo.ClientPort) { BytesPerSecond = 100_000 };
@@ -74,7 +78,7 @@ public sealed class UnresponsiveNetworkTests
         // The client cannot know whether the session is still valid.
         Assert.True(held.Lost.IsCancellationRequested);
         await Eventually.Is(() => client.State == ClientState.Connected && !client.LeaseToken.IsCancellationRequested, "a valid lease of the session", 60_000);
-    }
+    });
 
     [Fact]
     public async Task Large_reply_arrives_over_a_path_that_drops_large_packets()

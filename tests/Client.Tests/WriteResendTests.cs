@@ -150,12 +150,14 @@ public sealed class WriteResendTests : IAsyncLifetime
         await client.CreateAsync("/n");
         _replica.OnFrames = batch => batch.Length < 5_000;
         var from = Stopwatch.GetTimestamp();
+        using var running = new StallMeter();
         await Assert.ThrowsAsync<OperationTimeoutException>(() => client.SetDataAsync("/n", new byte[10_000]).WaitAsync(Limit));
         await Eventually.Is(() => client.State == ClientState.Closed, "the end of the session");
         var error = await Assert.ThrowsAsync<ConnectionLossException>(() => client.SyncAsync());
         Assert.Contains("jute.maxbuffer", error.Message, StringComparison.Ordinal);
         Assert.InRange(_replica.Dialled.Count, 10, 20);
-        Assert.InRange(Stopwatch.GetElapsedTime(from).TotalSeconds, 1, 10);
+        Assert.True(Stopwatch.GetElapsedTime(from).TotalSeconds >= 1);
+        Assert.InRange(running.Elapsed.TotalSeconds, 0, 10);
     }
 
     // Of ten batches with requests, one is lost together with its connection, and one loses its answers.

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Status;
@@ -49,10 +48,13 @@ public sealed class GatewayClientMiddlewareTests
     {
         await using var server = await EndpointServer.StartAsync(c => c with { HandshakeTimeout = 500 });
         await using var client = await WireClient.DialAsync(server.GatewayPort);
-        var clock = Stopwatch.StartNew();
-        await client.SendAsync(Encoding.Latin1.GetBytes(begun));
+        using var clock = new StallMeter();
+
+        // After a stall, the server has already closed the connection.
+        var error = await Record.ExceptionAsync(() => client.SendAsync(Encoding.Latin1.GetBytes(begun)));
+        Assert.True(error is null or IOException, $"{error}");
         await client.ClosedAsync();
-        Assert.InRange(clock.ElapsedMilliseconds, 0, 10_000);
+        Assert.InRange(clock.Elapsed.TotalMilliseconds, 0, 10_000);
 
         // A client that the machine delays for longer than the timeout connects again.
         await Eventually.Is(

@@ -311,7 +311,7 @@ public sealed class HostileInputTests
 
         public async Task CheckAsync()
         {
-            var watch = Stopwatch.StartNew();
+            using var watch = new StallMeter();
             var (written, _) = await client.AskAsync(OpCode.SetData, w =>
             {
                 w.WriteString("/witness");
@@ -322,7 +322,7 @@ public sealed class HostileInputTests
             _version++;
             var (read, body) = await client.GetDataAsync("/witness");
             Assert.Equal((ErrorCode.Ok, "here"), (read.Error, Encoding.ASCII.GetString(body, 4, 4)));
-            Assert.True(watch.ElapsedMilliseconds < MaxWait, $"an honest client waited {watch.ElapsedMilliseconds} ms");
+            Assert.True(watch.Elapsed.TotalMilliseconds < MaxWait, $"an honest client waited {watch.Elapsed}");
         }
 
         public ValueTask DisposeAsync() => client.DisposeAsync();

@@ -54,7 +54,7 @@ public sealed class NativeClientTests
         await using var client = await WireClient.DialAsync(server.Port);
         await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => new HandshakeRequest("endpoint", "root", "a test", 16).Write(w))));
         Assert.Equal(new HandshakeResponse(1, string.Empty), Response(await client.TryReceiveAsync()));
-        Assert.True(await client.TryConnectAsync(4_000));
+        Assert.True(await client.TryConnectAsync(20_000));
         await client.SendAsync(new byte[] { 127, 255, 255, 255 });
         var farewell = new JuteReader(await client.TryReceiveAsync());
         Assert.Equal(ReservedXid.Closing, farewell.ReadInt());

@@ -1,6 +1,5 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using System.Diagnostics;
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
@@ -18,8 +17,8 @@ public sealed class ServerMemoryLimitTests(ITestOutputHelper output)
     private const int Limit = 16 * 1024 * 1024;
     private const int BufferSize = 4096;
 
-    /// <summary>Far less than the delay without the limit, and far more than the delay of a response on a busy machine.</summary>
-    private const int MaxWait = 1_000;
+    /// <summary>The limiter's time. Until a test advances it, no client becomes idle and loses its memory.</summary>
+    private long _now;
 
     [Fact]
     public async Task Server_limits_memory_for_responses_that_clients_do_not_read()
@@ -100,7 +99,11 @@ public sealed class ServerMemoryLimitTests(ITestOutputHelper output)
         await nonReadingClients.SendAsync(half);
 
         await AssertResponsiveAsync(other, 900_000);
-        await Eventually.Is(() => Memory(server).Closed > 0, "the blocking clients are disconnected");
+        await Eventually.Is(() => Memory(server).Held > Limit / 3, "memory for the incomplete requests");
+        Assert.Equal(0, Memory(server).Closed);
+        await Eventually.Is(
+            () => Interlocked.Add(ref _now, 100) >= 1_000 && Memory(server).Closed > 0,
+            "the blocking clients are disconnected");
         Assert.InRange(Memory(server).Held, 0, Limit);
     }
 
@@ -157,25 +160,24 @@ public sealed class ServerMemoryLimitTests(ITestOutputHelper output)
         Assert.Equal($"a multiRead of {large.Length - 4} bytes exceeds the limit of {Limit / 4}: read fewer nodes at once, or raise clientMemory", FrameSplitter.Split(ref received, 0xfffff, Limit / 4, out _));
     }
 
-    private static Task<EndpointServer> StartAsync(long limit = Limit) => EndpointServer.StartAsync(c => c with { Memory = limit });
+    private async Task<EndpointServer> StartAsync(long limit = Limit)
+    {
+        var server = await EndpointServer.StartAsync(c => c with { Memory = limit });
+        Memory(server).Clock = () => Interlocked.Read(ref _now);
+        return server;
+    }
 
     private static ClientMemoryLimiter Memory(EndpointServer server) => server.Services.GetRequiredService<ClientMemoryLimiter>();
 
-    /// <summary>Checks that writes and reads of another client are answered soon.</summary>
-    private async Task AssertResponsiveAsync(WireClient client, int size = 100)
+    /// <summary>Checks that writes and reads of a client are answered while the limiter's time stands still.</summary>
+    private static async Task AssertResponsiveAsync(WireClient client, int size = 100)
     {
-        var longest = 0L;
         for (var i = 0; i < 20; i++)
         {
-            var begun = Stopwatch.GetTimestamp();
             var written = await client.CreateAsync($"/other{i}", new byte[size]);
             Assert.Equal(ErrorCode.Ok, written.Header.Error);
             Assert.Equal(ErrorCode.Ok, (await client.GetDataAsync($"/other{i}")).Header.Error);
-            longest = Math.Max(longest, (long)Stopwatch.GetElapsedTime(begun).TotalMilliseconds);
         }
-
-        output.WriteLine($"others waited {longest} ms at most");
-        Assert.InRange(longest, 0, MaxWait);
     }
 
     /// <summary>Clients with sessions that send requests and never read responses.</summary>

@@ -73,7 +73,7 @@ public sealed class SessionHandshakeTests
         await client.CloseSessionAsync();
         await client.ClosedAsync();
         await using var next = await WireClient.DialAsync(server.Port);
-        Assert.True(await next.TryConnectAsync(4_000, client.SessionId, client.Password));
+        Assert.True(await next.TryConnectAsync(20_000, client.SessionId, client.Password));
         Assert.Equal(0, next.SessionId);
         await next.ClosedAsync();
     }

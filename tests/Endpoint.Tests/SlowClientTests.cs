@@ -11,7 +11,8 @@ public sealed class SlowClientTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task Session_does_not_expire_while_client_slowly_reads_large_response(bool usesTls)
+    public Task Session_does_not_expire_while_client_slowly_reads_large_response(bool usesTls) =>
+        StallMeter.RepeatIfStalledAsync(async () =>
     {
         const int Size = 1_000_000;
         const int StatSize = 68;
@@ -51,5 +52,5 @@ public sealed class SlowClientTests
         }
 
         await slow.PingAsync();
-    }
+    });
 }

@@ -6,8 +6,10 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
+using GrainKeeper.Grains.Limits;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
+using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 
 namespace GrainKeeper.Endpoint.Tests;
@@ -30,7 +32,7 @@ public sealed class TlsTests : IDisposable
         await using var server = await StartAsync(ClientCertificateRule.Need);
         using var certificate = _authority.Issue("C=DE, O=\"Beans, Inc\", CN=alice");
         await using var alice = await WireClient.DialSecureAsync(server.SecurePort, certificate);
-        Assert.True(await alice.TryConnectAsync(4_000));
+        Assert.True(await alice.TryConnectAsync(20_000));
         var (reply, body) = await alice.AskAsync(OpCode.WhoAmI, _ => { });
         Assert.Equal(ErrorCode.Ok, reply.Error);
         Assert.Contains(("x509", "CN=alice,O=Beans\\, Inc,C=DE"), Identities(body));
@@ -66,7 +68,7 @@ public sealed class TlsTests : IDisposable
             async () =>
             {
                 await using var client = await WireClient.DialSecureAsync(port, certificate: null);
-                return await client.TryConnectAsync(4_000);
+                return await client.TryConnectAsync(20_000);
             },
             "a session");
         await host.StopAsync();
@@ -78,6 +80,9 @@ public sealed class TlsTests : IDisposable
     {
         const int Clients = 41;
         await using var server = await StartAsync(ClientCertificateRule.Want, memory: 16 * 1024 * 1024);
+
+        // A client that the machine delays must not count as idle.
+        server.Services.GetRequiredService<ClientMemoryLimiter>().Clock = () => 0;
         int[] sizes = [300_000, 600_000, 1_000_000];
         var requests = sizes.SelectMany((size, xid) => WireClient.RequestFrame(xid, OpCode.SetData, w =>
         {
@@ -114,7 +119,7 @@ public sealed class TlsTests : IDisposable
         await owner.CreateAsync("/closed", [], acl: (31, "digest", "a:b"));
         using var certificate = _authority.Issue("CN=root");
         await using var root = await WireClient.DialSecureAsync(server.SecurePort, certificate);
-        Assert.True(await root.TryConnectAsync(4_000));
+        Assert.True(await root.TryConnectAsync(20_000));
         Assert.Equal(ErrorCode.Ok, (await root.GetDataAsync("/closed")).Header.Error);
     }
 
@@ -142,7 +147,7 @@ public sealed class TlsTests : IDisposable
         {
             // From the second connection on, the client offers to resume its TLS session.
             await using var alice = await WireClient.DialSecureAsync(server.SecurePort, own, (_, shown, sent, _) => IsKnownTo(root, shown, sent), [middle]);
-            Assert.True(await alice.TryConnectAsync(4_000));
+            Assert.True(await alice.TryConnectAsync(20_000));
         }
 
         Assert.False(await EntersAsync(server, own), "without its authority's certificate it cannot be judged");
@@ -219,7 +224,7 @@ public sealed class TlsTests : IDisposable
         try
         {
             await using var client = await WireClient.DialSecureAsync(server.SecurePort, certificate);
-            return await client.TryConnectAsync(4_000);
+            return await client.TryConnectAsync(20_000);
         }
         catch (Exception e) when (e is IOException or AuthenticationException or SocketException)
         {

@@ -10,7 +10,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests a leader that dies or hangs during continuous writes, with default settings.</summary>
-public sealed class LeaderFailureTests(ITestOutputHelper output)
+public sealed class LeaderFailureTests(ITestOutputHelper output) : IDisposable
 {
         private const int WriterCount = 4;
     private static readonly int Kills = TestDepth.Of(gate: 4, whole: 20);
@@ -23,6 +23,10 @@ public sealed class LeaderFailureTests(ITestOutputHelper output)
 
     /// <summary>The kernels retransmit after 6, 13 and 25 s. A server that waited for the next retransmission would serve only about 7 s after its network has recovered.</summary>
     private static readonly TimeSpan Isolated = TimeSpan.FromSeconds(18);
+
+    private readonly StallMeter _running = new();
+
+    public void Dispose() => _running.Dispose();
 
     [Fact]
     public async Task Killed_leader_is_replaced_within_a_second_without_losing_acknowledged_writes()
@@ -41,7 +45,7 @@ public sealed class LeaderFailureTests(ITestOutputHelper output)
             ensemble.Start(leader);
             await ensemble.AllServeAsync();
             await continuousWriters.WaitForWritesAsync(100, 60);
-            gaps.Add(continuousWriters.LongestGap(from, Stopwatch.GetTimestamp()));
+            gaps.Add(continuousWriters.LongestGap(from, _running));
             output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"kill {kill}: server {leader}, {gaps[^1].TotalMilliseconds:0} ms without a write"));
         }
 
@@ -68,9 +72,9 @@ public sealed class LeaderFailureTests(ITestOutputHelper output)
         ensemble[leader].Signal(Signals.Stop);
         var asked = Enumerable.Range(0, 100).Select(n => $"/asked-{n}").Select(path => (Path: path, Create: held.CreateAsync(path, ContinuousWriters.ValueOf(path)))).ToList();
         var next = await ensemble.LeaderAsync(60, except: leader);
-        var replaced = Stopwatch.GetElapsedTime(from, ensemble.StateOf(next).Since);
+        var replaced = _running.Between(from, ensemble.StateOf(next).Since);
         await continuousWriters.WaitForProgressOfAllAsync(60);
-        ReportGap("hung", leader, next, replaced, continuousWriters.LongestGap(from, Stopwatch.GetTimestamp()));
+        ReportGap("hung", leader, next, replaced, continuousWriters.LongestGap(from, _running));
 
         ensemble[leader].Signal(Signals.Continue);
         await AcknowledgedAsync(asked, continuousWriters);
@@ -99,11 +103,11 @@ public sealed class LeaderFailureTests(ITestOutputHelper output)
         // These writes exist only in the log of the isolated leader.
         var lost = Enumerable.Range(0, 100).Select(n => $"/lost-{n}").Select(path => (Path: path, Create: held.CreateAsync(path, ContinuousWriters.ValueOf(path)))).ToList();
         var next = await ensemble.LeaderAsync(60, except: leader);
-        var replaced = Stopwatch.GetElapsedTime(from, ensemble.StateOf(next).Since);
+        var replaced = _running.Between(from, ensemble.StateOf(next).Since);
         await Eventually.Is(() => !ensemble.StateOf(leader).Serves, "the isolated leader no longer serves", 60_000, () => ensemble.Tails);
-        var steppedDown = Stopwatch.GetElapsedTime(from, ensemble.StateOf(leader).Since);
+        var steppedDown = _running.Between(from, ensemble.StateOf(leader).Since);
         await continuousWriters.WaitForProgressOfAllAsync(60);
-        ReportGap("isolated", leader, next, replaced, continuousWriters.LongestGap(from, Stopwatch.GetTimestamp()));
+        ReportGap("isolated", leader, next, replaced, continuousWriters.LongestGap(from, _running));
         output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"the isolated leader stepped down after {steppedDown.TotalSeconds:0.00} s"));
         Assert.Equal(0, await AcknowledgedAsync(lost, continuousWriters));
         await Eventually.Is(() => Stopwatch.GetElapsedTime(from) >= Isolated, "the kernels retransmit rarely");
@@ -112,7 +116,7 @@ public sealed class LeaderFailureTests(ITestOutputHelper output)
         var healed = Stopwatch.GetTimestamp();
         ensemble.Network.Heal();
         await ensemble.AllServeAsync();
-        var returned = Stopwatch.GetElapsedTime(healed, ensemble.StateOf(leader).Since);
+        var returned = _running.Between(healed, ensemble.StateOf(leader).Since);
         output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"it serves {returned.TotalSeconds:0.00} s after its network has recovered"));
         await continuousWriters.WaitForProgressOfAllAsync(60);
         await continuousWriters.StopAsync();

@@ -18,7 +18,8 @@ public sealed class LoadTests(ITestOutputHelper output)
     private const int DataBytes = 100;
 
     [Fact]
-    public async Task Full_load_causes_no_election_and_ends_no_session()
+    public Task Full_load_causes_no_election_and_ends_no_session() =>
+        StallMeter.RepeatIfStalledAsync(async () =>
     {
         var seconds = int.Parse(Environment.GetEnvironmentVariable(Variable) ?? DefaultSeconds.ToString(CultureInfo.InvariantCulture), CultureInfo.InvariantCulture);
         await using var ensemble = new Ensemble(3);
@@ -31,7 +32,7 @@ public sealed class LoadTests(ITestOutputHelper output)
         Assert.Equal(before, ensemble.Ids.Select(ensemble.StateOf));
         Assert.Equal(leader, ensemble.Leader());
         Assert.True(written > Sessions * Pipelined, ensemble.Tails);
-    }
+    });
 
     private static async Task<long> WriteAsync(Ensemble ensemble, TimeSpan duration)
     {

@@ -10,7 +10,8 @@ namespace GrainKeeper.Process.Tests;
 /// Tests when the ephemeral nodes of a dead client are deleted: not before its session timeout has passed since its last message, and at most two ticks later. One tick is for the rounding
 /// of expiry times and for followers, which report the activity of their sessions in batches. The other one is for a leader that was delayed itself and must not expire sessions because of this.
 /// </summary>
-public sealed class SessionExpiryTests(ExpiryEnsemble shared, ITestOutputHelper output) : IClassFixture<ExpiryEnsemble>
+public sealed class SessionExpiryTests(ExpiryEnsemble shared, ITestOutputHelper output)
+    : IClassFixture<ExpiryEnsemble>, IDisposable
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
@@ -18,6 +19,10 @@ public sealed class SessionExpiryTests(ExpiryEnsemble shared, ITestOutputHelper 
     private static readonly TimeSpan Delivery = TimeSpan.FromSeconds(1);
 
     private readonly Ensemble _ensemble = shared.Servers;
+
+    private readonly StallMeter _running = new();
+
+    public void Dispose() => _running.Dispose();
 
     [Fact]
     public async Task Ephemeral_nodes_of_dead_clients_expire_within_timeout_plus_two_ticks()
@@ -107,7 +112,7 @@ public sealed class SessionExpiryTests(ExpiryEnsemble shared, ITestOutputHelper 
     private void AssertExpiredInTime(string what, AbandonedSession session, long from, long gone)
     {
         var sinceSent = Stopwatch.GetElapsedTime(session.Sending, gone);
-        var latest = Stopwatch.GetElapsedTime(from, gone);
+        var latest = _running.Between(from, gone);
         output.WriteLine(string.Create(
             CultureInfo.InvariantCulture, $"{what}: gone {sinceSent.TotalMilliseconds:0} ms after its last request, {latest.TotalMilliseconds:0} ms after the timeout began; timeout {session.Timeout.TotalMilliseconds:0} ms"));
         Assert.True(sinceSent >= session.Timeout, $"{what}: expired {sinceSent} after its last request, before its timeout");

@@ -123,6 +123,7 @@ public sealed class WatchFailoverTests(ITestOutputHelper output)
     private static async Task MoreAsync(Ensemble ensemble, List<WatchedWriter> writers, int writes)
     {
         var goal = writers.Sum(w => w.Count) + writes;
+        writers.ForEach(w => w.Pace.Expect(w.Count + (writes / writers.Count)));
         await Eventually.Is(
             () => writers.Exists(w => w.Failed) || writers.Sum(w => w.Count) >= goal, $"{writes} more writes have been answered", 60_000, () => ensemble.Tails);
         foreach (var failed in writers.Where(w => w.Failed))

@@ -88,6 +88,9 @@ public sealed partial class ClientMemoryLimiter : IDisposable
     /// <param name="bytes">Their size.</param>
     internal bool CanAcceptRequests(long bytes) => Interlocked.Read(ref _requests) is var requests && (requests <= 0 || requests + bytes <= Limit / 2);
 
+    /// <summary>Returns the time in milliseconds, by which the idle times of clients are measured.</summary>
+    internal Func<long> Clock { get; set; } = static () => Environment.TickCount64;
+
     /// <summary>Admits large requests one after the other.</summary>
     internal LargeRequestLimiter Large { get; } = new();
 
@@ -156,7 +159,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
 
         try
         {
-            var now = Environment.TickCount64;
+            var now = Clock();
             (double Weight, Client Client)[] clients;
             lock (_gate)
             {
@@ -214,7 +217,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
         public const int MinCountedBytes = 16 * 1024;
 
         private long _bytes;
-        private long _activeAt = Environment.TickCount64;
+        private long _activeAt = limiter.Clock();
         private volatile bool _ended;
 
         /// <summary>Bytes held.</summary>
@@ -269,7 +272,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
         }
 
         /// <summary>The client has sent or read something.</summary>
-        public void MarkActive() => Interlocked.Exchange(ref _activeAt, Environment.TickCount64);
+        public void MarkActive() => Interlocked.Exchange(ref _activeAt, limiter.Clock());
 
         /// <summary>Releases everything. Nothing is counted for the client afterwards.</summary>
         public void End()

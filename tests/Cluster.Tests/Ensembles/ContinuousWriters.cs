@@ -11,7 +11,7 @@ namespace GrainKeeper.Cluster.Tests.Ensembles;
 internal sealed class ContinuousWriters : IAsyncDisposable
 {
     public const string Parent = "/writes";
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(3);
+    private readonly WritePace _pace = new();
     private readonly ConcurrentQueue<string> _acknowledged = new();
     private readonly CancellationTokenSource _stop = new();
     private readonly Stopwatch _watch = Stopwatch.StartNew();
@@ -47,6 +47,7 @@ internal sealed class ContinuousWriters : IAsyncDisposable
     public Task WaitForWritesAsync(int count)
     {
         var goal = _acknowledged.Count + count;
+        _pace.Expect(goal);
         return Eventually.Is(() => _acknowledged.Count >= goal, () => $"{_acknowledged.Count} of {goal} writes were acknowledged, {UnknownOutcomes} are unknown", Ensemble.TimeoutMilliseconds);
     }
 
@@ -86,8 +87,7 @@ internal sealed class ContinuousWriters : IAsyncDisposable
                 _last = now;
             }
 
-            // Leaves processor time for the servers.
-            await Task.Delay(Pause, CancellationToken.None);
+            await _pace.PauseAsync(_acknowledged.Count);
         }
     }
 }

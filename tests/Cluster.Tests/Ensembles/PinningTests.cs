@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts.Peers;
@@ -25,15 +24,15 @@ public sealed class PinningTests
         {
             for (var i = 0; i < 10; i++)
             {
-                var watch = Stopwatch.StartNew();
-                var error = await Record.ExceptionAsync(() => cluster[from].Replica(3).GetStatus().WaitAsync(TimeSpan.FromSeconds(10)));
+                using var watch = new StallMeter();
+                var error = await Record.ExceptionAsync(() => cluster[from].Replica(3).GetStatus());
                 Assert.True(error is not (null or TimeoutException) && watch.Elapsed < TimeSpan.FromSeconds(5), $"{watch.Elapsed}: {error}");
             }
         }
 
         await cluster.StartAsync(3);
         await cluster.WaitForFullMeshAsync();
-        Assert.Equal(3, (await cluster[1].Replica(3).GetStatus().WaitAsync(TimeSpan.FromSeconds(10))).Server);
+        Assert.Equal(3, (await cluster[1].Replica(3).GetStatus()).Server);
     }
 
     [Theory]

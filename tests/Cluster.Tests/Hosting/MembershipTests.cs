@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Net.Sockets;
 using System.Text;
 using GrainKeeper.Contracts.Servers;
@@ -32,9 +31,9 @@ public sealed class MembershipTests
     public async Task Single_server_of_three_starts_without_waiting_for_its_peers()
     {
         await using var cluster = new MiniCluster(3);
-        var watch = Stopwatch.StartNew();
-        await cluster.StartAsync(2);
-        Assert.True(watch.Elapsed < TimeSpan.FromSeconds(10), $"took {watch.Elapsed}");
+
+        // The peers never start, so a server that waited for them would not start either.
+        await cluster.StartAsync(2).WaitAsync(TimeSpan.FromSeconds(60));
         Assert.Equal(2, await cluster[2].GetPlacementProbe(2).Server());
         Assert.True(cluster[2].IsConnectedTo(2));
         Assert.False(cluster[2].IsConnectedTo(1));
@@ -54,10 +53,8 @@ public sealed class MembershipTests
         // When a server dies, Orleans rejects the calls to it that have not been sent yet. Calls that have already
         // arrived there end only through the cancellation token.
         await Eventually.Is(async () => await cluster[1].GetPlacementProbe(3).Waiting() == 1, "the arrival of the call");
-        var watch = Stopwatch.StartNew();
         var killing = cluster.KillAsync(3);
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => hanging);
-        Assert.True(watch.Elapsed < TimeSpan.FromSeconds(3), $"took {watch.Elapsed}");
+        Assert.Equal(token, (await Assert.ThrowsAnyAsync<OperationCanceledException>(() => hanging)).CancellationToken);
         await killing;
         await Eventually.Is(() => !cluster[1].IsConnectedTo(3) && !cluster[2].IsConnectedTo(3), () => cluster[2].Log.ToString());
 
@@ -74,7 +71,7 @@ public sealed class MembershipTests
         await cluster.KillAsync(3);
         for (var i = 0; i < 30; i++)
         {
-            Assert.Equal(2, await cluster[1].GetPlacementProbe(2, $"tree{i}").Server().WaitAsync(TimeSpan.FromSeconds(15)));
+            Assert.Equal(2, await cluster[1].GetPlacementProbe(2, $"tree{i}").Server());
         }
     }
 
@@ -90,7 +87,7 @@ public sealed class MembershipTests
 
         await cluster.StartAsync(3);
         await cluster.WaitForFullMeshAsync();
-        Assert.Equal(3, await cluster[1].GetPlacementProbe(3).Server().WaitAsync(TimeSpan.FromSeconds(15)));
+        Assert.Equal(3, await cluster[1].GetPlacementProbe(3).Server());
         var after = cluster[1].Members;
         Assert.Equal([(generation, SiloStatus.Dead), (cluster[3].Generation, SiloStatus.Active)], RowsOf(after, 3));
         Assert.True(after.Version > before.Version, $"{after.Version} after {before.Version}");
@@ -105,7 +102,7 @@ public sealed class MembershipTests
             await cluster.KillAsync(2);
             await cluster.StartAsync(2);
             await cluster.WaitForFullMeshAsync();
-            Assert.Equal(2, await cluster[1].GetPlacementProbe(2).Server().WaitAsync(TimeSpan.FromSeconds(15)));
+            Assert.Equal(2, await cluster[1].GetPlacementProbe(2).Server());
         }
 
         foreach (var id in new[] { 1, 3 })

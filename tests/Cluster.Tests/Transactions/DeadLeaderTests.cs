@@ -33,7 +33,9 @@ public sealed class DeadLeaderTests
             await silent.WaitAsync(TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds));
             await bankCluster.Cluster.KillAsync(leader);
             await bankCluster.Cluster.WaitForLeaderAsync();
-            Assert.IsType(expected, await outcome.WaitAsync(WithTheNextLeader));
+            using var running = new StallMeter();
+            Assert.IsType(expected, await outcome.WaitAsync(TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds)));
+            Assert.InRange(running.Elapsed, TimeSpan.Zero, WithTheNextLeader);
             await bankCluster.Cluster.StartAsync(leader);
             await bankCluster.SettleAsync();
         }

@@ -171,8 +171,10 @@ public sealed class TreeTransactionTests
         await client.SyncAsync();
         Assert.Equal("100", Encoding.ASCII.GetString((await client.GetDataAsync(account)).Data.Span));
         var clock = Stopwatch.StartNew();
+        using var running = new StallMeter();
         await Assert.ThrowsAsync<OperationTimeoutException>(() => client.SetDataAsync(account, Encoding.ASCII.GetBytes("0")));
-        Assert.InRange(clock.ElapsedMilliseconds, TreeBankCluster.LockWait - 50, TreeBankCluster.LockWait + 5_000);
+        Assert.True(clock.ElapsedMilliseconds >= TreeBankCluster.LockWait - 50);
+        Assert.InRange(running.Elapsed.TotalMilliseconds, 0, TreeBankCluster.LockWait + 5_000);
         var free = account[..^1] + "2";
         await client.SetDataAsync(free, Encoding.ASCII.GetBytes("50"));
         Assert.Equal((0, "100"), ((await client.GetDataAsync(account)).Stat.Version, Encoding.ASCII.GetString((await client.GetDataAsync(account)).Data.Span)));

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Leader;
@@ -249,10 +248,10 @@ public class RequestLimitTests
 
         client.TakeReceived();
         var acl = new AclList(Enumerable.Range(1, AclList.MaxEntries).Select(bits => new AclEntry((Permissions)bits, "auth", string.Empty)));
-        var clock = Stopwatch.StartNew();
+        var create = Frames.Create("/a", acl: acl);
 
-        Assert.Equal(ErrorCode.InvalidAcl, client.Error(OpCode.Create, Frames.Create("/a", acl: acl)));
-        Assert.InRange(clock.Elapsed.TotalSeconds, 0, 10);
+        var work = ProcessorWork.Of(() => Assert.Equal(ErrorCode.InvalidAcl, client.Error(OpCode.Create, create)));
+        Assert.InRange(work, 0, 10_000);
     }
 
     [Fact]

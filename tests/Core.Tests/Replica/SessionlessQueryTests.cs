@@ -95,11 +95,14 @@ public class SessionlessQueryTests
             _client.Exists(ancestor + missing, watch: true);
         }
 
-        var clock = System.Diagnostics.Stopwatch.StartNew();
-        var client = Assert.Single(_ensemble.Follower.Core.Queries.ListClients(AnonymousCaller, [_client.SessionId], 9));
+        var queries = _ensemble.Follower.Core.Queries;
+        var work = ProcessorWork.Of(() =>
+        {
+            var client = Assert.Single(queries.ListClients(AnonymousCaller, [_client.SessionId], 9));
+            Assert.Equal(["/a/a/a/", "/h/open"], client.Paths.Select(p => p[..7]).Order(StringComparer.Ordinal));
+        });
 
-        Assert.Equal(["/a/a/a/", "/h/open"], client.Paths.Select(p => p[..7]).Order(StringComparer.Ordinal));
-        Assert.InRange(clock.Elapsed.TotalSeconds, 0, 10);
+        Assert.InRange(work, 0, 10_000);
     }
 
     [Fact]

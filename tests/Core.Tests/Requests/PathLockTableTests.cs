@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using GrainKeeper.Core.Requests.Locks;
 using GrainKeeper.Core.Tests.Tree;
 
@@ -26,15 +25,13 @@ public class PathLockTableTests
 
     /// <summary>One request can remove 35,000 subtrees. To compare each with each locked path would take seconds.</summary>
     [Fact]
-    public void Thousands_of_removals_are_compared_with_thousands_of_locks_in_little_time()
+    public void Thousands_of_removals_are_compared_with_thousands_of_locks_with_little_work()
     {
         var table = new PathLockTable<int>(seed: 1);
         table.Lock(7, [.. Enumerable.Range(0, 20_000).Select(i => Request($"/locked/{i}", LockMode.NodeExclusive))]);
         List<LockRequest> removals = [.. Enumerable.Range(0, 30_000).Select(i => Request($"/r/{i}", Removal))];
 
-        var watch = Stopwatch.StartNew();
-        Assert.False(table.TryFindConflict(removals, null, out _));
-        Assert.InRange(watch.ElapsedMilliseconds, 0, 800);
+        Assert.InRange(ProcessorWork.Of(() => Assert.False(table.TryFindConflict(removals, null, out _))), 0, 800);
     }
 
     private static LockRequest Request(string path, LockMode mode, int part = 0) => new(TreeText.Utf8(path), mode, part);

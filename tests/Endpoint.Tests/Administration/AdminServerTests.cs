@@ -109,8 +109,10 @@ public sealed class AdminServerTests
         await using var port = await AdminServerHarness.OpenAsync();
         port.Server.Status = null;
         var began = Environment.TickCount64;
+        using var running = new StallMeter();
         Assert.Equal((503, "broken: the replica of tree root does not respond\n"), await port.GetAsync("readyz"));
-        Assert.InRange(Environment.TickCount64 - began, 600, 10_000);
+        Assert.True(Environment.TickCount64 - began >= 600);
+        Assert.InRange(running.Elapsed.TotalMilliseconds, 0, 10_000);
     }
 
     [Fact]

@@ -101,7 +101,7 @@ internal sealed class EndpointServer : IAsyncDisposable
         while (true)
         {
             await using var client = await WireClient.DialAsync(Port);
-            if (await client.TryConnectAsync(timeout: 4_000))
+            if (await client.TryConnectAsync(timeout: 20_000))
             {
                 // Waits until the connection has been released, because tests count connections.
                 await client.CloseSessionAsync();

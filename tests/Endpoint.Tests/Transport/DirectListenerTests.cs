@@ -60,10 +60,12 @@ public sealed class DirectListenerTests : IDisposable
         PacketDropFilter.DropIncoming(far);
 
         var began = Environment.TickCount64;
+        using var running = new StallMeter();
         await connection.Transport.Output.WriteAsync(new byte[] { 5 }, _timeout.Token);
         var error = await Record.ExceptionAsync(() => connection.Transport.Input.ReadAsync(_timeout.Token).AsTask());
         Assert.IsNotType<OperationCanceledException>(error);
-        Assert.InRange(Environment.TickCount64 - began, DirectListenerFactory.AcknowledgementTimeout - 1_000, 5 * DirectListenerFactory.AcknowledgementTimeout);
+        Assert.True(Environment.TickCount64 - began >= DirectListenerFactory.AcknowledgementTimeout - 1_000);
+        Assert.InRange(running.Elapsed.TotalMilliseconds, 0, 5 * DirectListenerFactory.AcknowledgementTimeout);
     }
 
     [Fact]

@@ -13,7 +13,7 @@ namespace GrainKeeper.Process.Tests.Harness;
 internal sealed class ContinuousWriters : IAsyncDisposable
 {
     private const int ReadsAtOnce = 500;
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(3);
+    private readonly WritePace _pace = new();
     private readonly Ensemble _ensemble;
     private readonly CancellationTokenSource _stop = new();
     private readonly ConcurrentQueue<(long When, string Path)> _acknowledged = new();
@@ -44,6 +44,7 @@ internal sealed class ContinuousWriters : IAsyncDisposable
     public Task WaitForWritesAsync(int writes, double seconds)
     {
         var goal = Acknowledged + writes;
+        _pace.Expect(goal);
         return Eventually.Is(() => Acknowledged >= goal, $"{writes} more writes are acknowledged ({Failures})", (int)(1_000 * seconds), () => _ensemble.Tails);
     }
 
@@ -61,14 +62,14 @@ internal sealed class ContinuousWriters : IAsyncDisposable
     /// <summary>Returns the data of a node.</summary>
     public static byte[] ValueOf(string path) => Encoding.UTF8.GetBytes("value of " + path);
 
-    /// <summary>Returns the longest period without an acknowledged write between two timestamps.</summary>
-    public TimeSpan LongestGap(long from, long to)
+    /// <summary>Returns the longest period without an acknowledged write since a timestamp, without stalls.</summary>
+    public TimeSpan LongestGap(long from, StallMeter running)
     {
-        var last = from;
+        var (last, to) = (from, Stopwatch.GetTimestamp());
         var longest = TimeSpan.Zero;
         foreach (var when in _acknowledged.Select(a => a.When).Where(w => w >= from && w <= to).Order().Append(to))
         {
-            var gap = Stopwatch.GetElapsedTime(last, when);
+            var gap = running.Between(last, when);
             longest = gap > longest ? gap : longest;
             last = when;
         }
@@ -135,8 +136,7 @@ internal sealed class ContinuousWriters : IAsyncDisposable
                     Acknowledge(path);
                     _byWriter.AddOrUpdate(writer, 1, (_, n) => n + 1);
 
-                    // Leaves processor time for the servers that restart.
-                    await Task.Delay(Pause, CancellationToken.None);
+                    await _pace.PauseAsync(_acknowledged.Count);
                 }
                 catch (SessionExpiredException)
                 {

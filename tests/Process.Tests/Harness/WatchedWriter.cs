@@ -13,6 +13,8 @@ internal sealed class WatchedWriter(GrainKeeperClient client, string parent, int
 
     public GrainKeeperClient Client => client;
 
+    public WritePace Pace { get; } = new();
+
     /// <summary>The acknowledged changes with their zxids. A deletion has −1, because its response contains no zxid.</summary>
     public List<(WatchEventType Type, string Path, long Zxid)> Answered { get; } = [];
 
@@ -42,8 +44,7 @@ internal sealed class WatchedWriter(GrainKeeperClient client, string parent, int
                 Note(WatchEventType.NodeDeleted, path, -1);
             }
 
-            // Leaves processor time for the servers that restart.
-            await Task.Delay(5);
+            await Pace.PauseAsync(Count);
         }
     }
 
