@@ -78,6 +78,8 @@ class Moving:
             if now - last > self.pause:
                 self.pause, self.longest_at = now - last, time.time()
             last = now
+            # Leaves processor time for the servers that start.
+            time.sleep(0.005)
 
     def write_once(self, number):
         """Writes a number; returns whether it is written, now or by an attempt whose answer was lost."""

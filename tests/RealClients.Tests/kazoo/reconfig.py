@@ -122,6 +122,7 @@ class Writers:
 
     def __init__(self, count):
         self.acknowledged = []
+        self.goal = 0
         self.stopping = threading.Event()
         self.threads = [threading.Thread(target=self.write, args=(n,)) for n in range(count)]
         for thread in self.threads:
@@ -136,13 +137,16 @@ class Writers:
             try:
                 client.create(path, path.encode())
                 self.acknowledged.append(path)
+                # Fast around the steps of the test. Otherwise the processors are left to servers that start.
+                if len(self.acknowledged) > self.goal + 200:
+                    self.stopping.wait(0.05)
             except (KazooException, OSError):
                 self.stopping.wait(0.02)
         client.stop()
 
     def go_on(self):
-        goal = len(self.acknowledged) + 20
-        until(lambda: len(self.acknowledged) >= goal, 'writes go on')
+        self.goal = len(self.acknowledged) + 20
+        until(lambda: len(self.acknowledged) >= self.goal, 'writes go on')
 
     def stop(self):
         self.stopping.set()
