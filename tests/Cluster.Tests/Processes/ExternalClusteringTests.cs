@@ -67,6 +67,12 @@ public sealed class ExternalClusteringTests
             servers.Start(id);
         }
 
+        // All servers must have joined before one is killed, because an empty server does not complete a majority.
+        foreach (var id in ServerProcesses.Ids)
+        {
+            await using var joined = await servers.ConnectAsync(id);
+        }
+
         await using var client = await servers.ConnectAsync(ServerProcesses.Ids);
         await client.CreateAsync("/value", "1"u8.ToArray());
         await servers.KillAsync(3);
