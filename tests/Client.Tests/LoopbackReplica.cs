@@ -7,7 +7,9 @@ using GrainKeeper.Core;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab.World;
 
@@ -124,6 +126,34 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
 
     /// <summary>Makes the replica lose its leadership, as if the other servers were unreachable.</summary>
     internal void LoseQuorum() => Post(new ReplicaInput.Zab(new ZabInput.StepDown("the test says so")));
+
+    /// <summary>Makes the replica a standby with its present data, which then serves on its own.</summary>
+    /// <param name="isPromoted">Whether it is promoted before the pair ends.</param>
+    internal void BecomeFormerStandby(bool isPromoted)
+    {
+        var servers = new StandbyEnsemble("us", [new StandbyServer(new ServerId(1), "us1:2180")]);
+        Command(new StandbyCommand.SetRecord(new StandbyRecord
+        {
+            Pair = 7, Generation = 1, IsSecond = true, IsComplete = true, Base = Status.AcceptedEpoch,
+            First = servers, Second = servers, Key = new byte[32],
+        }));
+        if (isPromoted)
+        {
+            Command(new StandbyCommand.GiveTicket(9));
+            Command(new StandbyCommand.Promote(9, 2, IsStated: true));
+        }
+
+        Command(new StandbyCommand.SetRecord(null));
+
+        void Command(StandbyCommand command)
+        {
+            Post(new ReplicaInput.StandbyCommanded(1, command));
+            for (var i = 0; i < 2 && Status.Phase == ZabPhase.Election; i++)
+            {
+                RegainQuorum();
+            }
+        }
+    }
 
     /// <summary>Makes the replica lead again.</summary>
     internal void RegainQuorum() => Post(new ReplicaInput.Zab(new ZabInput.Elected(new ServerId(1))));

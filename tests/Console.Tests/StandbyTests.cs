@@ -1,5 +1,6 @@
 using System.Text.Json.Nodes;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Core.Jute;
@@ -64,10 +65,50 @@ public sealed class StandbyTests
         Assert.Contains("has every write acknowledged before", await SucceedAsync(second, "promote", "--stopped", eu), StringComparison.Ordinal);
 
         // After ten seconds without processor time, the promoted ensemble would need the permission of the stopped one.
-        await SucceedAsync(second, "detach", "--yes");
+        await SucceedAsync(second, "detach", "--yes", "--timeout", "2s");
         await client.SetDataAsync("/data", "5"u8.ToArray(), version: 3);
         Assert.NotNull(await client.ExistsAsync("/lock"));
         Assert.Contains("no pair", await SucceedAsync(second, "status"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Detach_ends_the_pair_in_both_ensembles_and_opens_the_standby_only_on_request()
+    {
+        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        await using var first = await starting[0];
+        await using var second = await starting[1];
+        var eu = $"localhost:{first.GatewayPort}";
+        var both = first.ClientOptions with { Servers = ConnectString.Parse($"localhost:{second.GatewayPort},{eu}") };
+        await SucceedAsync(second, "follow", eu);
+        await Eventually.Is(
+            async () => await Gk.RunAsync(second, ["--auth", TestSilo.Administrator, "tx", "list"]) is (_, _, var error)
+                && error.Contains("is a standby", StringComparison.Ordinal)
+                && !error.Contains("quorum", StringComparison.Ordinal),
+            "the standby to list transactions");
+
+        foreach (var (at, options) in new (TestSilo, string[])[] { (second, ["--closed"]), (first, []) })
+        {
+            await SucceedAsync(at, ["detach", "--yes", .. options]);
+            Assert.Contains("no pair", await SucceedAsync(first, "status"), StringComparison.Ordinal);
+            Assert.Contains("is detached", await SucceedAsync(second, "status"), StringComparison.Ordinal);
+            await IsRefusedAsync(second, "no pair", "promote", "--stopped", eu);
+            await Assert.ThrowsAsync<ConnectionLossException>(() => GrainKeeperClient.ConnectAsync(
+                second.ClientOptions with
+                {
+                    ReadConsistency = ReadConsistency.Eventual,
+                    AttemptTimeout = TimeSpan.FromMilliseconds(300),
+                    ConnectTimeout = TimeSpan.FromMilliseconds(300),
+                }));
+            await using var client = await GrainKeeperClient.ConnectAsync(both);
+            await client.CreateAsync($"/{options.Length}");
+            await SucceedAsync(second, "follow", eu, "--replace", "--yes");
+        }
+
+        Assert.Contains("name only one", await SucceedAsync(second, "detach", "--yes"), StringComparison.Ordinal);
+        await using var reader = await GrainKeeperClient.ConnectAsync(second.ClientOptions);
+        Assert.NotNull(await reader.ExistsAsync("/0"));
+        Assert.NotNull(await reader.ExistsAsync("/1"));
+        Assert.Contains("no pair", await SucceedAsync(first, "status"), StringComparison.Ordinal);
     }
 
     [Theory]

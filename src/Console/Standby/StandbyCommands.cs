@@ -4,7 +4,7 @@ using System.Security.Cryptography;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts.Standby;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Console.Standby;
@@ -14,11 +14,6 @@ internal static class StandbyCommands
 {
     /// <summary>The maximum replication delay for a switch, in ms. Writes are paused until the standby has caught up.</summary>
     private const long MaxDelay = 1_000;
-
-    /// <summary>Milliseconds added to the wait for the end of a lease. Safety does not depend on it, because the servers check the lease themselves.</summary>
-    private const int LeaseMargin = 500;
-
-    private const int KeyLength = 32;
 
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan _catchUp = TimeSpan.FromSeconds(10);
@@ -49,23 +44,23 @@ internal static class StandbyCommands
             }
 
             var standby = own.Leader ?? throw own.NoLeader();
-            if (standby.Pair == 0 || standby.Pair != (source.Leader ?? throw source.NoLeader()).Pair)
+            if (standby is { Pair: 0 } or { Role: PairRole.Detached }
+                || standby.Pair != (source.Leader ?? throw source.NoLeader()).Pair)
             {
-                RequireFollowable(own, source, parsed.GetValue(replace));
-                if (standby is { HasData: true } or { Sessions: > 0 })
+                var isNamed = own.Options.ClusterId != source.Options.ClusterId;
+                Task<StandbyEnsemble> DescribeAsync(StandbyConnection ensemble) => ensemble.DescribeAsync(
+                    isNamed ? ensemble.Options.ClusterId : ensemble.Options.Servers.Servers[0].ToString(), token);
+                Task<bool> ConfirmAsync() => Confirmation.AskAsync(
+                    context.Terminal, parsed.GetValue(yes), DescribeReplaced(own, own.Leader!), token);
+                var procedure = new FollowProcedure(
+                    await DescribeAsync(own),
+                    await DescribeAsync(source),
+                    parsed.GetValue(replace),
+                    RandomNumberGenerator.GetBytes);
+                if (!await new PairProcedureRunner(own, source).RunAsync(procedure, ConfirmAsync, token))
                 {
-                    if (!await Confirmation.AskAsync(context.Terminal, parsed.GetValue(yes), DescribeReplaced(own, standby), token))
-                    {
-                        return ExitCode.Failed;
-                    }
-
-                    // The user may have taken minutes to confirm. Read the epochs again, because the pair must start above every epoch used so far.
-                    await own.RefreshAsync(token);
-                    await source.RefreshAsync(token);
-                    RequireFollowable(own, source, replace: true);
+                    return ExitCode.Failed;
                 }
-
-                await PairAsync(own, source, token);
             }
             else if (standby is { IsActive: true, Serves: true } && source.Leader is { IsActive: false })
             {
@@ -97,10 +92,10 @@ internal static class StandbyCommands
                     await terminal.Error.WriteLineAsync($"waits: {reason}");
                 }
 
-                wasPaired |= own.Leader is { Pair: not 0 };
+                wasPaired |= own.Leader is { Pair: not 0, Role: not PairRole.Detached };
                 await Task.Delay(_pause, token);
                 await own.RefreshAsync(token);
-                if (wasPaired && own.Leader is { Pair: 0 })
+                if (wasPaired && own.Leader is { Pair: 0 } or { Role: PairRole.Detached })
                 {
                     throw new IOException("the pair was ended ('gk standby detach') before the first copy was complete");
                 }
@@ -113,106 +108,6 @@ internal static class StandbyCommands
             await terminal.Error.WriteLineAsync("gk: the ensemble continues to copy without this command, and refuses its clients: 'gk standby detach' ends that");
             throw;
         }
-    }
-
-    private static void RequireFollowable(StandbyConnection own, StandbyConnection source, bool replace)
-    {
-        if (own.Servers.Concat(source.Servers).Any(s => s.Report is { HasEqualVotes: false }))
-        {
-            throw new GrainKeeperException(ErrorCode.SystemError, "an ensemble with groups, weights or a witness cannot belong to a pair");
-        }
-
-        foreach (var server in own.Servers.Concat(source.Servers).Where(s => s.Report is not null || !s.Server.Observer))
-        {
-            if (server.Report is not { } report)
-            {
-                throw new GrainKeeperException(ErrorCode.SystemError, $"server {server.Server.Id} ({server.Server.Host}) must run this version before the ensembles become a pair: {server.Problem}");
-            }
-
-            if (report.Pair != 0)
-            {
-                throw new GrainKeeperException(ErrorCode.SystemError, $"server {server.Server.Id} ({server.Server.Host}) belongs to a pair already: end that with 'gk standby detach' first");
-            }
-
-            if (!report.Serves)
-            {
-                // A server that is not synchronized would serve its trees until it learns that its ensemble has become a standby.
-                throw new GrainKeeperException(ErrorCode.SystemError, $"server {server.Server.Id} ({server.Server.Host}) does not serve yet: check 'gk status'");
-            }
-        }
-
-        if (!replace && own.Leader is { HasData: true } or { Sessions: > 0 })
-        {
-            throw new GrainKeeperException(ErrorCode.NotEmpty, "this ensemble has nodes, trees or sessions of its own: add --replace to delete them");
-        }
-    }
-
-    /// <summary>Makes the ensembles a pair. If one of them refuses, both continue as before.</summary>
-    private static async Task PairAsync(StandbyConnection own, StandbyConnection source, CancellationToken token)
-    {
-        var isNamed = own.Options.ClusterId != source.Options.ClusterId;
-        var record = new StandbyRecord
-        {
-            Pair = BitConverter.ToInt64(RandomNumberGenerator.GetBytes(sizeof(long))) | 1,
-            Generation = 1,
-            IsSecond = true,
-            NeedsCopy = true,
-            Lease = (source.Leader ?? throw source.NoLeader()).Lease,
-            Base = new Epoch(own.Servers.Concat(source.Servers).Max(s => s.Report?.HighestEpoch ?? 0)),
-            First = await source.DescribeAsync(isNamed ? source.Options.ClusterId : source.Options.Servers.Servers[0].ToString(), token),
-            Second = await own.DescribeAsync(isNamed ? own.Options.ClusterId : own.Options.Servers.Servers[0].ToString(), token),
-            Key = RandomNumberGenerator.GetBytes(KeyLength),
-            SessionKey = own.Options.Tls is null || source.Options.Tls is null ? default : RandomNumberGenerator.GetBytes(KeyLength),
-        };
-        await own.SendToLeaderAsync(new StandbyRequest { Action = StandbyAction.Authorize }, token);
-        try
-        {
-            // The active ensemble is changed first, because it serves with or without a standby.
-            // The requests cannot be cancelled: an interrupt between them would pair only one of the ensembles.
-            await source.SendToLeaderAsync(RequestOf(record with { IsSecond = false, NeedsCopy = false }), CancellationToken.None);
-            await own.SendToLeaderAsync(RequestOf(record), CancellationToken.None);
-        }
-        catch (GrainKeeperException e)
-        {
-            var areSeparate = await TryEndAsync(own, record.Pair);
-            if (await TryEndAsync(source, record.Pair) && areSeparate)
-            {
-                throw;
-            }
-
-            throw new GrainKeeperException(e.Code, $"{e.Message}. One ensemble may now be waiting for the other: run 'gk standby detach' in both", inner: e);
-        }
-    }
-
-    /// <summary>Removes an ensemble from a pair whose creation may have failed halfway.</summary>
-    /// <returns>True if the ensemble certainly does not belong to the pair.</returns>
-    private static async Task<bool> TryEndAsync(StandbyConnection ensemble, long pair)
-    {
-        using var limit = new CancellationTokenSource(_commandTimeout);
-        while (!limit.IsCancellationRequested)
-        {
-            try
-            {
-                await ensemble.RefreshAsync(limit.Token);
-                if (ensemble.Leader?.Pair == pair)
-                {
-                    await ensemble.SendToLeaderAsync(RequestOf(null), limit.Token);
-                }
-
-                if (ensemble.Leader is not null)
-                {
-                    return true;
-                }
-            }
-            catch (Exception e) when (e is GrainKeeperException or OperationCanceledException)
-            {
-                // Retry: the next leader may accept the request.
-            }
-
-            await Task.Delay(_pause, CancellationToken.None);
-        }
-
-        return false;
     }
 
     private static Command Status(CommandContext context)
@@ -240,7 +135,7 @@ internal static class StandbyCommands
     private static async Task<StandbyReport?> FindStandbyAsync(CommandContext context, ParseResult parsed, StandbyReport active, CancellationToken token)
     {
         await using var remote = await TryOpenRemoteAsync(context, parsed, active, token);
-        return remote?.Leader;
+        return remote?.Leader?.Pair == active.Pair ? remote.Leader : null;
     }
 
     private static async Task<StandbyConnection?> TryOpenRemoteAsync(CommandContext context, ParseResult parsed, StandbyReport report, CancellationToken token)
@@ -257,6 +152,12 @@ internal static class StandbyCommands
 
     private static string Describe(StandbyReport report)
     {
+        if (report.Role == PairRole.Detached)
+        {
+            return $"{report.Name} is detached from {report.RemoteName}: it belongs to no pair, and refuses clients. "
+                + "There, 'gk standby follow --replace' makes it a standby, and 'gk standby detach' lets it serve";
+        }
+
         var from = report.IsActive ? report.Name : report.RemoteName;
         var to = report.IsActive ? report.RemoteName : report.Name;
         var state = report.IsActive ? report.IsStandbyConnected ? "the standby is copying, but does not answer this command" : "the standby does not answer"
@@ -314,41 +215,25 @@ internal static class StandbyCommands
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
             var leader = RequirePair(own);
-            if (leader.Serves)
+            await using var other = CreateRemote(context, parsed, leader);
+            var procedure = new PromoteProcedure(NewNumber(), isStated: parsed.GetValue(stopped) is not null);
+            async Task<bool> ConfirmAsync()
             {
-                throw new GrainKeeperException(ErrorCode.SystemError, $"{leader.Name} is active already");
+                DescribeLoss(context.Terminal, own.Leader!);
+                if (procedure.LeaseWait is { } wait)
+                {
+                    context.Terminal.Line(
+                        $"Waits until the lease of {leader.RemoteName} has ended: {FormatBound(wait)} s.");
+                }
+                else
+                {
+                    await RequireStatementAsync(context, parsed.GetValue(stopped), leader, token);
+                }
+
+                return true;
             }
 
-            await RequireLostAsync(context, parsed, leader, token);
-            var number = NewNumber();
-            var ready = await SendToAllAsync(own, new StandbyRequest { Action = StandbyAction.GiveTicket, Number = number }, token);
-            var isKnown = DescribeLoss(context.Terminal, leader);
-            var action = StandbyAction.Promote;
-            if (leader.Lease > 0 && isKnown && leader.Inconsistency.Length == 0 && parsed.GetValue(stopped) is null)
-            {
-                action = StandbyAction.PromoteAfterLease;
-                context.Terminal.Line($"Waits until the lease of {leader.RemoteName} has ended: {leader.Lease * 5 / 4000.0:0.0} s.");
-                await Task.Delay((leader.Lease * 5 / 4) + LeaseMargin, token);
-            }
-            else
-            {
-                await RequireStatementAsync(context, parsed.GetValue(stopped), leader, token);
-            }
-
-            await own.RefreshAsync(token);
-            if (leader.Inconsistency.Length == 0 && (own.Leader ?? throw own.NoLeader()).Inconsistency is { Length: > 0 } arisen)
-            {
-                // The last part of a copy may have arrived in the meantime.
-                throw new GrainKeeperException(ErrorCode.SystemError, $"{arisen}. Nothing has changed: repeat the command to promote {leader.Name} nevertheless");
-            }
-
-            var generation = own.Servers.Max(s => s.Report?.NextGeneration ?? 0);
-            foreach (var server in ready.OrderBy(s => s == leader.Server))
-            {
-                // The leader receives the request last, because it then steps down, and the next leader needs the votes of the other servers.
-                await own.SendAsync(server, new StandbyRequest { Action = action, Number = number, Generation = generation }, token);
-            }
-
+            await new PairProcedureRunner(own, other).RunAsync(procedure, ConfirmAsync, token);
             await AwaitServiceAsync(own, token);
             context.Terminal.Line($"{leader.Name} leads. When {leader.RemoteName} returns, it becomes the standby, and saves the writes that were not copied in alone-*.jsonl");
             return ExitCode.Ok;
@@ -357,13 +242,12 @@ internal static class StandbyCommands
     }
 
     /// <summary>Prints which writes a promotion may lose.</summary>
-    /// <returns>False if the extent of the loss is unknown.</returns>
-    private static bool DescribeLoss(Terminal terminal, StandbyReport leader)
+    private static void DescribeLoss(Terminal terminal, StandbyReport leader)
     {
         if (leader.IsActive)
         {
             terminal.Line($"{leader.Name} was active last, as far as it knows. If {leader.RemoteName} was promoted later, it lacks those writes.");
-            return false;
+            return;
         }
 
         if (leader.Inconsistency.Length > 0)
@@ -374,12 +258,11 @@ internal static class StandbyCommands
         if (leader.CompleteUntil == 0 || leader.LastContact == 0)
         {
             terminal.Line($"It is unknown how many writes of {leader.RemoteName} are missing: {leader.Incomplete}.");
-            return false;
+            return;
         }
 
         terminal.Line($"{leader.Name} has every write acknowledged before {Time(leader.CompleteUntil)}. Last contact with {leader.RemoteName}: {Time(leader.LastContact)}.");
         terminal.Line($"If {leader.RemoteName} stopped then, at most {FormatBound(leader.LastContact - leader.CompleteUntil)} s of writes are missing. Otherwise its later writes are missing too.");
-        return true;
     }
 
     private static async Task RequireStatementAsync(CommandContext context, string? stopped, StandbyReport leader, CancellationToken token)
@@ -397,38 +280,26 @@ internal static class StandbyCommands
     private static Command Detach(CommandContext context)
     {
         var yes = Confirmation.Option();
-        var command = new Command("detach", "End the pair. A standby becomes an independent ensemble, with the data that it has copied") { yes };
+        var closed = new Option<bool>("--closed") { Description = "The former standby continues to refuse clients" };
+        const string Description = "End the pair in both ensembles. Run in the standby without --closed, it makes the "
+            + "standby an independent ensemble, with the data that it has copied";
+        var command = new Command("detach", Description) { closed, yes };
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
-            var leader = RequirePair(own);
-            await using var active = leader.IsActive ? null : await TryOpenRemoteAsync(context, parsed, leader, token);
-            var what = leader.IsActive ? $"{leader.Name} continues without a standby"
-                : $"{leader.Name} serves clients on its own from now on, even if {leader.RemoteName} does too"
-                    + (active?.Leader is null ? $". Run this command in {leader.RemoteName}, too: otherwise it waits for {leader.Name} after a restart{(leader.Lease > 0 ? ", and when its lease ends" : string.Empty)}" : string.Empty);
-            if (!await Confirmation.AskAsync(context.Terminal, parsed.GetValue(yes), what, token))
+            await using var other = CreateRemote(context, parsed, RequirePair(own));
+            var procedure = new DetachProcedure(parsed.GetValue(closed));
+            Task<bool> ConfirmAsync() =>
+                Confirmation.AskAsync(context.Terminal, parsed.GetValue(yes), procedure.Consequence, token);
+            if (!await new PairProcedureRunner(own, other).RunAsync(procedure, ConfirmAsync, token))
             {
                 return ExitCode.Failed;
             }
 
-            if (active?.Leader is { Pair: var pair } && pair == leader.Pair)
-            {
-                // Detach the active ensemble first, because it needs the standby's permission to serve while the pair exists.
-                await active.SendToLeaderAsync(RequestOf(null), token);
-            }
-
-            await own.SendToLeaderAsync(RequestOf(null), token);
-            context.Terminal.Line(what);
+            context.Terminal.Line(procedure.Consequence);
             return ExitCode.Ok;
         });
         return command;
-    }
-
-    private static StandbyRequest RequestOf(StandbyRecord? record)
-    {
-        var bytes = new System.Buffers.ArrayBufferWriter<byte>();
-        StandbyRecord.Encode(bytes, record);
-        return new StandbyRequest { Action = StandbyAction.SetRecord, Record = record is null ? [] : bytes.WrittenSpan.ToArray() };
     }
 
     private static StandbyReport RequirePair(StandbyConnection own) => own.Leader switch
@@ -441,40 +312,8 @@ internal static class StandbyCommands
     private static Task<StandbyConnection> OpenRemoteAsync(CommandContext context, ParseResult parsed, StandbyReport report, CancellationToken token) =>
         StandbyConnection.OpenRemoteAsync(context, parsed, string.Join(',', report.RemoteServers), report.RemoteClusterId, token);
 
-    private static async Task RequireLostAsync(CommandContext context, ParseResult parsed, StandbyReport leader, CancellationToken token)
-    {
-        try
-        {
-            await using var remote = await OpenRemoteAsync(context, parsed, leader, token);
-        }
-        catch (ConnectionLossException)
-        {
-            return;
-        }
-
-        throw new GrainKeeperException(ErrorCode.SystemError, $"a server of {leader.RemoteName} answers: use 'gk standby switch', or stop its servers first");
-    }
-
-    /// <summary>Sends a request to all servers, of which a majority must accept it.</summary>
-    private static async Task<List<int>> SendToAllAsync(StandbyConnection own, StandbyRequest request, CancellationToken token)
-    {
-        var accepted = new List<int>();
-        var problem = string.Empty;
-        foreach (var server in own.Servers.Where(s => s.Report is not null))
-        {
-            try
-            {
-                await own.SendAsync(server.Server.Id, request, token);
-                accepted.Add(server.Server.Id);
-            }
-            catch (GrainKeeperException e)
-            {
-                problem = e.Message;
-            }
-        }
-
-        return accepted.Count > own.Servers.Count(s => !s.Server.Observer) / 2 ? accepted : throw new GrainKeeperException(ErrorCode.SystemError, $"a majority of the servers must be ready: {problem}");
-    }
+    private static StandbyConnection CreateRemote(CommandContext context, ParseResult parsed, StandbyReport report) =>
+        StandbyConnection.CreateRemote(context, parsed, string.Join(',', report.RemoteServers), report.RemoteClusterId);
 
     /// <summary>Waits a moment for a standby that has just begun to follow, for example after another switch.</summary>
     private static async Task AwaitCopyAsync(StandbyConnection standby, CancellationToken token)
@@ -516,6 +355,8 @@ internal static class StandbyCommands
         public string Other { get; } = report.RemoteName;
 
         public bool Active { get; } = report.IsActive;
+
+        public bool Detached { get; } = report.Role == PairRole.Detached;
 
         public bool Serves { get; } = report.Serves;
 

@@ -34,13 +34,34 @@ internal sealed class StandbyConnection : IAsyncDisposable
     internal static async Task<StandbyConnection> OpenAsync(CommandContext context, ParseResult parsed, CancellationToken token) =>
         await ReadAsync(new StandbyConnection(context.ClientOptions(parsed), context.Credentials(parsed)), token);
 
+    /// <summary>Returns the leader's report if the ensemble of the command line is a standby; otherwise null.</summary>
+    internal static async Task<StandbyReport?> FindStandbyAsync(
+        CommandContext context, ParseResult parsed, CancellationToken token)
+    {
+        try
+        {
+            await using var own = await OpenAsync(context, parsed, token);
+            return own.Leader is { IsActive: false } leader ? leader : null;
+        }
+        catch (GrainKeeperException)
+        {
+            return null;
+        }
+    }
+
     /// <summary>Connects to the other ensemble.</summary>
     /// <param name="context">The command.</param>
     /// <param name="parsed">The command line.</param>
     /// <param name="servers">The addresses.</param>
     /// <param name="clusterId">The <c>clusterId</c>; null for the same as on the command line.</param>
     /// <param name="token">Cancels the attempt.</param>
-    internal static async Task<StandbyConnection> OpenRemoteAsync(CommandContext context, ParseResult parsed, string servers, string? clusterId, CancellationToken token)
+    internal static async Task<StandbyConnection> OpenRemoteAsync(
+        CommandContext context, ParseResult parsed, string servers, string? clusterId, CancellationToken token) =>
+        await ReadAsync(CreateRemote(context, parsed, servers, clusterId), token);
+
+    /// <summary>Like <see cref="OpenRemoteAsync"/>, but connects only at the first request.</summary>
+    internal static StandbyConnection CreateRemote(
+        CommandContext context, ParseResult parsed, string servers, string? clusterId)
     {
         var options = context.ClientOptions(parsed);
         var credentials = context.Credentials(parsed);
@@ -51,7 +72,9 @@ internal sealed class StandbyConnection : IAsyncDisposable
 
         try
         {
-            return await ReadAsync(new StandbyConnection(options with { Servers = ConnectString.Parse(servers), ClusterId = clusterId ?? options.ClusterId }, credentials), token);
+            clusterId ??= options.ClusterId;
+            options = options with { Servers = ConnectString.Parse(servers), ClusterId = clusterId };
+            return new StandbyConnection(options, credentials);
         }
         catch (FormatException e)
         {

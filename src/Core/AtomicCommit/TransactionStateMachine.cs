@@ -413,6 +413,7 @@ public static class TransactionStateMachineFactory
     /// <param name="number">For leaders: returns an incarnation that is greater than that of every earlier state machine.</param>
     /// <param name="mark">For participants: <see cref="ParticipantStateMachine.Mark"/>.</param>
     /// <param name="notes">For participants: <see cref="ParticipantStateMachine.LogsCompletion"/>.</param>
+    /// <param name="mayHaveLost">Whether a promotion may have lost records of the transaction.</param>
     public static TransactionStateMachine Create(
         TransactionRoleKey key,
         CommitProtocol protocol,
@@ -421,17 +422,23 @@ public static class TransactionStateMachineFactory
         bool mayBegin,
         Func<long> number,
         ReadOnlyMemory<byte> mark = default,
-        bool notes = false)
+        bool notes = false,
+        bool mayHaveLost = false)
     {
         var (id, transactionRole) = (key.Id, key.Role);
         return (transactionRole.Kind, protocol) switch
         {
-            (TransactionRoleKind.Coordinator, CommitProtocol.TwoPhase) => new TwoPhaseCoordinator(id, options, records, mayBegin),
+            (TransactionRoleKind.Coordinator, CommitProtocol.TwoPhase) =>
+                new TwoPhaseCoordinator(id, options, records, mayBegin) { MayHaveLostRecords = mayHaveLost },
             (TransactionRoleKind.Coordinator, CommitProtocol.ThreePhase) => new ThreePhaseCoordinator(id, options, records, mayBegin),
             (TransactionRoleKind.Coordinator, CommitProtocol.PaxosCommit) => new PaxosLeader(id, 0, number(), options, mayBegin),
             (TransactionRoleKind.Leader, CommitProtocol.PaxosCommit) => new PaxosLeader(id, transactionRole.Number, number(), options, mayBegin: false),
             (TransactionRoleKind.Acceptor, CommitProtocol.PaxosCommit) => new PaxosAcceptor(id, transactionRole.Number, options, records),
-            (TransactionRoleKind.Participant, CommitProtocol.TwoPhase) => new TwoPhaseParticipant(id, transactionRole.Participant, options, records) { Mark = mark, LogsCompletion = notes },
+            (TransactionRoleKind.Participant, CommitProtocol.TwoPhase) =>
+                new TwoPhaseParticipant(id, transactionRole.Participant, options, records)
+                {
+                    Mark = mark, LogsCompletion = notes, MayHaveLostRecords = mayHaveLost,
+                },
             (TransactionRoleKind.Participant, CommitProtocol.ThreePhase) => new ThreePhaseParticipant(id, transactionRole.Participant, options, records) { Mark = mark, LogsCompletion = notes },
             (TransactionRoleKind.Participant, CommitProtocol.PaxosCommit) => new PaxosParticipant(id, transactionRole.Participant, options, records) { Mark = mark, LogsCompletion = notes },
             _ => throw new InvariantViolationException($"{key} cannot take part in {protocol}"),

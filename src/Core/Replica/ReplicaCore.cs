@@ -11,6 +11,7 @@ using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 
@@ -128,11 +129,7 @@ public sealed class ReplicaCore : IZabApplication
         _clients = new ClientRequestProcessor(self, options, state, _peer.History.RecentLog, _connections, _features, _audit, firstChannel << SessionBits);
         _reports = new ReplicaReportBuilder(options.Tree, state, _connections);
         Queries = new ReplicaQueries(state, _connections, options.SkipAcl);
-        if (options.Zab.IsWitness)
-        {
-            _clients.Refusal = "this server is a witness, which serves no clients; connect to another server";
-        }
-
+        _clients.Refusal = Refusal;
         if (options.Standby)
         {
             _followsZooKeeper = _clients.IsStandby = true;
@@ -205,6 +202,12 @@ public sealed class ReplicaCore : IZabApplication
     QuorumConfiguration? IZabApplication.Configuration => _state.LatestMembership?.Quorum;
 
     QuorumConfiguration? IZabApplication.CommittedConfiguration => _state.CommittedMembership?.Quorum;
+
+    /// <summary>Why this replica refuses all clients, even read-only ones; null if it does not.</summary>
+    private string? Refusal => _isShuttingDown ? "this server is shutting down; try another server"
+        : _options.Zab.IsWitness ? "this server is a witness, which serves no clients; connect to another server"
+        : _standby.Role == PairRole.Detached ? "this ensemble is a detached standby; connect to the active ensemble"
+        : null;
 
     /// <summary>For tests that simulate a faulty server.</summary>
     internal ZabPeer Peer => _peer;
@@ -372,7 +375,11 @@ public sealed class ReplicaCore : IZabApplication
 
     void IZabApplication.MessageReceived(ServerId from, ReadOnlyMemory<byte> payload, Now now, List<Effect> effects)
     {
-        if (_leader is not null)
+        if (_leader is not null && _standby.IsPaired && payload.Span is [(byte)ForwardingMessageKind.Permitted])
+        {
+            // A learner has offered its permission, which this leader no longer needs.
+        }
+        else if (_leader is not null)
         {
             _leader.ForwardedRequests.Receive(from, payload);
         }
@@ -481,23 +488,8 @@ public sealed class ReplicaCore : IZabApplication
             case ReplicaInput.ResumeWrites resume:
                 _leader?.Resume(resume.Pause);
                 break;
-            case ReplicaInput.RemoteAsked asked:
-                _standby.OnAsked(asked.Ticket, asked.Question, _isServing);
-                break;
-            case ReplicaInput.RemoteAnswered answered:
-                _standby.OnAnswered(answered.Ticket, answered.Answer);
-                break;
-            case ReplicaInput.TransactionsReached reached:
-                _standby.OnTransactionsReached(reached.Ticket, reached.Result);
-                break;
-            case ReplicaInput.AloneSaved saved:
-                _standby.OnAloneSaved(saved.Ticket, saved.Problem);
-                break;
-            case ReplicaInput.RootStandbyChanged changed:
-                _standby.OnRootChanged(changed.State);
-                break;
-            case ReplicaInput.StandbyCommanded commanded:
-                _standby.OnCommanded(commanded.Ticket, commanded.Command, _isServing);
+            case ReplicaInput.Pair pair:
+                _standby.Handle(pair, _isServing);
                 break;
             case ReplicaInput.ExpireSession expired:
                 _leader?.ExpireSession(expired.Session);
@@ -545,7 +537,7 @@ public sealed class ReplicaCore : IZabApplication
         }
 
         _isShuttingDown = true;
-        _clients.Refusal = "this server is shutting down; try another server";
+        _clients.Refusal = Refusal;
         _connections.CloseAll("this server is shutting down");
         if (_peer.Role != ReplicaRole.Looking)
         {
@@ -608,6 +600,14 @@ public sealed class ReplicaCore : IZabApplication
             }
         }
 
+        var refusal = Refusal;
+        if (refusal is not null && _clients.Refusal is null)
+        {
+            _connections.CloseAll(refusal);
+        }
+
+        _clients.Refusal = refusal;
+        _clients.SetLineage(_standby.Lineage);
         _clients.IsStandby = _followsZooKeeper || _standby.IsStandby;
         _clients.CopyAge = _standby.CopyAge;
         _leader?.Hold(_standby.IsHolding);
@@ -662,7 +662,13 @@ public sealed class ReplicaCore : IZabApplication
         _clients.Serve(new LeaderLink(_peer, _leader), now);
         _mustPublishMembership = true;
         _ledEpoch = _peer.CurrentEpoch;
-        effects.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.LeadershipStarted(_ledEpoch, _state.TransactionRecordTable.ToArray(), _leaderClockOffset)));
+        var started = new TransactionLogEvent.LeadershipStarted(
+            _ledEpoch, _state.TransactionRecordTable.ToArray(), _leaderClockOffset)
+        {
+            Lineage = _standby.Lineage,
+            Pair = _standby.Record,
+        };
+        effects.Add(new ReplicaEffect.TransactionLogNotification(started));
     }
 
     private void StopServing(string reason, Now now, List<Effect> effects)

@@ -116,37 +116,40 @@ public abstract record ReplicaInput
     /// <param name="Session">The session.</param>
     public sealed record ExpireSession(long Session) : ReplicaInput;
 
+    /// <summary>An input that concerns the pair of an active and a standby ensemble.</summary>
+    public abstract record Pair : ReplicaInput;
+
     /// <summary>
     /// A request from the other ensemble of an active/standby pair. The replica answers with <see cref="ReplicaEffect.AnswerRemote"/>, but an answer is
     /// not guaranteed.
     /// </summary>
     /// <param name="Ticket">Identifies the answer.</param>
     /// <param name="Question">The question.</param>
-    public sealed record RemoteAsked(long Ticket, ReadOnlyMemory<byte> Question) : ReplicaInput;
+    public sealed record RemoteAsked(long Ticket, ReadOnlyMemory<byte> Question) : Pair;
 
     /// <summary>The answer to <see cref="ReplicaEffect.AskRemote"/>.</summary>
     /// <param name="Ticket">The ticket of the question.</param>
     /// <param name="Answer">The answer; empty if the server cannot be reached.</param>
-    public sealed record RemoteAnswered(long Ticket, ReadOnlyMemory<byte> Answer) : ReplicaInput;
+    public sealed record RemoteAnswered(long Ticket, ReadOnlyMemory<byte> Answer) : Pair;
 
     /// <summary>The answer to <see cref="ReplicaEffect.AwaitTransactions"/>.</summary>
     /// <param name="Ticket">The ticket.</param>
     /// <param name="Result">Whether the server's other trees have the records.</param>
-    public sealed record TransactionsReached(long Ticket, DependencyResult Result) : ReplicaInput;
+    public sealed record TransactionsReached(long Ticket, DependencyResult Result) : Pair;
 
     /// <summary>The transactions of <see cref="ReplicaEffect.SaveAlone"/> are durable in a file, or could not be saved.</summary>
     /// <param name="Ticket">The ticket.</param>
     /// <param name="Problem">Why they could not be saved, or null.</param>
-    public sealed record AloneSaved(long Ticket, string? Problem = null) : ReplicaInput;
+    public sealed record AloneSaved(long Ticket, string? Problem = null) : Pair;
 
     /// <summary>For all trees but the root tree: the state of the pair, as the root tree's replica on this server has reported it.</summary>
     /// <param name="State">The state.</param>
-    public sealed record RootStandbyChanged(RootStandbyState State) : ReplicaInput;
+    public sealed record RootStandbyChanged(RootStandbyState State) : Pair;
 
     /// <summary>A command about the pair of ensembles. The answer is a <see cref="ReplicaEffect.StandbyCommandCompleted"/>.</summary>
     /// <param name="Ticket">Identifies the answer.</param>
     /// <param name="Command">The command.</param>
-    public sealed record StandbyCommanded(long Ticket, StandbyCommand Command) : ReplicaInput;
+    public sealed record StandbyCommanded(long Ticket, StandbyCommand Command) : Pair;
 
     /// <summary>Delete empty containers and expired TTL nodes now, if this server leads, not only at the end of the interval.</summary>
     public sealed record CollectNodes : ReplicaInput;

@@ -34,6 +34,7 @@ public sealed record StandbyRecord
     private const byte CompleteFlag = 2;
     private const byte NeedsCopyFlag = 4;
     private const byte AwaitsReturnFlag = 8;
+    private const byte DetachedFlag = 16;
 
     /// <summary>The number that identifies this pair of ensembles; never 0.</summary>
     public required long Pair { get; init; }
@@ -57,6 +58,9 @@ public sealed record StandbyRecord
     /// Whether this generation began with a promotion, and the replaced ensemble has not caught up since. While this is true, the active ensemble needs no lease, because it could not get a lease from an unavailable ensemble.
     /// </summary>
     public bool AwaitsReturn { get; init; }
+
+    /// <summary>Whether this ensemble has left the pair: see <see cref="PairRole.Detached"/>.</summary>
+    public bool IsDetached { get; init; }
 
     /// <summary>The number of the planned switch for which this tree is closed to writes; 0 if the tree is open. Always 0 in the root tree.</summary>
     public long Switch { get; init; }
@@ -120,6 +124,12 @@ public sealed record StandbyRecord
     /// <summary>The generation to which an epoch belongs; 0 for epochs from before the pair was formed.</summary>
     public int GenerationOf(Epoch epoch) => Math.Max(0, (epoch.Value - Base.Value) / EpochsPerGeneration);
 
+    /// <summary>
+    /// Whether all transactions of an epoch began in this pair, and so used 2PC whatever their callers requested. A
+    /// standby copies trees, not acceptors, and only 2PC writes the outcome to a tree before it informs the caller.
+    /// </summary>
+    public bool UsedOnlyTwoPhase(long epoch) => epoch >= ActiveEpoch(1).Value;
+
     /// <summary>Whether a transaction was removed from the history by a promotion, because only the replaced ensemble had it.</summary>
     public bool IsCutOff(Zxid zxid)
     {
@@ -168,6 +178,13 @@ public sealed record StandbyRecord
         Forks = [.. Forks.Skip(Math.Max(0, Forks.Count + 1 - MaxForks)), new StandbyFork(generation, last)],
     };
 
+    /// <summary>
+    /// Returns the record of a detached standby. Version 0.3.0 ignores <see cref="IsDetached"/>, and sees a standby
+    /// without a complete copy, which cannot serve or be promoted either.
+    /// </summary>
+    public StandbyRecord Detach() =>
+        this with { IsDetached = true, IsComplete = false, Generation = IsActive ? Generation + 1 : Generation };
+
     /// <summary>Encodes a record.</summary>
     /// <param name="output">Receives the bytes.</param>
     /// <param name="record">The record; null ends the pair.</param>
@@ -182,7 +199,9 @@ public sealed record StandbyRecord
 
         writer.Fixed64(record.Pair);
         writer.Unsigned((uint)record.Generation);
-        writer.Byte((byte)((record.IsSecond ? SecondFlag : 0) | (record.IsComplete ? CompleteFlag : 0) | (record.NeedsCopy ? NeedsCopyFlag : 0) | (record.AwaitsReturn ? AwaitsReturnFlag : 0)));
+        writer.Byte((byte)((record.IsSecond ? SecondFlag : 0) | (record.IsComplete ? CompleteFlag : 0)
+            | (record.NeedsCopy ? NeedsCopyFlag : 0) | (record.AwaitsReturn ? AwaitsReturnFlag : 0)
+            | (record.IsDetached ? DetachedFlag : 0)));
         writer.Unsigned((uint)record.Base.Value);
         writer.Fixed64(record.Switch);
         writer.Unsigned((uint)record.Lease);
@@ -236,6 +255,7 @@ public sealed record StandbyRecord
             IsComplete = (flags & CompleteFlag) != 0,
             NeedsCopy = (flags & NeedsCopyFlag) != 0,
             AwaitsReturn = (flags & AwaitsReturnFlag) != 0,
+            IsDetached = (flags & DetachedFlag) != 0,
             Base = new Epoch((int)first),
             Switch = closed,
             Lease = (int)lease,
@@ -250,7 +270,9 @@ public sealed record StandbyRecord
     }
 
     /// <summary>Returns the pair's state, without the key.</summary>
-    public override string ToString() => $"generation {Generation}, active: {(IsActive ? Own : Remote).Name}";
+    public override string ToString() => IsDetached
+        ? $"detached from {Remote.Name}"
+        : $"generation {Generation}, active: {(IsActive ? Own : Remote).Name}";
 
     private Epoch EpochOf(int generation, int offset) => new(Base.Value + (generation * EpochsPerGeneration) + offset);
 

@@ -155,7 +155,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _effects = new ReplicaEffectExecutor(_context, _core, _loaded.Storage, generation, Queue, Clients, TransactionLogClient, Standby, _leadership, Metrics, _treesListed, _logger);
         _ensemble.Begin();
         _leadership.HandleInput(new QuorumPeerInput.Loaded(_loaded.Storage.Recovered.LastLogged, _loaded.Storage.Recovered.CurrentEpoch, _core.Status.IsHistoryLost));
-        if (!_context.IsRoot && _context.Standby.IsPaired)
+        if (!_context.IsRoot && (_context.Standby.IsPaired || _context.Standby.State.Lineage != default))
         {
             // Pass the standby state to the core first, because the tree must not serve clients while another ensemble serves them.
             Step(new ReplicaInput.RootStandbyChanged(_context.Standby.State));

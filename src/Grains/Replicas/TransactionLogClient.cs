@@ -3,6 +3,7 @@ using System.Threading.Channels;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.Logging;
@@ -71,6 +72,12 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
     /// <summary>See <see cref="TransactionLogEvent.LeadershipStarted"/>. On the tree's scheduler.</summary>
     public long? ClockBefore { get; private set; }
 
+    /// <summary>The lineage at the start of the leadership. On the tree's scheduler.</summary>
+    public Lineage Lineage { get; private set; }
+
+    /// <summary>The pair at the start of the leadership. On the tree's scheduler.</summary>
+    public StandbyRecord? Pair { get; private set; }
+
     /// <summary>Handles an event of the replica. On the tree's scheduler.</summary>
     public void HandleEvent(TransactionLogEvent transactionLogEvent)
     {
@@ -87,6 +94,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
                 break;
             case TransactionLogEvent.LeadershipStarted leadershipStarted:
                 (_leading, ClockBefore) = (leadershipStarted.Epoch, leadershipStarted.PreviousLeaderClock);
+                (Lineage, Pair) = (leadershipStarted.Lineage, leadershipStarted.Pair);
                 foreach (var host in _hosts)
                 {
                     NotifyListener(host, leadershipStarted.Epoch, leadershipStarted.Records);

@@ -2,6 +2,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Trees;
@@ -112,6 +113,13 @@ internal sealed class RootStandby
                 answer = StandbyEnvelope.OpenAnswer(record.Key.Span, signed, raw) ?? throw new IOException("the answer is not signed with the key of the pair");
             }
         }
+        catch (IOException e)
+            when (tree.IsRoot && e.Message.Contains(StandbyAnswer.NotInPair.Reason, StringComparison.Ordinal))
+        {
+            // An ensemble that has left the pair has no key to sign this. A forged refusal does no harm: it only makes
+            // a promotion require the operator's statement.
+            answer = StandbyAnswer.NotInPair.Encode();
+        }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
             logger.LogDebug(e, "Tree {Tree}: the other ensemble does not answer", tree.Tree);
@@ -121,7 +129,8 @@ internal sealed class RootStandby
     }
 
     private async Task<bool> IsCopyingAsync(string tree) =>
-        Find(tree) is { } replica && await replica.InspectAsync(static core => core.Status) is { Role: ReplicaRole.Leading, Standby.Mode: StandbyMode.Following };
+        Find(tree) is { } replica && await replica.InspectAsync(static core => core.Status)
+            is { Role: ReplicaRole.Leading, Standby.Role: PairRole.Standby };
 
     private sealed record OtherTree(bool HasRecord, Zxid LastApplied, StandbyStatus? Status);
 }

@@ -84,7 +84,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         if (_trees.Standby.State.Record is not { } record || StandbyEnvelope.Open(record.Key.Span, host.Context.PairIdentity, signed) is not { } question)
         {
             return (_trees.Standby.State.Record is { } paired ? await new DeletedTreeCheck(_trees.Standby).TryAnswerAsync(paired, signed) : null)
-                ?? throw new InvalidOperationException("this ensemble does not belong to the pair, or has another tree of this name");
+                ?? throw new InvalidOperationException(
+                    $"{StandbyAnswer.NotInPair.Reason}, or has another tree of this name");
         }
 
         var answer = await replica.Standby.AskAsync(question);
@@ -126,6 +127,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     private Task<string?> CarryOutAsync(string tree, ReplicaHost replica, StandbyRequest request) => request.Action switch
     {
         StandbyAction.SetRecord => replica.Standby.CommandAsync(new StandbyCommand.SetRecord(request.Record.Length == 0 ? null : StandbyRecord.Decode(request.Record)), CallTimeout),
+        StandbyAction.LeavePair => replica.Standby.CommandAsync(
+            new StandbyCommand.LeavePair(request.Number, request.From, request.To), CallTimeout),
         StandbyAction.Switch when tree == TreeName.Root => SwitchAsync(replica, request.Number),
         StandbyAction.GiveTicket => replica.Standby.CommandAsync(new StandbyCommand.GiveTicket(request.Number), CallTimeout),
         StandbyAction.Promote => replica.Standby.CommandAsync(new StandbyCommand.Promote(request.Number, request.Generation, IsStated: true), CallTimeout),
@@ -188,6 +191,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             Server = _options.Self.Value,
             Process = _process,
             IsActive = true,
+            Role = PairRole.Alone,
             HighestEpoch = _trees.All.Max(t => t.Replica?.Latest?.Status.AcceptedEpoch.Value ?? 0),
             Lease = _options.StandbyLease,
             HasEqualVotes = _ensemble.Quorum.Members.All(m => m.Role == MemberRole.Observer || (m is { Role: MemberRole.Participant, Weight: 1, Group: null })),
@@ -237,6 +241,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             IsClosed = standby.Mode == StandbyMode.Closed,
             Problem = standby.Problem,
             Lease = standby.Record.Lease,
+            Role = standby.Role,
+            LeaseWait = standby.LeaseWait,
         };
         return tree == TreeName.Root && report.Leads && standby.Mode == StandbyMode.Following ? await AddTreesAsync(report) : report;
     }

@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -38,6 +39,12 @@ internal sealed class HostIncarnation
 
     /// <summary>The number of this incarnation. It is greater than that of every earlier incarnation on any server.</summary>
     public long Number { get; }
+
+    /// <summary>Shows which records of earlier incarnations may be missing.</summary>
+    public Lineage Lineage { get; init; }
+
+    /// <summary>The pair to which the ensemble belonged when this incarnation started, or null.</summary>
+    public StandbyRecord? Pair { get; init; }
 
     /// <summary>The ids of transactions that start here; null when no coordinators are hosted.</summary>
     public TransactionIdAllocator? Ids { get; }

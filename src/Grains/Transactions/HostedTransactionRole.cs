@@ -126,7 +126,10 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
 
         // A tree's log holds the change itself, so the state machine need not note that it was applied.
         var notesCompletion = key.Role.Kind == TransactionRoleKind.Participant && !_isTree;
-        Machine = TransactionStateMachineFactory.Create(key, Protocol, Context.Options.Commit, _records, isNew, incarnation.NextLeaderNumber, mark, notesCompletion);
+        var mayHaveLost = incarnation.Lineage.MayHaveLost(key.Id.Incarnation);
+        Machine = TransactionStateMachineFactory.Create(
+            key, Protocol, Context.Options.Commit, _records, isNew, incarnation.NextLeaderNumber, mark, notesCompletion,
+            mayHaveLost);
         _hasNoRecords = _records.Count == 0;
 
         // A restored role reports its decision again, and the metrics must not count it twice. With Paxos Commit the

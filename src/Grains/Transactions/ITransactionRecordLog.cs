@@ -54,7 +54,7 @@ internal sealed class TransactionHostLeadershipListener(TransactionHost host, Zx
         try
         {
             var stored = roles.Select(c => new StoredTransactionRole(c.Key, c.Records())).ToArray();
-            host.Lead(log, epoch.Value, stored, FirstId, log.ClockBefore);
+            host.Lead(log, epoch.Value, stored, FirstId, log.ClockBefore, log.Lineage, log.Pair);
         }
         catch (FormatException e)
         {

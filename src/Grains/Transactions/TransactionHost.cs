@@ -1,6 +1,7 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.Logging;
@@ -64,10 +65,24 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <param name="stored">The records in the log. The list is complete: no write of an earlier incarnation can appear after this call.</param>
     /// <param name="firstId">The first sequence number of ids, see <see cref="TransactionIdSequence"/>.</param>
     /// <param name="clockBefore">The offset of the previous leader's wall clock from this server's monotonic clock, see <see cref="Core.Replica.Transactions.TransactionLogEvent.LeadershipStarted"/>.</param>
-    public void Lead(ITransactionRecordLog log, long incarnation, IReadOnlyList<StoredTransactionRole> stored, long firstId = 0, long? clockBefore = null) => _executor.Post(() =>
+    /// <param name="lineage">See <see cref="HostIncarnation.Lineage"/>.</param>
+    /// <param name="pair">See <see cref="HostIncarnation.Pair"/>.</param>
+    public void Lead(
+        ITransactionRecordLog log,
+        long incarnation,
+        IReadOnlyList<StoredTransactionRole> stored,
+        long firstId = 0,
+        long? clockBefore = null,
+        Lineage lineage = default,
+        StandbyRecord? pair = null) => _executor.Post(() =>
     {
         End("a new leadership starts");
-        Start(new HostIncarnation(_executor, Context.CoordinatorTree, log, incarnation, firstId, clockBefore), stored);
+        var started = new HostIncarnation(_executor, Context.CoordinatorTree, log, incarnation, firstId, clockBefore)
+        {
+            Lineage = lineage,
+            Pair = pair,
+        };
+        Start(started, stored);
     });
 
     /// <summary>Ends an incarnation, because the log no longer belongs to this server. Thread-safe.</summary>

@@ -1,6 +1,7 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using GrainKeeper.Grains.EventLoops;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -105,7 +106,9 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         }
 
         var role = incarnation.Find(new TransactionRoleKey(id, TransactionRole.Coordinator));
-        if (host.Context.NeedsTwoPhase?.Invoke() == true && (role?.Protocol ?? CommitProtocol.TwoPhase) == CommitProtocol.TwoPhase)
+        if (host.Context.NeedsTwoPhase?.Invoke() == true && (role is null
+            ? ids.MayStart(id) || incarnation.Pair?.UsedOnlyTwoPhase(id.Incarnation) == true
+            : role.Protocol == CommitProtocol.TwoPhase))
         {
             request = new TransactionRequest(CommitProtocol.TwoPhase, request.Descriptor.Participants.Zip(request.Payloads).ToDictionary(p => p.First, p => p.Second)) { LockWait = request.LockWait, VoteTimeout = request.VoteTimeout };
         }
@@ -115,6 +118,12 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
             if ((FindRefusal(id, until, incarnation, ids) ?? FindOverload(id, request, incarnation)) is { } refusal)
             {
                 return refusal;
+            }
+
+            if (request.Descriptor.Protocol != CommitProtocol.TwoPhase
+                && incarnation.Lineage.MayLackVotes(id.Incarnation))
+            {
+                return TransactionAnswer.Of(TransactionStatus.InDoubt, id.ToString(), TwoPhaseCoordinator.LostDecision);
             }
 
             role = incarnation.Add(new HostedTransactionRole(host, incarnation, new TransactionRoleKey(id, TransactionRole.Coordinator), request.Descriptor.Protocol));

@@ -1,5 +1,6 @@
 using System.Text;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Storage.ZooKeeper;
 
@@ -20,7 +21,8 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
     private const int MaxCounterIncrements = 1_000_000;
 
     private const string Counter = "/.grainkeeper-restore";
-    private static readonly string[] _ownNodes = ["/zookeeper", "/zookeeper/quota", "/zookeeper/config", "/zookeeper/trees"];
+    private static readonly string[] _ownNodes =
+        ["/zookeeper", "/zookeeper/quota", "/zookeeper/config", "/zookeeper/trees", Lineage.StoredPath];
     private readonly HashSet<string> _alive = new(StringComparer.Ordinal);
     private readonly HashSet<string> _above = new(StringComparer.Ordinal);
     private readonly HashSet<string> _deleted = new(StringComparer.Ordinal);

@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts.Calls;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Contracts.Standby;
 
@@ -35,6 +36,9 @@ public enum StandbyAction
 
     /// <summary>Only check the administrator's rights.</summary>
     Authorize = 9,
+
+    /// <summary>Leave the pair with the given number. Sent to the leader of the root tree.</summary>
+    LeavePair = 10,
 }
 
 /// <summary>A request about a pair of ensembles. Only the administrator, or a server of the pair, may change anything.</summary>
@@ -58,6 +62,12 @@ public sealed record StandbyRequest
     /// <summary>Between servers: a signature with the key of the pair.</summary>
     public byte[] Signature { get; init; } = [];
 
+    /// <summary>For <see cref="StandbyAction.LeavePair"/>: the role that the ensemble must have now.</summary>
+    public PairRole From { get; init; }
+
+    /// <summary>For <see cref="StandbyAction.LeavePair"/>: its next role.</summary>
+    public PairRole To { get; init; }
+
     /// <summary>Encodes the request.</summary>
     public byte[] Encode()
     {
@@ -68,6 +78,8 @@ public sealed record StandbyRequest
         writer.Bytes(Record);
         writer.Records(Proofs, TransactionCallCodec.Write);
         writer.Bytes(Signature);
+        writer.Int((int)From);
+        writer.Int((int)To);
         return writer.Written.ToArray();
     }
 
@@ -84,6 +96,8 @@ public sealed record StandbyRequest
             Record = reader.Bytes(),
             Proofs = reader.Records(TransactionCallCodec.ReadProof),
             Signature = reader.Bytes(),
+            From = (PairRole)reader.Int(),
+            To = (PairRole)reader.Int(),
         };
     }
 
@@ -205,6 +219,12 @@ public sealed record StandbyReport
     /// <summary>A random number that identifies the server's process. Reports from two different ensembles have different values.</summary>
     public long Process { get; init; }
 
+    /// <summary>The role of the ensemble.</summary>
+    public PairRole Role { get; init; }
+
+    /// <summary>The time in ms for which a promotion must wait for leases; 0 if it cannot rely on them.</summary>
+    public long LeaseWait { get; init; }
+
     /// <summary>Encodes the report.</summary>
     public byte[] Encode()
     {
@@ -244,6 +264,8 @@ public sealed record StandbyReport
         writer.Bool(IsStandbyConnected);
         writer.Long(Nodes);
         writer.Long(Process);
+        writer.Int((int)Role);
+        writer.Long(LeaseWait);
         return writer.Written.ToArray();
     }
 
@@ -289,6 +311,8 @@ public sealed record StandbyReport
             IsStandbyConnected = reader.Bool(),
             Nodes = reader.Long(),
             Process = reader.Long(),
+            Role = (PairRole)reader.Int(),
+            LeaseWait = reader.Long(),
         };
     }
 }

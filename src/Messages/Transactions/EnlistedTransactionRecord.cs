@@ -12,6 +12,9 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>The value of <see cref="Decision"/> for a committed transaction.</summary>
     public const string Commit = "commit";
 
+    /// <summary>The value of <see cref="Decision"/> if a promotion may have lost the decision.</summary>
+    public const string Lost = "unknown";
+
     /// <summary>The program that runs the transaction.</summary>
     public string Program { get; init; } = string.Empty;
 
@@ -26,7 +29,7 @@ internal sealed record EnlistedTransactionRecord
     /// </summary>
     public string? Transaction { get; init; }
 
-    /// <summary><see cref="Commit"/>, or null while nothing is decided.</summary>
+    /// <summary><see cref="Commit"/>, <see cref="Lost"/>, or null while nothing is decided.</summary>
     public string? Decision { get; init; }
 
     /// <summary>The databases that take part.</summary>

@@ -91,6 +91,11 @@ internal static class HealthEvaluator
             return new HealthReport(ServerHealth.Broken, $"the replica of tree {tree} does not respond");
         }
 
+        if (status is { Phase: ZabPhase.Broadcast, Standby.Record.IsDetached: true })
+        {
+            return new HealthReport(ServerHealth.Standby, "is detached: check 'gk standby status'", status.Role);
+        }
+
         if (status is { Phase: ZabPhase.Broadcast, Standby: { } standby })
         {
             return standby.Mode == StandbyMode.Following

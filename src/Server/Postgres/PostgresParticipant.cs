@@ -22,9 +22,10 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     private readonly SemaphoreSlim _finishing = new(PostgresDataSourceFactory.Finishing);
     private readonly CommitOptions _limits;
     private readonly PrimaryConnectionPool _connections;
-    private readonly PostgresFence _fence;
+    private readonly string _identity;
     private readonly PostgresFinisher _finisher;
     private readonly ILogger _logger;
+    private volatile PostgresFence _fence;
     private PostgresLeadership? _leadership;
 
     /// <param name="options">The database.</param>
@@ -33,7 +34,7 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     /// <param name="logger">Receives warnings and errors.</param>
     public PostgresParticipant(PostgresOptions options, string identity, CommitOptions limits, ILogger logger)
     {
-        (Options, _limits, _logger) = (options, limits, logger);
+        (Options, _identity, _limits, _logger) = (options, identity, limits, logger);
         Prefix = PreparedTransactionId.PrefixOf(identity);
         _preparing = new SemaphoreSlim(options.MaxPreparing);
         _connections = PostgresDataSourceFactory.Open(options);
@@ -44,7 +45,7 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     public PostgresOptions Options { get; }
 
     /// <summary>The prefix of all ids of this ensemble and database.</summary>
-    public string Prefix { get; }
+    public string Prefix { get; private set; }
 
     /// <summary>The leadership that uses the database on this server, or null.</summary>
     public PostgresLeadership? Leadership => Volatile.Read(ref _leadership);
@@ -60,6 +61,9 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     /// <summary>Starts a leadership: this server uses the database from now on.</summary>
     public void Lead(TransactionHost host, long epoch)
     {
+        // A detached standby may have the name and the secret of the ensemble that it has copied.
+        var identity = host.Incarnation?.Lineage.Copy is { } copy and not 0 ? $"{_identity}{copy:x16}" : _identity;
+        (Prefix, _fence) = (PreparedTransactionId.PrefixOf(identity), new PostgresFence(identity));
         var leadership = new PostgresLeadership(epoch, host);
         Interlocked.Exchange(ref _leadership, leadership)?.Dispose();
         _finisher.Begin();

@@ -194,6 +194,51 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         Assert.True((await client.EnlistedTransactions.ReadAsync(id, default))!.IsFinished);
     }
 
+    [Fact]
+    public async Task Transactions_whose_decisions_a_promotion_may_have_lost_stay_prepared_and_are_listed()
+    {
+        var before = await ConnectAsync();
+        var (committed, undecided) = (await EndAsync(before, true), await EndAsync(before, false));
+        var (lost, late) = (committed[..24] + "000000000001", committed[..24] + "000000000002");
+        Replica.BecomeFormerStandby(isPromoted: true);
+        var client = await ConnectAsync();
+        var aborted = await EndAsync(client, isCommitted: false);
+        string[] branches = [committed + "/1", undecided + "/1", lost + "/1", aborted + "/1"];
+        var database = new FakeDatabase { Prepared = branches };
+        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        await recovery.RecoverAsync(database, [], default);
+        database.Prepared = [undecided + "/1", lost + "/1", late + "/1"];
+        HashSet<string> ended = [];
+        await recovery.RecoverAsync(database, ended, default);
+
+        Assert.Equal([$"roll back {aborted}/1", $"commit {committed}/1", $"roll back {late}/1"], database.Calls);
+        var listed = client.EnlistedTransactions.ListAsync().Where(t => t.State == EnlistedTransactionState.InDoubt);
+        Assert.Equal([lost, undecided], await listed.Where(t => t.Unfinished.Any()).Select(t => t.Id).ToListAsync());
+
+        // The operator has finished them in the database.
+        database.Prepared = [];
+        await recovery.RecoverAsync(database, ended, default);
+        Assert.Equal([committed], await client.EnlistedTransactions.ListAsync().Select(t => t.Id).ToListAsync());
+    }
+
+    [Fact]
+    public async Task Worker_of_a_detached_standby_ignores_the_transactions_of_the_original()
+    {
+        var copied = await EndAsync(await ConnectAsync(), isCommitted: false);
+        Replica.BecomeFormerStandby(isPromoted: false);
+        var client = await ConnectAsync();
+        var own = await EndAsync(client, isCommitted: false);
+        var database = new FakeDatabase();
+        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        await recovery.RecoverAsync(database, [], default);
+
+        database.Prepared = [copied + "/1", copied[..24] + "000000000001/1", own + "/1"];
+        await recovery.RecoverAsync(database, [], default);
+
+        Assert.NotEqual(copied[..19], own[..19]);
+        Assert.Equal([$"roll back {own}/1"], database.Calls);
+    }
+
     /// <summary>Creates the record of a transaction whose program has ended.</summary>
     private static async Task<string> EndAsync(GrainKeeperClient client, bool isCommitted)
     {

@@ -53,14 +53,21 @@ public sealed class PairChecker(PairSimulation world)
         }
 
         _leaders[server] = status.Role == ReplicaRole.Leading ? (server.State!, server.State!.Restores) : null;
-        if (status.Standby is null)
+        if (history.Record is null && status.Standby is null)
         {
             return;
         }
 
-        if (status is { Role: ReplicaRole.Leading, Serving: true } && server.Home.Other.AcknowledgingLeader is { Status.Standby: not null } other && server.Home.AcknowledgingLeader is { } leader && world.Loop.Now > world.SplitUntil)
+        if (status is { Role: ReplicaRole.Leading, Serving: true } && server.Home.Other.AcknowledgingLeader is { } other
+            && (other.Status!.Standby is not null || other.Home.History.Record is not null)
+            && server.Home.AcknowledgingLeader is { } leader && world.Loop.Now > world.SplitUntil)
         {
             throw new PropertyViolatedException("one ensemble acknowledges", $"{leader.Name} and {other.Name} serve: {leader.Status!.Standby} and {other.Status!.Standby}");
+        }
+
+        if (status.Standby is null or { Record.IsDetached: true })
+        {
+            return;
         }
 
         if (status.Phase == ZabPhase.Broadcast && server.State!.Standby is { NeedsCopy: false } record && history.Add(status, record, world.Loop.Now))

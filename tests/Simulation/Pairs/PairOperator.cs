@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;
@@ -188,31 +189,45 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private void Promote(PairEnsemble standby, PairEnsemble dead, bool isFalse = false, bool needsWord = false, Func<long>? stated = null)
     {
         _busyUntil = Loop.Now + (8 * Second);
-        var number = random.Between(1, long.MaxValue - 1);
-        var ready = new List<PairServer>();
-        foreach (var server in standby.Servers)
+        var procedure = new PromoteProcedure(random.Between(1, long.MaxValue - 1), isStated: needsWord);
+        var until = standby.Leader?.Status!.Standby is { Record.IsActive: false } ? world.Trees.Min(t => t[world.IndexOf(standby)].Leader?.CompleteUntil ?? 0) : 0;
+        var (isWarned, isCalm, sent, accepted) = (IsWarned(), false, 0, 0);
+        new PairProcedureHost(world, standby, procedure) { ReachesOther = false, Before = Before, Accepted = Accepted }
+            .Start();
+
+        void Before(PairStep step, Action proceed)
         {
-            server.Command(new StandbyCommand.GiveTicket(number), problem => ready.AddRange(problem is null ? [server] : []));
+            if (step is PairStep.Confirm)
+            {
+                Loop.After(random.Between(10 * EventLoop.Millisecond, 2 * Second), () => Confirm(proceed));
+            }
+            else if (step is PairStep.Send { Command: StandbyCommand.Promote } && ++sent == 1)
+            {
+                isWarned |= IsWarned();
+                isCalm = world.Trees.All(t => t[world.IndexOf(standby)].IsHealthy)
+                    && (_inDisaster || random.Chance(0.5));
+                if (!isCalm)
+                {
+                    world.Disturb();
+                }
+
+                proceed();
+            }
+            else if (_inDisaster || !random.Chance(0.02))
+            {
+                proceed();
+            }
         }
 
-        var isStated = lease == 0 || needsWord;
-        var until = standby.Leader?.Status!.Standby is { Record.IsActive: false } ? world.Trees.Min(t => t[world.IndexOf(standby)].Leader?.CompleteUntil ?? 0) : 0;
-        var isWarned = IsWarned();
-        var wait = isStated ? 0 : lease * 5 / 4 * EventLoop.Millisecond * 106 / 100;
-        Loop.After(wait + random.Between(10 * EventLoop.Millisecond, 2 * Second), () =>
+        void Confirm(Action proceed)
         {
-            if ((isStated && !isFalse && dead.Servers.Any(s => !s.IsStopped)) || standby.Leader?.Status!.Standby is not { IsPermitted: false })
+            if (procedure.LeaseWait is not null || isFalse || dead.Servers.All(s => s.IsStopped))
             {
-                return;
+                // The administrator's statement is true now. The stopped servers may start at any later time.
+                var isSlow = !_inDisaster && random.Below(4) == 0;
+                Loop.After(stated?.Invoke() ?? (isSlow ? random.Between(0, 3 * Second) : 0), proceed);
             }
-
-            // Like gk, the operator checks again after the statement whether the trees may be inconsistent.
-            isWarned |= IsWarned();
-
-            // The administrator's statement is true now. The stopped servers may start at any later time.
-            PairServer[] servers = [.. ready];
-            Loop.After(stated?.Invoke() ?? (!_inDisaster && random.Below(4) == 0 ? random.Between(0, 3 * Second) : 0), () => SendCommands(servers));
-        });
+        }
 
         bool IsWarned()
         {
@@ -222,38 +237,23 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             return until < trees.Max(t => t.Servers.Max(s => s.InconsistentUntil ?? 0)) || (until == 0 && trees.Min(t => t.History.CompleteUntil) < trees.Max(t => t.History.InconsistentUntil));
         }
 
-        void SendCommands(PairServer[] servers)
+        void Accepted(PairStep.Send send)
         {
-            var generation = standby.Servers.Max(s => s.Status?.Standby?.NextGeneration ?? 0);
-            world.Trace.Write("op", $"promotes {standby.Name} to generation {generation}; complete until {until}; {(isStated ? "stated" : "after the leases")}");
-            var promotion = new Promotion(dead.Name, generation, until, Loop.Now / EventLoop.Millisecond, isFalse);
-            var accepted = 0;
-            var isCalm = standby.IsHealthy && world.Trees[1][world.IndexOf(standby)].IsHealthy && (_inDisaster || random.Chance(0.5));
-            if (!isCalm)
+            if (send.Command is not StandbyCommand.Promote { Generation: var generation })
             {
-                world.Disturb();
+                return;
             }
 
-            foreach (var server in servers)
+            if (++accepted == 1)
             {
-                server.Command(new StandbyCommand.Promote(number, generation, isStated), problem =>
-                {
-                    if (problem is not null)
-                    {
-                        world.Trace.Write("op", $"{server.Name} refuses: {problem}");
-                    }
-                    else if (++accepted == 1)
-                    {
-                        _promotions.Add(promotion);
-                        world.PromotedAt = Loop.Now;
-                        AcceptsInconsistency |= isWarned;
-                    }
+                _promotions.Add(new Promotion(dead.Name, generation, until, Loop.Now / EventLoop.Millisecond, isFalse));
+                AcceptsInconsistency |= isWarned;
+            }
 
-                    if (problem is null && accepted == standby.Servers.Count && isCalm)
-                    {
-                        world.ExpectService(standby, "a promotion");
-                    }
-                });
+            world.PromotedAt = Loop.Now;
+            if (accepted == standby.Servers.Count && isCalm)
+            {
+                world.ExpectService(standby, "a promotion");
             }
         }
     }
@@ -381,10 +381,11 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private void End()
     {
         _inDisaster = false;
-        world.CalmUntil = Loop.Now;
+        world.CalmUntil = Math.Max(Loop.Now, world.ServiceCheckAt);
     }
 
-    private static void StopAll(PairEnsemble ensemble)
+    /// <summary>Ends the processes of an ensemble.</summary>
+    public static void StopAll(PairEnsemble ensemble)
     {
         foreach (var server in ensemble.Servers)
         {
@@ -392,7 +393,8 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         }
     }
 
-    private static void StartAll(PairEnsemble ensemble)
+    /// <summary>Starts the processes of an ensemble.</summary>
+    public static void StartAll(PairEnsemble ensemble)
     {
         foreach (var server in ensemble.Servers)
         {

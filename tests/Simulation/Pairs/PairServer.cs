@@ -248,7 +248,7 @@ public sealed class PairServer : VirtualServer
     /// <inheritdoc/>
     protected override void Loaded()
     {
-        if (_root?._rootState.Record is not null)
+        if (_root is not null && (_root._rootState.Record is not null || _root._rootState.Lineage != default))
         {
             Post(new ReplicaInput.RootStandbyChanged(_root._rootState));
         }
@@ -366,7 +366,7 @@ public sealed class PairServer : VirtualServer
             return;
         }
 
-        if (save.After == Zxid.Zero)
+        if (save.After == Zxid.Zero && !_world.IsReplacing)
         {
             throw new PropertyViolatedException("histories differ only after promotions", $"{Name} has transactions up to {save.UpTo} that the other ensemble never had");
         }

@@ -1,9 +1,7 @@
 using System.Text;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Clients;
 
@@ -32,7 +30,7 @@ public sealed class PairSimulation
     private readonly List<PairWatcher> _watchers = [];
     private readonly List<PairLocker> _lockers = [];
     private readonly HashSet<string> _saved = [];
-    private readonly int _lease;
+    private readonly long _seed;
     private readonly PairOperator _operator;
     private long _tickets;
     private long _connections;
@@ -46,7 +44,13 @@ public sealed class PairSimulation
 
         // Consecutive seeds cycle through the disasters, so a few seeds cover all of them.
         var disaster = _disasters[(ulong)(seed - 1) % (ulong)_disasters.Length];
-        _lease = disaster switch { PairDisaster.CutOff => 2_000, PairDisaster.FalseStatement => 0, _ => Random.Pick([0, 0, 2_000]) };
+        _seed = seed;
+        Lease = disaster switch
+        {
+            PairDisaster.CutOff => 2_000,
+            PairDisaster.FalseStatement => 0,
+            _ => Random.Pick([0, 0, 2_000]),
+        };
         ClockDrift = Random.Pick([0, 0, 50_000]);
         var standbys = seed % 3 == 2 ? 1 : 3;
         Ensembles = [new PairEnsemble("a", null, this, 3, snapshots), new PairEnsemble("b", null, this, standbys, snapshots)];
@@ -56,13 +60,19 @@ public sealed class PairSimulation
             (tree[0].Other, tree[1].Other) = (tree[1], tree[0]);
         }
 
-        _operator = new PairOperator(this, Random.Fork(), _lease, disaster);
+        _operator = new PairOperator(this, Random.Fork(), Lease, disaster);
         Checker = new PairChecker(this);
         Transfers = new PairTransfers(this, Random.Fork());
     }
 
     /// <summary>Virtual time.</summary>
     public EventLoop Loop { get; } = new();
+
+    /// <summary>The configured lease in ms; 0 for none.</summary>
+    public int Lease { get; }
+
+    /// <summary>Whether the operator has replaced a standby's data, which the standby saves first.</summary>
+    public bool IsReplacing { get; set; }
 
     /// <summary>The random numbers.</summary>
     public SimRandom Random { get; }
@@ -90,6 +100,9 @@ public sealed class PairSimulation
 
     /// <summary>Virtual time until which nothing fails, because an operator's command is checked.</summary>
     public long CalmUntil { get; set; }
+
+    /// <summary>Virtual time of the last check that <see cref="ExpectService"/> has scheduled.</summary>
+    public long ServiceCheckAt { get; private set; }
 
     /// <summary>Virtual time until which both ensembles may serve, because the operator has made a false statement.</summary>
     public long SplitUntil { get; set; }
@@ -245,7 +258,9 @@ public sealed class PairSimulation
             _lockers.AddRange([new PairLocker(2 * tree, tree, this, Random.Fork()), new PairLocker((2 * tree) + 1, tree, this, Random.Fork())]);
         }
 
-        Pair();
+        var maintenance = new PairMaintenance(this, Random.Fork());
+        maintenance.Follow(Ensembles[1]);
+        UpdateRootTrees();
 
         // Clients start only when the second ensemble has stopped serving, because sessions opened there would be lost.
         do
@@ -269,48 +284,19 @@ public sealed class PairSimulation
         Heal();
         Judge();
         JudgeTransfers();
-        EndPair();
+        maintenance.Finish(_seed);
     }
 
     private bool MayFail => IsFaulty && Loop.Now > CalmUntil && !_operator.IsDisasterDue;
 
     private List<PairSession> AllSessions => [.. _clients, .. _watchers, .. _lockers];
 
-    private void RunUntil(long time)
+    /// <summary>Runs all events up to a virtual time.</summary>
+    public void RunUntil(long time)
     {
         while (Loop.RunNext(time))
         {
             // Each event is checked when it happens.
-        }
-    }
-
-    /// <summary>Makes the second ensemble the standby of the first, as its servers do for an administrator.</summary>
-    private void Pair()
-    {
-        var record = new StandbyRecord
-        {
-            Pair = 7,
-            Generation = 1,
-            IsSecond = true,
-            Base = Ensembles.SelectMany(e => e.Servers).Max(s => s.Status!.AcceptedEpoch),
-            First = Ensembles[0].Description,
-            Second = Ensembles[1].Description,
-            Key = new byte[32],
-            Lease = _lease,
-        };
-        var (active, standby) = (LeaderOf(Ensembles[0]), LeaderOf(Ensembles[1]));
-        standby.Command(new StandbyCommand.SetRecord(record with { NeedsCopy = true }), problem => Expect(problem, "the standby follows"));
-        active.Command(new StandbyCommand.SetRecord(record with { IsSecond = false }), problem => Expect(problem, "the pair begins"));
-        UpdateRootTrees();
-
-        static PairServer LeaderOf(PairEnsemble ensemble) => ensemble.Leader ?? throw new PropertyViolatedException("progress", $"{ensemble.Name} has no leader");
-
-        static void Expect(string? problem, string what)
-        {
-            if (problem is not null)
-            {
-                throw new PropertyViolatedException(what, problem);
-            }
         }
     }
 
@@ -398,7 +384,8 @@ public sealed class PairSimulation
     /// <summary>Checks later that an ensemble serves in all trees. Until then nothing fails.</summary>
     public void ExpectService(PairEnsemble ensemble, string after)
     {
-        CalmUntil = Math.Max(CalmUntil, Loop.Now + ServiceTime);
+        ServiceCheckAt = Loop.Now + ServiceTime;
+        CalmUntil = Math.Max(CalmUntil, ServiceCheckAt);
         var starts = ensemble.Servers.Sum(s => s.Incarnation);
         Loop.After(ServiceTime, () =>
         {
@@ -494,26 +481,6 @@ public sealed class PairSimulation
             {
                 JudgeLost(i, node, states[0].TryGetValue(node.Path, out var other) ? $"there is {other}" : "the node is missing");
             }
-        }
-    }
-
-    /// <summary>Ends the pair, as an operator does. Then all servers of both ensembles serve.</summary>
-    private void EndPair()
-    {
-        var deadline = Loop.Now + HealingTime;
-        while (Trees.SelectMany(t => t).SelectMany(e => e.Servers).FirstOrDefault(s => s.Status is not { Serving: true, Standby: null }) is { } waiting)
-        {
-            if (Loop.Now > deadline)
-            {
-                throw new PropertyViolatedException("all servers serve after the end of the pair", $"{waiting.Name} does not: {waiting.Describe()}");
-            }
-
-            foreach (var ensemble in Ensembles.Where(e => e.Leader?.Status!.Standby is not null))
-            {
-                ensemble.Leader!.Command(new StandbyCommand.SetRecord(null), _ => { });
-            }
-
-            RunUntil(Loop.Now + (EventLoop.Second / 2));
         }
     }
 

@@ -5,6 +5,7 @@ using System.Net.Sockets;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Postgres;
@@ -190,6 +191,50 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
             Assert.True(await IsPreparedAsync(gid), gid);
             await server.RunAsync($"ROLLBACK PREPARED '{gid}'");
         }
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Database_stays_prepared_if_a_promotion_has_lost_the_decision(bool isVoteLost)
+    {
+        await using var rig =
+            await PostgresTransactionHarness.OpenAsync(server, null, TransactionHostHarness.LongTimeouts);
+        await rig.WaitUntilClaimedAsync();
+        var (id, request) = (await rig.Rig.AllotAsync(), rig.Transfer(CommitProtocol.TwoPhase, 30));
+        var database = rig.Database.Options.Participant;
+        rig.Rig.DropsMessage = d => d.Envelope.To == TransactionRole.Of(database)
+            && d.Envelope.Message is TransactionMessage.Decide { Decision: Decision.Commit };
+        var answer = await rig.Rig.RunAsync(id, request);
+        await Eventually.Is(() => rig.Rig.Account("a").Balance == 70, () => $"the account does not commit: {answer}");
+
+        rig.Rig.LogOf("home").Lose(_ => true);
+        rig.Rig.LogOf("db").Lose(e => isVoteLost && e.Record is TransactionRecord.Prepared);
+        rig.Rig.Replace("home");
+        rig.Rig.Replace("db");
+
+        await Eventually.Is(
+            async () => (await rig.Rig.Home.Submissions.GetOutcomeAsync(id, 0)).Status == TransactionStatus.InDoubt,
+            () => "the coordinator does not report the lost decision");
+        Assert.Equal(TransactionStatus.InDoubt, (await rig.Rig.Home.Submissions.SubmitAsync(id, request, 0)).Status);
+        Assert.True(Assert.Single(await rig.Rig["db"].ListAsync(10)).InDoubt);
+        await rig.Rig["db"].Participants.ResolveAsync(id, database, Decision.Commit);
+        await Eventually.Is(async () => await server.BalanceAsync(rig.Identity) == 130, () => "it does not commit");
+    }
+
+    [Fact]
+    public async Task Detached_standby_does_not_take_the_fence_of_its_original()
+    {
+        await using var rig = await ReadyAsync();
+        var original = rig.Database;
+        rig.Rig.LogOf("db").Lineage = new Lineage(default, default, Copy: -7);
+
+        rig.Rig.Replace("db");
+        await rig.WaitUntilClaimedAsync();
+
+        await using var connection = await original.OpenAsync(default);
+        Assert.Equal(original.Leadership!.Epoch, await new PostgresFence(rig.Identity).EpochAsync(connection, default));
+        Assert.NotEqual(original.Prefix, rig.Database.Prefix);
     }
 
     [Fact]

@@ -1,5 +1,6 @@
 using System.Buffers;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Transactions;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
@@ -28,6 +29,22 @@ internal sealed class FakeTransactionLog : ITransactionRecordLog
         }
     }
 
+    /// <summary>The pair to which the ensemble belongs.</summary>
+    public StandbyRecord? Pair { get; set; }
+
+    /// <summary>The lineage that the next leaders get.</summary>
+    public Lineage Lineage { get; set; }
+
+    /// <summary>Ends the leadership and removes records, as the promotion of a standby without them does.</summary>
+    public void Lose(Predicate<KeyedTransactionRecord> isLost)
+    {
+        lock (_gate)
+        {
+            _entries.RemoveAll(isLost);
+            Lineage = Lineage with { CompleteFrom = new((int)++_epoch) };
+        }
+    }
+
     /// <summary>Starts a leadership.</summary>
     public (ITransactionRecordLog Log, long Epoch, IReadOnlyList<StoredTransactionRole> Stored) Lead()
     {
@@ -43,7 +60,7 @@ internal sealed class FakeTransactionLog : ITransactionRecordLog
     public void Lead(TransactionHost host)
     {
         var (log, epoch, stored) = Lead();
-        host.Lead(log, epoch, stored);
+        host.Lead(log, epoch, stored, lineage: Lineage, pair: Pair);
     }
 
     public async Task<bool> WriteAsync(long incarnation, KeyedTransactionRecord entry)

@@ -116,6 +116,7 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
             NullLogger.Instance)
         {
             FindRemovalReason = participant => Task.FromResult(WhyGone?.Invoke(participant)),
+            NeedsTwoPhase = () => LogOf(name).Pair is not null,
             CountAcceptorRoles = () => _hosts["acceptor 1"].RoleCount,
             LeadershipStarted = (self, epoch) => database?.Lead(self, epoch),
 

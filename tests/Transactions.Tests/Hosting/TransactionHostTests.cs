@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Transactions;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
@@ -134,6 +135,28 @@ public sealed class TransactionHostTests
         rig.Home.Lead(log, epoch, stored, clockBefore: theirs - Environment.TickCount64);
         Assert.Equal(TransactionStatus.Aborted, (await rig.Home.Submissions.SubmitAsync(fresh, request, 20_000, theirs + 20_000)).Status);
         Assert.Equal(TransactionStatus.Refused, (await rig.Home.Submissions.SubmitAsync(old, request, 20_000, theirs - 1)).Status);
+    }
+
+    [Theory]
+    [InlineData(false, TransactionStatus.Committed)]
+    [InlineData(true, TransactionStatus.InDoubt)]
+    public async Task Paxos_commit_from_before_a_pair_is_never_aborted(bool isSecond, TransactionStatus status)
+    {
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts);
+        var request = TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("a", -30), ("b", 30));
+        var id = await rig.AllotAsync();
+        Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(id, request)).Status);
+        var servers = new StandbyEnsemble("us", []);
+        var pair = rig.LogOf("home").Pair = new StandbyRecord
+        {
+            Pair = 7, Generation = 1, IsSecond = isSecond, Base = new(1),
+            First = servers, Second = servers, Key = default,
+        };
+        rig.LogOf("home").Lineage = default(Lineage).With(pair);
+
+        rig.Replace("home");
+
+        Assert.Equal(status, (await rig.RunAsync(id, request, isSecond ? -1 : 120_000)).Status);
     }
 
     [Fact]

@@ -18,6 +18,9 @@ internal sealed record EnlistedTransaction(string Id, EnlistedTransactionState S
 
     /// <summary>When its record was last written, by the leader's clock.</summary>
     public DateTimeOffset Changed { get; init; }
+
+    /// <summary>The epoch in which its record was created.</summary>
+    public int Epoch { get; init; }
 }
 
 /// <summary>The state of an enlisted transaction.</summary>
@@ -37,4 +40,7 @@ internal enum EnlistedTransactionState
     /// format. This process must neither commit nor roll back the transaction.
     /// </summary>
     Unknown,
+
+    /// <summary>A promotion may have lost its decision. Only an operator may finish it.</summary>
+    InDoubt,
 }

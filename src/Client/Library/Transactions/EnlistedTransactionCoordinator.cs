@@ -1,6 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Quorum;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
@@ -30,6 +31,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private TransactionNo? _refusal;
     private string _reason = string.Empty;
     private long _decidedAt;
+    private Epoch _decidedIn;
 
     /// <summary>Whether the outcome can no longer be determined, because the record was deleted. In that case no database has the transaction prepared.</summary>
     public bool IsForgotten { get; private set; }
@@ -160,6 +162,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             Databases = [.. _record.Databases.Select(d => d with { Xids = [.. _resources.Zip(votes).Where(r => r.First.DatabaseId == d.Id && r.Second.Xid is not null).Select(r => r.Second.Xid!)] })],
         };
         _decidedAt = _time.GetTimestamp();
+        _decidedIn = new Zxid(client.LastZxid).Epoch;
         return await DecideAsync(id, operations, submit, isRepeated: false).ConfigureAwait(false);
     }
 
@@ -365,7 +368,12 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
                         other = await client.ReopenAsync(limit.Token).ConfigureAwait(false);
                     }
 
-                    return (true, await (other?.EnlistedTransactions ?? _store).EndAsync(id, limit.Token).ConfigureAwait(false));
+                    var store = other?.EnlistedTransactions ?? _store;
+                    var state = await store.EndAsync(id, limit.Token).ConfigureAwait(false);
+                    var mayBeLost = state is null or EnlistedTransactionState.Aborted
+                        && (await store.ReadLineageAsync(limit.Token).ConfigureAwait(false))
+                            .MayHaveLost(_decidedIn.Value);
+                    return (true, mayBeLost ? EnlistedTransactionState.InDoubt : state);
                 }
                 catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
                 {

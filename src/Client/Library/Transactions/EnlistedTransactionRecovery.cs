@@ -4,6 +4,8 @@ using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
+using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Standby;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
@@ -52,6 +54,10 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     // For each database, the prepared transactions of other trees that have already been logged.
     private readonly ConcurrentDictionary<IRecoverableDatabase, HashSet<string>> _forgotten = new();
 
+    // For each database, the branches in the first list after this worker had seen the last promotion. All other
+    // branches were prepared after the promotion, so the replaced ensemble cannot have committed them.
+    private readonly ConcurrentDictionary<IRecoverableDatabase, (Lineage Seen, HashSet<string> Names)> _inherited = [];
+
     /// <summary>Finishes transactions in a database until the token is cancelled, and then disposes of the database.</summary>
     public async Task RunAsync(IRecoverableDatabase database, CancellationToken cancellationToken)
     {
@@ -87,6 +93,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         {
             _servers.TryRemove(database, out _);
             _forgotten.TryRemove(database, out _);
+            _inherited.TryRemove(database, out _);
             ClientTelemetry.RecordUnfinished(this, null);
         }
     }
@@ -103,7 +110,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         // A stale read is safe, because the states Committed and Aborted are final. Read the records before querying the database. A transaction
         // is prepared before it is committed, so the database's list then includes every committed transaction that the database has not finished.
         var all = await _store.ListAsync(ReadConsistency.Sequential, id => _finished.GetValueOrDefault(id).Transaction, cancellationToken).ToListAsync(cancellationToken).ConfigureAwait(false);
-        var ended = all.Where(t => t.State is EnlistedTransactionState.Committed or EnlistedTransactionState.Aborted).ToDictionary(t => t.Id, StringComparer.Ordinal);
+        var ended = all.Where(t => t.State is not (EnlistedTransactionState.Open or EnlistedTransactionState.Unknown))
+            .ToDictionary(t => t.Id, StringComparer.Ordinal);
         ClientTelemetry.RecordUnfinished(this, all);
         Forget(all);
         foreach (var transaction in ended.Values.Where(t => t.IsFinished && t.State == EnlistedTransactionState.Committed))
@@ -125,11 +133,17 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             return;
         }
 
+        var lineage = await _store.ReadLineageAsync(cancellationToken).ConfigureAwait(false);
         var began = _time.GetTimestamp();
         var prepared = await database.ListAsync(string.Empty, cancellationToken).ConfigureAwait(false);
+        if (!_inherited.TryGetValue(database, out var inherited) || inherited.Seen != lineage)
+        {
+            _inherited[database] = (lineage, lineage.MayHaveLost(0) ? [.. prepared.Branches.Select(b => b.Name)] : []);
+        }
 
         // Ignore malformed names: any database role can prepare a transaction whose name starts with the prefix.
-        var branches = prepared.Branches.Where(b => IsBranch(b.Name)).ToLookup(b => b.Name.StartsWith(prefix, StringComparison.Ordinal));
+        var branches = prepared.Branches.Where(b => IsBranch(b.Name))
+            .ToLookup(b => b.Name.StartsWith(prefix, StringComparison.Ordinal) || ended.ContainsKey(IdOf(b.Name)));
         ReportForgotten(database, branches[false]);
         prepared = prepared with { Branches = [.. branches[true]] };
         var isUnique = IsUnique(database, prepared, began);
@@ -241,13 +255,15 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             prepared.Branches.Select(b => IdOf(b.Name)).Distinct().Where(id => !ended.ContainsKey(id)), ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false);
 
         // A transaction without a record was aborted: the record is created before anything is prepared, and deleted after all databases have finished.
+        // The exception is a record that a promotion may have lost.
         EnlistedTransaction? Find(string id) => ended.GetValueOrDefault(id) ?? others.GetValueOrDefault(id);
         EnlistedTransactionState StateOf(string branch) => Find(IdOf(branch))?.State ?? EnlistedTransactionState.Aborted;
         foreach (var (branch, age) in prepared.Branches.OrderBy(b => StateOf(b.Name) == EnlistedTransactionState.Committed))
         {
             var (id, state) = (IdOf(branch), StateOf(branch));
             var found = Find(id);
-            if (state is not (EnlistedTransactionState.Committed or EnlistedTransactionState.Aborted) || (age >= TimeSpan.Zero && age < Grace))
+            if (state is EnlistedTransactionState.Open or EnlistedTransactionState.Unknown
+                || (age >= TimeSpan.Zero && age < Grace))
             {
                 remaining.Add(id);
                 continue;
@@ -259,6 +275,15 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
                 if (found is null && (await database.ListAsync(branch, cancellationToken).ConfigureAwait(false)).Branches.All(b => b.Name != branch))
                 {
                     // Since the database was first queried, the program has finished the transaction and deleted its record.
+                    continue;
+                }
+
+                if (state == EnlistedTransactionState.InDoubt || (found is null
+                    && await MayBeLostAsync(database, branch, cancellationToken).ConfigureAwait(false)))
+                {
+                    remaining.Add(id);
+                    var locked = new EnlistedDatabase(database.Name, prepared.DatabaseId);
+                    await ReportInDoubtAsync(id, found, locked, cancellationToken).ConfigureAwait(false);
                     continue;
                 }
 
@@ -281,6 +306,24 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         }
 
         return remaining;
+    }
+
+    /// <summary>Whether a promotion may have lost the record of a branch. Call it after the record was read.</summary>
+    private async Task<bool> MayBeLostAsync(IRecoverableDatabase database, string branch, CancellationToken token) =>
+        _inherited[database].Names.Contains(branch)
+            || _inherited[database].Seen != await _store.ReadLineageAsync(token).ConfigureAwait(false);
+
+    private async Task ReportInDoubtAsync(
+        string id, EnlistedTransaction? found, EnlistedDatabase database, CancellationToken token)
+    {
+        if (await _store.MarkInDoubtAsync(id, found, database, token).ConfigureAwait(false))
+        {
+            logger.LogError(
+                "Transaction {Id} stays prepared in {Database}, because the promotion of a standby may have lost its "
+                    + "decision. If another database has its changes, run COMMIT PREPARED, otherwise ROLLBACK PREPARED",
+                id,
+                database.Name);
+        }
     }
 
     /// <summary>Updates the records of transactions that are no longer prepared in the database.</summary>

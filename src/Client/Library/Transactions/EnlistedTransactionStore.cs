@@ -6,6 +6,8 @@ using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Transactions;
@@ -194,7 +196,57 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             }
         }
 
+        if (found.Values.Where(t => t.State == EnlistedTransactionState.Aborted).ToList() is { Count: > 0 } undecided)
+        {
+            var lineage = await ReadLineageAsync(cancellationToken).ConfigureAwait(false);
+            foreach (var transaction in undecided.Where(t => lineage.MayHaveLost(t.Epoch)))
+            {
+                found[transaction.Id] = transaction with { State = EnlistedTransactionState.InDoubt };
+            }
+        }
+
         return found;
+    }
+
+    /// <summary>Reads the lineage. It is at least as new as everything that this session has read.</summary>
+    public async Task<Lineage> ReadLineageAsync(CancellationToken cancellationToken)
+    {
+        var read = await client
+            .ReadManyAsync([new TreeRead.Data(Lineage.Path)], ReadConsistency.Sequential, cancellationToken)
+            .ConfigureAwait(false);
+        return read[0].Node is { } node ? Lineage.Decode(node.Data.Span) ?? default
+            : read[0].Error == ErrorCode.NoNode ? default
+            : throw Failure(read[0].Error, $"read {Lineage.Path} for");
+    }
+
+    /// <summary>Records that a transaction whose decision may be lost holds locks in a database.</summary>
+    /// <param name="id">The transaction.</param>
+    /// <param name="found">Its record; null if it has none.</param>
+    /// <param name="database">The database.</param>
+    /// <param name="token">Cancels the change.</param>
+    /// <returns>Whether the record was changed.</returns>
+    public async Task<bool> MarkInDoubtAsync(
+        string id, EnlistedTransaction? found, EnlistedDatabase database, CancellationToken token)
+    {
+        var record = found?.Record ?? new EnlistedTransactionRecord();
+        if (record.Decision is not null && record.Unfinished.Any(d => d.Id == database.Id))
+        {
+            return false;
+        }
+
+        EnlistedDatabase[] databases = [.. record.Databases.Where(d => d.Id != database.Id), database];
+        var data = (record with { Decision = EnlistedTransactionRecord.Lost, Databases = databases }).Encode();
+        var root = await ReadRootAsync().ConfigureAwait(false);
+        TreeOperation change = found is null
+            ? new TreeOperation.Create(PathOf(id), data, CreateMode.Persistent, root.Acl)
+            : new TreeOperation.SetData(PathOf(id), data, found.Version);
+
+        // After a conflict with another worker, the next round repeats the change.
+        var result = await client.MultiAsync([change], token).ConfigureAwait(false);
+        var error = result.Results[0].Error;
+        return error is ErrorCode.Ok or ErrorCode.NodeExists or ErrorCode.NoNode or ErrorCode.BadVersion
+            ? result.Succeeded
+            : throw Failure(error, "write a record in");
     }
 
     /// <summary>Lists all transactions that have a record, by id. Those that begin or end during the listing may be missing.</summary>
@@ -240,12 +292,19 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         try
         {
             var node = await client.GetDataAsync(Root, null, ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false);
-            return node.Data.IsEmpty ? null : RecordRoot.PrefixOf(node.Data.Span);
+            return node.Data.IsEmpty ? null : await PrefixOfAsync(node.Data, cancellationToken).ConfigureAwait(false);
         }
         catch (NoNodeException)
         {
             return null;
         }
+    }
+
+    /// <summary>A detached standby has the same node as its original, but needs another prefix.</summary>
+    private async Task<string> PrefixOfAsync(ReadOnlyMemory<byte> data, CancellationToken cancellationToken)
+    {
+        var lineage = await ReadLineageAsync(cancellationToken).ConfigureAwait(false);
+        return RecordRoot.PrefixOf(data.Span, unchecked((ulong)lineage.Copy));
     }
 
     private static EnlistedTransaction Read(string id, NodeData node, bool hasOwner)
@@ -257,11 +316,13 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             _ when hasOwner => EnlistedTransactionState.Open,
             { Decision: null } => EnlistedTransactionState.Aborted,
             { Decision: EnlistedTransactionRecord.Commit } => EnlistedTransactionState.Committed,
+            { Decision: EnlistedTransactionRecord.Lost } => EnlistedTransactionState.InDoubt,
             _ => EnlistedTransactionState.Unknown,
         };
         return new EnlistedTransaction(id, state, record ?? new EnlistedTransactionRecord(), DateTimeOffset.FromUnixTimeMilliseconds(node.Stat.Ctime), node.Stat.Version)
         {
             Changed = DateTimeOffset.FromUnixTimeMilliseconds(node.Stat.Mtime),
+            Epoch = new Zxid(node.Stat.Czxid).Epoch.Value,
         };
     }
 
@@ -282,7 +343,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
                 var node = await client.GetNodeAsync(Root, ReadConsistency.Linearizable).ConfigureAwait(false);
                 if (!node.Data.IsEmpty)
                 {
-                    return new RecordRoot(RecordRoot.PrefixOf(node.Data.Span), WholeOf(node.Acl, Root), node.Stat);
+                    var prefix = await PrefixOfAsync(node.Data, CancellationToken.None).ConfigureAwait(false);
+                    return new RecordRoot(prefix, WholeOf(node.Acl, Root), node.Stat);
                 }
 
                 // The node exists without data: an administrator has created it in advance to choose its ACL. Assign the prefix of the ids now.
@@ -343,7 +405,9 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
         /// <summary>Returns the prefix of the ids: the data, formatted as the first half of a UUID.</summary>
         /// <exception cref="FormatException">The node has other data.</exception>
-        public static string PrefixOf(ReadOnlySpan<byte> data) => data.Length == Digits && ulong.TryParse(data, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var prefix)
+        public static string PrefixOf(ReadOnlySpan<byte> data, ulong copy) => data.Length == Digits
+            && ulong.TryParse(data, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var stored)
+            && (stored ^ copy) is var prefix
             ? string.Create(CultureInfo.InvariantCulture, $"{prefix >> 32:x8}-{(prefix >> 16) & 0xffff:x4}-{prefix & 0xffff:x4}-")
             : throw new FormatException($"node {Root} was not written by this library: its data has to be {Digits} hexadecimal digits, or empty");
 

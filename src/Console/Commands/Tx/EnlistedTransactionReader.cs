@@ -7,6 +7,7 @@ using GrainKeeper.Console.History;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.TwoPhase;
 
 namespace GrainKeeper.Console.Commands.Tx;
 
@@ -110,7 +111,10 @@ internal static class EnlistedTransactionReader
     /// <summary>Returns a name that a program has written, on one line and without control characters.</summary>
     internal static string Plain(string name) => string.Concat(name.Take(MaxNameLength).Select(c => char.IsControl(c) ? ' ' : c));
 
-    internal static string NameOf(EnlistedTransactionRecord record) => string.Create(CultureInfo.InvariantCulture, $"{Plain(record.Program)} on {Plain(record.Host)}, process {record.Process}");
+    internal static string NameOf(EnlistedTransactionRecord record) => record.Program.Length == 0
+        ? "(unknown program)"
+        : string.Create(
+            CultureInfo.InvariantCulture, $"{Plain(record.Program)} on {Plain(record.Host)}, process {record.Process}");
 
     private static GrainKeeperClientOptions LimitConnectTimeout(GrainKeeperClientOptions options) =>
         options.ConnectTimeout > _connectTimeout ? options with { ConnectTimeout = _connectTimeout, AttemptTimeout = _connectTimeout } : options;
@@ -137,6 +141,7 @@ internal static class EnlistedTransactionReader
             var name = Plain(database.Name);
             yield return Party(name, database.IsFinished ? "Finished" : "Unfinished", database.IsFinished) with
             {
+                InDoubt = transaction.State == EnlistedTransactionState.InDoubt && !database.IsFinished,
                 Locks = database.IsFinished ? [] : [name],
                 LockCount = database.IsFinished ? 0 : 1,
                 Age = Math.Max(0, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - since),
@@ -175,7 +180,8 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     {
         (EnlistedTransactionState.Open, _) => new TransactionOutcome.InDoubt(Id!, "it is still running"),
         (EnlistedTransactionState.Unknown, _) => new TransactionOutcome.InDoubt(Id!, "its record may not be read, or has a form that this version does not know"),
-        (_, null) => null,
+        (EnlistedTransactionState.InDoubt, _) => new TransactionOutcome.InDoubt(Id!, TwoPhaseCoordinator.LostDecision),
+        (_, null or { Decision: EnlistedTransactionRecord.Lost }) => null,
         (_, { Decision: EnlistedTransactionRecord.Commit }) => new TransactionOutcome.Committed(Id!),
         (null, _) when !IsComplete => null,
         _ => new TransactionOutcome.Aborted(Id!, [], "its program has rolled it back, or its session has ended before the decision"),
@@ -207,7 +213,12 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         else if (change.Type == NodeChangeType.Deleted)
         {
             _ownerDeleted = null;
-            Add(change, "record", $"is removed{_last switch { null => string.Empty, { Decision: null } => ": all databases have rolled back", _ => ": all databases have committed" }}");
+            Add(change, "record", _last switch
+            {
+                null or { Decision: EnlistedTransactionRecord.Lost } => "is removed",
+                { Decision: null } => "is removed: all databases have rolled back",
+                _ => "is removed: all databases have committed",
+            });
         }
         else if (record is not null)
         {
@@ -234,7 +245,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Add(change, program, $"{(change.Type == NodeChangeType.Created ? "begins" : "continues")} in {joined}");
         }
 
-        if (record.Decision is not null && _last?.Decision is null)
+        if (record.Decision is not (null or EnlistedTransactionRecord.Lost) && _last?.Decision is null)
         {
             _ownerDeleted = null;
             Add(change, program, $"decides {EnlistedTransactionReader.Plain(record.Decision)}: all databases have prepared");

@@ -3,6 +3,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.TwoPhase;
 
 namespace GrainKeeper.Console.Commands.Tx;
 
@@ -109,6 +110,7 @@ internal static class TxResolveCommand
 
         return reported switch
         {
+            TransactionOutcome.InDoubt { Reason: TwoPhaseCoordinator.LostDecision } => null,
             TransactionOutcome.InDoubt => "its coordinator is active: wait for its decision",
             TransactionOutcome.Committed when resolveArguments.Decision == Decision.Abort => "its coordinator has committed it; the participants will receive the decision",
             TransactionOutcome.Aborted when resolveArguments.Decision == Decision.Commit => "its coordinator has aborted it; the participants will receive the decision",

@@ -11,6 +11,13 @@ namespace GrainKeeper.Core.AtomicCommit.TwoPhase;
 public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options, IReadOnlyList<TransactionRecord> records, bool mayBegin)
     : CoordinatorStateMachine(id, TransactionRole.Coordinator, options, mayBegin)
 {
+    /// <summary>The reason of an outcome that stays in doubt because of <see cref="MayHaveLostRecords"/>.</summary>
+    public const string LostDecision = "it began in another ensemble, or before a promotion, so its decision may be "
+        + "missing here: compare the participants' data";
+
+    /// <summary>Whether a promotion may have lost the decision. A missing record then proves no abort.</summary>
+    public bool MayHaveLostRecords { get; init; }
+
     private protected override CommitProtocol Protocol => CommitProtocol.TwoPhase;
 
     private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload) => new TransactionMessage.Prepare(Descriptor!, payload) { LockWait = LockWait };
@@ -48,21 +55,38 @@ public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options,
 
     private protected override void OnSubmitWithoutRecords(TransactionRequest request)
     {
+        if (MayHaveLostRecords)
+        {
+            ReportLost();
+            return;
+        }
+
         Initialize(request.Descriptor);
         Finish(AtomicCommit.Decision.Abort, "the coordinator restarted before it had decided to commit");
     }
 
-    private protected override void OnVoteWithoutRecords(TransactionRole from) => Send(from, new TransactionMessage.Decide(AtomicCommit.Decision.Abort));
+    private protected override void OnVoteWithoutRecords(TransactionRole from)
+    {
+        if (!MayHaveLostRecords)
+        {
+            Send(from, new TransactionMessage.Decide(AtomicCommit.Decision.Abort));
+        }
+    }
 
     private protected override void OnOther(TransactionRole from, TransactionMessage message)
     {
-        if (message is not TransactionMessage.Inquiry)
+        if (message is not TransactionMessage.Inquiry inquiry)
         {
             Ignore(message);
         }
         else if (Decision is { } decision)
         {
             Send(from, new TransactionMessage.Decide(decision));
+        }
+        else if (MayHaveLostRecords && State == CoordinatorState.WithoutRecords && !HasOnlyTrees(inquiry.Descriptor))
+        {
+            ReportLost();
+            Send(from, new TransactionMessage.Undecided());
         }
         else if (State == CoordinatorState.WithoutRecords)
         {
@@ -83,4 +107,13 @@ public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options,
 
         ScheduleForget();
     }
+
+    /// <summary>Trees lose their commits together with the decision. Databases and grains keep theirs.</summary>
+    private static bool HasOnlyTrees(TransactionDescriptor descriptor) =>
+        descriptor.Participants.All(p => p.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal));
+
+    private void ReportLost() => Emit(
+        new TransactionEffect.Completed(new SubmissionOutcome.InDoubt(Id, LostDecision)),
+        TimelineKind.Noted,
+        "in doubt: a promotion may have lost the decision");
 }

@@ -8,6 +8,7 @@ using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Core.Sessions;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
@@ -75,6 +76,9 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     /// <summary>Why new clients are refused; null while they are accepted.</summary>
     public string? Refusal { get; set; }
+
+    /// <summary>Sets the lineage that clients read.</summary>
+    public void SetLineage(Lineage lineage) => _reads.Lineage = lineage;
 
     /// <summary>Begins to serve clients through a leader. First opens the sessions of the clients that have waited for a leader.</summary>
     public void Serve(LeaderLink leader, Now now)

@@ -2,8 +2,10 @@ using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
 using GrainKeeper.Core.Wire;
@@ -20,6 +22,9 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     private readonly NodePrefetcher _prefetcher = new();
     private readonly PagedNodeReader _pages = new(state, options.SkipAcl);
     private readonly KeeperListReader _keeperLists = new(state, connections, options.SkipAcl);
+
+    /// <summary>The content of the virtual node <see cref="Lineage.Path"/>.</summary>
+    public Lineage Lineage { get; set; }
 
     /// <summary>Whether the operation is answered without the leader.</summary>
     public static bool IsRead(OpCode type) => type is OpCode.Exists or OpCode.GetData or OpCode.GetAcl or OpCode.GetChildren or OpCode.GetChildren2
@@ -187,6 +192,13 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     private ErrorCode GetData(ConnectedClient client, PathWatchRequest request, JuteWriter writer)
     {
         var error = Find(client, request.Path, Permissions.Read, out var node);
+        if (error == ErrorCode.NoNode && Lineage != default && LineageNode.IsVirtual(request.Path))
+        {
+            var data = Lineage.Encode();
+            new GetDataResponse(data, false, default(Stat) with { DataLength = data.Length }).Write(writer);
+            return ErrorCode.Ok;
+        }
+
         if (error == ErrorCode.NoNode && features.TryRead(request.Path, out var value))
         {
             client.UsesKeeperDialect = true;

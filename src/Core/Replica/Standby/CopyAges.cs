@@ -23,17 +23,21 @@ internal sealed class CopyAges
     /// <summary>The last time that a transaction was copied although another tree lacked a record on which it depends.</summary>
     public long? PassedAt { get; private set; }
 
+    /// <summary>Whether the other ensemble last answered that it has left the pair. It obeys no lease then.</summary>
+    public bool IsAbandoned { get; private set; }
+
     /// <summary>Converts a time to this server's wall clock, in ms; 0 for null.</summary>
     public static long WallOf(long? monotonic, Now now) => monotonic is { } at ? now.Wall - (now.Monotonic - at) : 0;
 
     /// <summary>Clears all times. Called when a new generation begins.</summary>
-    public void Reset() => (CompleteAt, ContactAt, CopiedAt, PassedAt) = (null, null, null, null);
+    public void Reset() => (CompleteAt, ContactAt, CopiedAt, PassedAt, IsAbandoned) = (null, null, null, null, false);
 
     /// <summary>Merges the times that the leader's copier has measured.</summary>
     public void Update(StandbyCopier copier)
     {
         (CompleteAt, ContactAt) = (Latest(CompleteAt, copier.CompleteAt), Latest(ContactAt, copier.ContactAt));
         (CopiedAt, PassedAt) = (Latest(CopiedAt, copier.CopiedAt), Latest(PassedAt, copier.PassedAt));
+        IsAbandoned = copier.IsAbandoned ?? IsAbandoned;
     }
 
     /// <summary>Writes the message to the learners.</summary>
@@ -44,6 +48,8 @@ internal sealed class CopyAges
         {
             writer.Fixed64(at is { } known ? now.Monotonic - known : -1);
         }
+
+        writer.Byte(IsAbandoned ? (byte)1 : (byte)0);
     }
 
     /// <summary>Reads the leader's message. The message may be delayed and the servers' clocks may differ, so <see cref="CompleteAt"/> uses the greater of the reported age and the age by the wall clock.</summary>
@@ -63,6 +69,9 @@ internal sealed class CopyAges
         ContactAt = IsNews(ContactAt, contact) ? Latest(ContactAt, now.Monotonic - contact) : ContactAt;
         CopiedAt = IsNews(CopiedAt, copied) ? Latest(CopiedAt, now.Monotonic - copied) : CopiedAt;
         PassedAt = IsNews(PassedAt, passed) ? Latest(PassedAt, now.Monotonic - passed) : PassedAt;
+
+        // Version 0.3.0 does not send the flag.
+        IsAbandoned = reader.Remaining > 0 ? reader.Byte("flag") != 0 : IsAbandoned;
     }
 
     private static bool IsNews(long? known, long age) => age >= 0 && (known is null || age < MaxAge);

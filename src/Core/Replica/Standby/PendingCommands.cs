@@ -8,6 +8,13 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// </summary>
 internal sealed class PendingCommands
 {
+    /// <summary>The result of a command that completes in a later step.</summary>
+    public const string Pending = "pending";
+
+    /// <summary>The result of a command whose leader has stepped down.</summary>
+    public const string Interrupted =
+        "the leadership of the tree has ended: the command may have been carried out or not";
+
     private const int MaxCommands = 64;
 
     private readonly List<(long Ticket, Zxid Zxid)> _uncommitted = [];
@@ -84,7 +91,7 @@ internal sealed class PendingCommands
     {
         foreach (var ticket in _uncommitted.Select(u => u.Ticket).Concat(_confirming.Select(c => c.Ticket)).Concat(_uncopied.Select(u => u.Ticket)).Append(other))
         {
-            Complete(ticket, "the leadership of the tree has ended: the command may have been carried out or not");
+            Complete(ticket, Interrupted);
         }
 
         _uncommitted.Clear();

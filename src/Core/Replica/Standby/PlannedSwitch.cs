@@ -1,35 +1,137 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// A leader's state during a planned switch, in which the active and the standby ensemble exchange roles. The root tree's leader keeps this state until
-/// the switch is decided. The leader of any other tree keeps it while that tree is closed for writes.
+/// A leader's part in a planned switch, in which the active and the standby ensemble exchange roles. The leader of the
+/// root tree decides the switch. The leader of any other tree closes that tree for writes. Methods for commands return
+/// the refusal, null after success, or <see cref="PendingCommands.Pending"/>.
 /// </summary>
-/// <param name="number">The number of the switch.</param>
-/// <param name="ticket">The command that waits for the switch; 0 for none.</param>
-/// <param name="until">Monotonic ms at which the switch times out.</param>
-internal sealed class PlannedSwitch(long number, long ticket, long until)
+internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state, ZabPeer peer, PendingCommands commands)
 {
-    /// <summary>The maximum duration of a switch until it is decided, in ms. Clients' writes wait for that time.</summary>
-    public const int MaxTime = 5_000;
+    /// <summary>The maximum duration of a switch until it is decided, in ms. Writes wait for that time.</summary>
+    private const int MaxTime = 5_000;
 
-    public long Number { get; } = number;
+    private (long Ticket, long Until)? _undecided;
+    private IReadOnlyCollection<ListedTree>? _closedTrees;
 
-    public long Ticket { get; } = ticket;
+    /// <summary>The number of the switch in progress, or null.</summary>
+    public long? Number { get; private set; }
 
-    public long Until { get; set; } = until;
+    /// <summary>Monotonic ms at which the switch times out.</summary>
+    public long NextDeadline => _undecided?.Until ?? long.MaxValue;
 
-    public IReadOnlyCollection<ListedTree>? ClosedTrees { get; set; }
+    /// <summary>The command that waits for the decision; 0 for none.</summary>
+    public long Ticket => _undecided?.Ticket ?? 0;
 
-    public bool IsDecided { get; set; }
+    /// <summary>Forgets the switch.</summary>
+    public void Reset() => (Number, _undecided, _closedTrees) = (null, null, null);
 
-    /// <summary>Returns the error of a switch that has timed out at a monotonic time; otherwise null.</summary>
-    public string? FindTimeout(long now) => now >= Until ? $"the standby did not catch up within {MaxTime} ms: nothing has changed" : null;
+    /// <summary>In the root tree: begins a switch.</summary>
+    public string Begin(long ticket, long number, bool isServing, long now)
+    {
+        if (!pair.IsRoot || !isServing || pair.Mode != StandbyMode.Active
+            || pair.Record is not { IsComplete: true, AwaitsReturn: false } record)
+        {
+            return "this ensemble is not active, or its standby has no complete copy yet";
+        }
 
-    /// <summary>Returns an error if the root tree lists a tree that is not among <see cref="ClosedTrees"/>; otherwise null.</summary>
-    public string? FindOpenTree(ReplicaState root, ServerId leader) => TreeList.Of(root).Find(t => !ClosedTrees!.Contains(t)) is { Name: { } open }
-        ? $"tree {open} was created during the switch, or does not run on server {leader}: nothing has changed. Try again"
+        if (record.FindServerListProblem(peer.Configuration) is { } problem)
+        {
+            return problem;
+        }
+
+        if (pair.IsChanging)
+        {
+            return "another change is in progress";
+        }
+
+        (Number, _undecided) = (number, (ticket, now + MaxTime));
+        return PendingCommands.Pending;
+    }
+
+    /// <summary>In the root tree: records that the other trees are closed and copied.</summary>
+    public string? SetTreesClosed(StandbyCommand.SetTreesClosed command)
+    {
+        if (Number != command.Number)
+        {
+            return "the switch has ended";
+        }
+
+        _closedTrees = command.Trees;
+        return null;
+    }
+
+    /// <summary>In the root tree: decides the switch when the standby has everything, or abandons it.</summary>
+    public void Continue(StandbyRecord record, Zxid standbyCommitted, long now)
+    {
+        if (_undecided is not var (ticket, until))
+        {
+            return;
+        }
+
+        // No further proposal is possible until the switch is decided, so the list of trees is final.
+        var isCopied = _closedTrees is not null && pair.CanPropose && peer.LastCommitted == peer.LastProposed
+            && standbyCommitted >= peer.LastProposed;
+        var problem = now >= until ? $"the standby did not catch up within {MaxTime} ms: nothing has changed"
+            : isCopied ? FindOpenTree()
+            : null;
+        if (problem is not null)
+        {
+            Reset();
+            commands.Complete(ticket, problem);
+        }
+        else if (isCopied)
+        {
+            // This transaction is the decision. If this leader fails, the switch happens only if the next one has it.
+            _undecided = null;
+            pair.ProposeRecord(record with { Generation = record.Generation + 1 }, ticket);
+        }
+    }
+
+    /// <summary>In the root tree: confirms with a quorum that a switch can no longer be decided.</summary>
+    public string ConfirmFailed(long ticket, long number)
+    {
+        commands.AwaitConfirmation(ticket, peer.RequestConfirmation(), number);
+        return PendingCommands.Pending;
+    }
+
+    /// <summary>Returns why a switch does not count as failed; null if it does.</summary>
+    public string? FindProgress(long number) =>
+        Number == number || pair.Mode != StandbyMode.Active ? "the switch is in progress, or decided" : null;
+
+    /// <summary>In another tree: closes the tree.</summary>
+    public string Close(long ticket, long number, bool isServing)
+    {
+        if (pair.IsRoot || !isServing || pair.Mode != StandbyMode.Active || Number is not null || !pair.CanPropose
+            || !pair.HasPresentRecord)
+        {
+            return "the tree cannot be closed now";
+        }
+
+        Number = number;
+        commands.AwaitCopy(ticket, pair.ProposeRecord(pair.RecordOfTree(pair.Record!) with { Switch = number }, 0));
+        return PendingCommands.Pending;
+    }
+
+    /// <summary>In another tree: opens the tree after a failed switch.</summary>
+    public string Reopen(long ticket, long number, bool mayWrite)
+    {
+        if (pair.IsRoot || state.Standby?.Switch != number || !pair.CanPropose || !mayWrite)
+        {
+            return "the tree is not closed for this switch, or this ensemble may not write";
+        }
+
+        Reset();
+        pair.ProposeRecord(state.Standby with { Switch = 0 }, ticket);
+        return PendingCommands.Pending;
+    }
+
+    private string? FindOpenTree() => TreeList.Of(state).Find(t => !_closedTrees!.Contains(t)) is { Name: { } open }
+        ? $"tree {open} was created during the switch, or does not run on server {peer.Self}: "
+            + "nothing has changed. Try again"
         : null;
 }

@@ -12,6 +12,19 @@ internal sealed class PromotionTicket
     /// <summary>The maximum time for the election of a promotion, in ms.</summary>
     private const int MaxTime = 60_000;
 
+    /// <summary>
+    /// Milliseconds for which a promotion may obstruct the other ensemble or this ensemble's elections. If it takes
+    /// longer, probably only some servers have received the command.
+    /// </summary>
+    private const int PriorityTime = 5_000;
+
+    /// <summary>The lifetime of a permission in ms, with a margin for clock drift.</summary>
+    private const int PermissionWait = StandbyCoordinator.PermissionLifetime * 5 / 4;
+
+    private (long Pair, int Promotion)? _leasedRecord;
+    private long _leasedSince;
+    private long _promotedAt;
+    private long? _firstElection;
     private long _number;
     private long _givenAt;
     private (int Generation, long Until)? _promotion;
@@ -19,6 +32,38 @@ internal sealed class PromotionTicket
     /// <summary>Returns the generation for which this server may promise an epoch; null if no promotion is in progress.</summary>
     /// <param name="now">Monotonic ms.</param>
     public int? GetPromotion(long now) => _promotion is { } promotion && now <= promotion.Until ? promotion.Generation : null;
+
+    /// <summary>Whether a promotion has priority over a request of the given generation for permission.</summary>
+    public bool HasPriority(int generation, long now) =>
+        GetPromotion(now) > generation && now - _promotedAt < PriorityTime;
+
+    /// <summary>Called when this server is elected. Cancels a promotion for which it has found no quorum.</summary>
+    public void OnElected(long now)
+    {
+        if (_promotion is not null && now - (_firstElection ??= now) >= PriorityTime)
+        {
+            _promotion = null;
+        }
+    }
+
+    /// <summary>Notes when the record begins to require a lease. Call it in each step.</summary>
+    public void Observe(StandbyRecord record, long now)
+    {
+        (long, int)? leased = record is { IsComplete: true, AwaitsReturn: false }
+            ? (record.Pair, record.LastPromotion)
+            : null;
+        _leasedSince = leased is not null && leased == _leasedRecord ? _leasedSince : now;
+        _leasedRecord = leased;
+    }
+
+    /// <summary>
+    /// Returns the time in ms from a ticket until no server of the active ensemble can serve. A server that has missed
+    /// the record that requires the lease serves until its permission ends, which may be later than a short lease.
+    /// </summary>
+    /// <param name="record">The pair.</param>
+    /// <param name="givenAt">Monotonic ms of the ticket.</param>
+    public long GetLeaseWait(StandbyRecord record, long givenAt) =>
+        Math.Max(record.LeaseWait, _leasedSince + PermissionWait - givenAt);
 
     /// <summary>Issues a ticket.</summary>
     /// <param name="number">The number of the promotion.</param>
@@ -32,9 +77,10 @@ internal sealed class PromotionTicket
     /// <param name="command">The command.</param>
     /// <param name="record">The pair.</param>
     /// <param name="known">The highest known generation.</param>
-    /// <param name="hadContact">Whether this standby has had contact with the active ensemble in this generation.</param>
+    /// <param name="trustsLease">Whether the other ensemble is known to obey a lease.</param>
     /// <param name="now">Monotonic ms.</param>
-    public string? FindProblem(StandbyCommand.Promote command, StandbyRecord? record, int known, bool hadContact, long now)
+    public string? FindProblem(
+        StandbyCommand.Promote command, StandbyRecord? record, int known, bool trustsLease, long now)
     {
         if (record is null || _number == 0 || _number != command.Number)
         {
@@ -46,18 +92,22 @@ internal sealed class PromotionTicket
             return $"generation {command.Generation} cannot follow {known}";
         }
 
-        if (!command.IsStated && (record.IsActive || record.AwaitsReturn || !hadContact))
+        if (!command.IsStated && !trustsLease)
         {
-            return "the other ensemble may have been promoted after the last contact, and then needs no lease: stop it, and state that with --stopped";
+            return "the other ensemble may have been promoted or detached, and then needs no lease: "
+                + "stop it, and state that with --stopped";
         }
 
-        return !command.IsStated && (record.Lease == 0 || now - _givenAt < record.LeaseWait) ? "the leases of the active ensemble have not ended yet" : null;
+        return !command.IsStated && now - _givenAt < GetLeaseWait(record, _givenAt)
+            ? "the leases of the active ensemble have not ended yet"
+            : null;
     }
 
     /// <summary>Begins the promotion.</summary>
     /// <param name="generation">The generation that the promotion begins.</param>
     /// <param name="now">Monotonic ms.</param>
-    public void Promote(int generation, long now) => _promotion = (generation, now + MaxTime);
+    public void Promote(int generation, long now) =>
+        (_promotion, _promotedAt, _firstElection) = ((generation, now + MaxTime), now, null);
 
     /// <summary>Completes the promotion if the generation that has just begun belongs to it.</summary>
     /// <returns>Whether the promotion was completed.</returns>

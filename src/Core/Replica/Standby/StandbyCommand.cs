@@ -15,6 +15,12 @@ public abstract record StandbyCommand
     /// <param name="Record">The record; null makes this ensemble independent.</param>
     public sealed record SetRecord(StandbyRecord? Record) : StandbyCommand;
 
+    /// <summary>On the leader of the root tree: leave a pair.</summary>
+    /// <param name="Pair">The number of the pair.</param>
+    /// <param name="From">The role that the sender has seen. The command is refused if the role has changed.</param>
+    /// <param name="To"><see cref="PairRole.Alone"/> or <see cref="PairRole.Detached"/>.</param>
+    public sealed record LeavePair(long Pair, PairRole From, PairRole To) : StandbyCommand;
+
     /// <summary>On the leader of the root tree: set whether all other trees have a complete copy.</summary>
     /// <param name="AreCopied">Whether all other trees have a complete copy.</param>
     public sealed record SetTreesCopied(bool AreCopied) : StandbyCommand;
@@ -55,7 +61,11 @@ public abstract record StandbyCommand
 /// <param name="Record">The record; null if this ensemble belongs to no pair.</param>
 /// <param name="Generation">The highest generation that this server knows. If it exceeds the generation of the record, the other ensemble was promoted, and this ensemble must follow it.</param>
 /// <param name="ServesUntil">The monotonic time in ms until which this server may serve clients, unless the root tree reports a new state; 0 if the server may not serve.</param>
-public sealed record RootStandbyState(StandbyRecord? Record, int Generation, long ServesUntil);
+public sealed record RootStandbyState(StandbyRecord? Record, int Generation, long ServesUntil)
+{
+    /// <summary>The lineage of the ensemble, which remains after the end of a pair.</summary>
+    public Lineage Lineage { get; init; }
+}
 
 /// <summary>The mode in which a replica operates in a pair of ensembles.</summary>
 public enum StandbyMode
@@ -79,6 +89,15 @@ public enum StandbyMode
 /// <param name="IsPermitted">Whether the replica may serve clients.</param>
 public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool IsPermitted)
 {
+    /// <summary>The role of the ensemble.</summary>
+    public PairRole Role { get; init; }
+
+    /// <summary>
+    /// In the root tree: the time in ms from a ticket until this server consents to a promotion without the operator's
+    /// statement; 0 if it needs the statement.
+    /// </summary>
+    public long LeaseWait { get; init; }
+
     /// <summary>In a standby: the latest wall-clock time, in ms, such that the standby has all writes that the active ensemble acknowledged before it; 0 if unknown.</summary>
     public long CompleteUntil { get; init; }
 

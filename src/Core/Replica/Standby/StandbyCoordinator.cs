@@ -22,7 +22,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 internal sealed class StandbyCoordinator
 {
     /// <summary>Milliseconds for which a server may serve clients after it last received the permission.</summary>
-    private const int PermissionLifetime = 10_000;
+    public const int PermissionLifetime = 10_000;
 
     /// <summary>Milliseconds between messages that renew the learners' permission, and between the requests by which an active ensemble detects that the other ensemble has replaced it.</summary>
     private const int PermissionInterval = 2_000;
@@ -33,18 +33,22 @@ internal sealed class StandbyCoordinator
     /// <summary>Milliseconds between two attempts to get the permission.</summary>
     private const int AskInterval = 250;
 
+    /// <summary>Milliseconds for which a learner waits for its leader's permission before it offers its own.</summary>
+    private const int OfferInterval = 1_000;
+
     private readonly ServerId _self;
     private readonly string _tree;
     private readonly bool _isRoot;
     private readonly ReplicaState _state;
     private readonly ZabPeer _peer;
-    private readonly ReplicaHostInfo _host;
     private readonly int _rangeBytes;
     private readonly RemoteCalls _calls;
     private readonly PendingCommands _commands = new();
     private readonly CopyAges _ages = new();
     private readonly StandbyLease _lease;
     private readonly PromotionTicket _ticket = new();
+    private readonly PlannedSwitch _switch;
+    private readonly PairRoleMachine _roles;
     private readonly HashSet<int> _permittedBy = [];
     private Now _now;
     private List<Effect> _effects = [];
@@ -65,7 +69,7 @@ internal sealed class StandbyCoordinator
     private long _nextMessage;
     private long _nextAsk;
     private long _asks;
-    private PlannedSwitch? _switch;
+    private int _restoresSeen = -1;
     private string? _stepDownReason;
 
     /// <param name="self">This server.</param>
@@ -76,17 +80,32 @@ internal sealed class StandbyCoordinator
     /// <param name="firstTicket">Greater than all tickets of earlier cores.</param>
     public StandbyCoordinator(ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ReplicaHostInfo host, long firstTicket)
     {
-        (_self, _tree, _isRoot, _state, _peer, _host, _rangeBytes) = (self, options.Tree, options.Tree == SystemPaths.RootTree, state, peer, host, options.StandbyRangeBytes);
+        (_self, _tree, _isRoot, _state, _peer, _rangeBytes) =
+            (self, options.Tree, options.Tree == SystemPaths.RootTree, state, peer, options.StandbyRangeBytes);
         _calls = new RemoteCalls(firstTicket);
         _lease = new StandbyLease(_calls);
+        _switch = new PlannedSwitch(this, state, peer, _commands);
+        _roles = new PairRoleMachine(this, state, peer, host, _commands);
         _knownRecord = state.Standby;
     }
 
     /// <summary>Proposes a transaction on the leader.</summary>
     public required Action<ReadOnlyMemory<byte>> Propose { get; init; }
 
-    /// <summary>Whether the leader holds back all proposals except records of the pair, because of a planned switch.</summary>
-    public bool IsHolding => _switch is not null || ClosedForSwitch is not null;
+    /// <summary>Whether the leader holds back clients' writes, for a switch or for the end of the pair.</summary>
+    public bool IsHolding => _switch.Number is not null || ClosedForSwitch is not null || _roles.IsLeaving;
+
+    /// <summary>Whether this leader is changing the record.</summary>
+    public bool IsChanging => _switch.Number is not null || _roles.IsLeaving || _commands.HasProposals;
+
+    public bool IsRoot => _tree == SystemPaths.RootTree;
+
+    public PairRole Role => Record is not { } record ? PairRole.Alone
+        : record.IsDetached ? PairRole.Detached
+        : Mode == StandbyMode.Following ? PairRole.Standby
+        : PairRole.Active;
+
+    public Lineage Lineage { get; private set; }
 
     /// <summary>Whether this leader has ignored requests because it was not serving yet. If so, it must not start serving, because the learners expect an outcome for each request.</summary>
     public bool HasMissedRequests { get; private set; }
@@ -120,10 +139,11 @@ internal sealed class StandbyCoordinator
                 next = Math.Min(next, ServesUntil);
             }
 
+            next = Math.Min(next, NextOffer);
             next = Math.Min(next, NeedsLease ? _lease.NextRenewal : long.MaxValue);
             if (IsLeader)
             {
-                next = Math.Min(Math.Min(next, _nextMessage), _switch?.Until ?? long.MaxValue);
+                next = Math.Min(Math.Min(next, _nextMessage), _switch.NextDeadline);
                 next = Math.Min(next, Math.Min(_source?.NextDeadline ?? long.MaxValue, _copier?.NextDeadline ?? long.MaxValue));
                 next = Math.Min(next, Mode == StandbyMode.Active && !HasPermission && (_isRoot || _now.Monotonic < _root.ServesUntil) ? _nextAsk : long.MaxValue);
             }
@@ -135,6 +155,8 @@ internal sealed class StandbyCoordinator
     /// <summary>The status for administrators; null without a pair.</summary>
     public StandbyStatus? Status => Record is not { } record ? null : new StandbyStatus(record, Mode, _now.Monotonic < ServesUntil)
     {
+        Role = Role,
+        LeaseWait = TrustsLease ? _ticket.GetLeaseWait(record, _now.Monotonic) : 0,
         CompleteUntil = CopyAges.WallOf(_ages.CompleteAt, _now),
         CompleteAt = _ages.CompleteAt,
         ContactAt = _ages.ContactAt,
@@ -152,7 +174,7 @@ internal sealed class StandbyCoordinator
         Problem = _copier?.Problem ?? _problem,
     };
 
-    private StandbyRecord? Record => _isRoot ? _state.Standby : _root.Record;
+    public StandbyRecord? Record => _isRoot ? _state.Standby : _root.Record;
 
     /// <summary>
     /// Whether it is unknown if the ensemble belongs to a pair. That is the case when this tree has a record of a pair, but this server's replica of the
@@ -164,9 +186,25 @@ internal sealed class StandbyCoordinator
     private int Generation => Math.Max(Record?.Generation ?? 0, Math.Max(_higherGeneration, _isRoot ? 0 : _root.Generation));
 
     /// <summary>Whether the leader may propose. It proposes nothing after a reconfiguration until that is committed, as in <see cref="ProposalFlowControl.CanPropose"/>.</summary>
-    private bool CanPropose => _peer.CanPropose && !_peer.IsReconfiguring;
+    public bool CanPropose => _peer.CanPropose && !_peer.IsReconfiguring;
 
     private bool HasPermission => _permittedAt is { } at && _now.Monotonic - at < PermissionLifetime;
+
+    /// <summary>
+    /// Whether this server of a promoted ensemble has run without interruption since it had the permission. Then the
+    /// ensemble was never stopped, so it cannot have been replaced, and need not ask the lost ensemble.
+    /// </summary>
+    private bool KeepsPermission =>
+        _permittedAt is not null && Record is { AwaitsReturn: true } && Mode == StandbyMode.Active;
+
+    /// <summary>Monotonic ms at which this learner passes its permission to a leader that has none.</summary>
+    private long NextOffer => _awaitsLeader && KeepsPermission ? _nextAsk + OfferInterval : long.MaxValue;
+
+    private bool TrustsLease => Record is { Lease: > 0, IsActive: false, AwaitsReturn: false }
+        && _ages.ContactAt is not null && !_ages.IsAbandoned;
+
+    /// <summary>Whether this leader's own transactions would count as possibly lost, because of their epoch.</summary>
+    private bool NeedsLaterEpoch => _peer.CurrentEpoch < Lineage.FirstEpoch && !IsPaired && IsLeader;
 
     /// <summary>The monotonic ms until which this replica may serve the active ensemble's clients; 0 if it may not serve them.</summary>
     private long ServesUntil => !HasPermission ? 0
@@ -176,14 +214,14 @@ internal sealed class StandbyCoordinator
     private int OwnGeneration => _state.Standby is { } own && own.Pair == Record?.Pair ? own.Generation : 0;
 
     /// <summary>Whether this tree has written the current record. That record is the first transaction of a generation, so the promotions listed in it mark exactly where the histories of the two ensembles diverge.</summary>
-    private bool HasPresentRecord => Record is { } record && OwnGeneration >= record.Generation;
+    public bool HasPresentRecord => Record is { } record && OwnGeneration >= record.Generation;
 
     /// <summary>Whether this server requests a lease. It starts before the first copy is complete, so that it already holds a lease when the lease becomes required.</summary>
     private bool NeedsLease => _isRoot && Record is { Lease: > 0 } && Mode == StandbyMode.Active && _peer.Phase == ZabPhase.Broadcast;
 
     private bool IsLeader => _peer.Role == ReplicaRole.Leading && _peer.Phase == ZabPhase.Broadcast;
 
-    private StandbyMode Mode
+    public StandbyMode Mode
     {
         get
         {
@@ -193,7 +231,7 @@ internal sealed class StandbyCoordinator
                 return StandbyMode.None;
             }
 
-            return Generation > record.Generation ? StandbyMode.Following
+            return Generation > record.Generation || record.IsDetached ? StandbyMode.Following
                 : own?.Pair == record.Pair && own.Generation > record.Generation ? StandbyMode.Closed
                 : !record.IsActive ? StandbyMode.Following
                 : own?.Pair == record.Pair && own.Generation == record.Generation && own.Switch != 0 ? StandbyMode.Closed
@@ -215,6 +253,7 @@ internal sealed class StandbyCoordinator
         }
 
         _calls.Tick(now.Monotonic);
+        _ticket.Observe(Record!, now.Monotonic);
         if (_isRoot && before != 0 && now.Monotonic - before > PermissionLifetime)
         {
             // Treat a suspension like a restart: this server's ticket and queued messages may predate a promotion of the other ensemble.
@@ -228,7 +267,8 @@ internal sealed class StandbyCoordinator
     /// <param name="isServing">Whether the replica is serving now. A tree that is closed for a switch keeps its clients until the switch is decided.</param>
     public bool MayServe(bool isServing)
     {
-        if (!isServing && ((_awaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain))
+        if (!isServing
+            && ((_awaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain || NeedsLaterEpoch))
         {
             return false;
         }
@@ -259,13 +299,13 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>Handles a message from the leader. Returns false if the message is not meant for this class.</summary>
+    /// <summary>Handles a message of another server. Returns false if it is not meant for this class.</summary>
     public bool TryReceive(ReadOnlyMemory<byte> message)
     {
         switch (message.IsEmpty ? 0 : (ForwardingMessageKind)message.Span[0])
         {
             case ForwardingMessageKind.Permitted:
-                if (_stepDownReason is null)
+                if (_stepDownReason is null && (!IsLeader || Record is { AwaitsReturn: true, IsActive: true }))
                 {
                     _awaitsLeader = false;
                     OnPermitted();
@@ -301,6 +341,16 @@ internal sealed class StandbyCoordinator
     {
         var (before, record) = (_knownRecord, _state.Standby);
         _knownRecord = record;
+        if (_isRoot && (!ReferenceEquals(before, record) || _restoresSeen != _state.Restores))
+        {
+            (Lineage, _restoresSeen) = (LineageNode.Read(_state.Tree).With(record), _state.Restores);
+            if (record?.Pair != before?.Pair || record is { IsDetached: true })
+            {
+                _ticket.Void();
+                (_higherGeneration, _treesCopied) = (0, false);
+            }
+        }
+
         if (!_isRoot || ReferenceEquals(before, record) || (before?.Pair == record?.Pair && before?.Generation == record?.Generation))
         {
             return;
@@ -326,13 +376,42 @@ internal sealed class StandbyCoordinator
 
     private void BeginGeneration()
     {
-        _switch = null;
+        _switch.Reset();
         _nextMessage = _nextAsk = _now.Monotonic;
         _ages.Reset();
     }
 
+    /// <summary>Handles an input that concerns the pair.</summary>
+    public void Handle(ReplicaInput.Pair input, bool isServing)
+    {
+        switch (input)
+        {
+            case ReplicaInput.RemoteAsked asked:
+                OnAsked(asked.Ticket, asked.Question, isServing);
+                break;
+            case ReplicaInput.RemoteAnswered answered:
+                DropUnusedCopier();
+                _calls.OnAnswered(answered.Ticket, answered.Answer);
+                break;
+            case ReplicaInput.TransactionsReached reached:
+                _copier?.OnTransactionsReached(reached.Ticket, reached.Result);
+                break;
+            case ReplicaInput.AloneSaved saved:
+                _copier?.OnAloneSaved(saved.Ticket, saved.Problem);
+                break;
+            case ReplicaInput.RootStandbyChanged changed:
+                OnRootChanged(changed.State);
+                break;
+            case ReplicaInput.StandbyCommanded commanded:
+                OnCommanded(commanded.Ticket, commanded.Command, isServing);
+                break;
+            default:
+                throw new InvariantViolationException($"unknown input {input.GetType().Name}");
+        }
+    }
+
     /// <summary>Handles a request from the other ensemble.</summary>
-    public void OnAsked(long ticket, ReadOnlyMemory<byte> input, bool isServing)
+    private void OnAsked(long ticket, ReadOnlyMemory<byte> input, bool isServing)
     {
         StandbyQuestion question;
         try
@@ -347,12 +426,16 @@ internal sealed class StandbyCoordinator
 
         if (Record is not { } record || record.Pair != question.Pair)
         {
-            _effects.Add(new ReplicaEffect.AnswerRemote(ticket, new StandbyAnswer.Refused(0, null, "this ensemble does not belong to the pair").Encode()));
+            _effects.Add(new ReplicaEffect.AnswerRemote(ticket, StandbyAnswer.NotInPair.Encode()));
         }
         else if (question is StandbyQuestion.Permission permission)
         {
             // The root tree decides which ensemble is active. Other trees only check whether the requester lacks transactions.
             AnswerPermission(ticket, _isRoot ? FindObjection(record, permission, isServing) : FindMissing(permission, OwnGeneration));
+        }
+        else if (record.IsDetached)
+        {
+            Refuse(ticket, $"{record.Own.Name} has left the pair");
         }
         else if (_source is null || !IsLeader)
         {
@@ -389,18 +472,8 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    /// <summary>Handles a response from the other ensemble.</summary>
-    public void OnAnswered(long ticket, ReadOnlyMemory<byte> answer)
-    {
-        DropUnusedCopier();
-        _calls.OnAnswered(ticket, answer);
-    }
-
     /// <summary>Handles the result of a log read for the other ensemble.</summary>
     public void OnLogRead(ZabInput.LogRead read) => _source?.OnLogRead(read, _now.Monotonic);
-
-    /// <summary>Handles the end of the wait for other trees' records on which the next copied transaction depends.</summary>
-    public void OnTransactionsReached(long ticket, DependencyResult result) => _copier?.OnTransactionsReached(ticket, result);
 
     /// <summary>Proposes copied transactions that had to wait. Call it before the proposals are flushed.</summary>
     public void ContinueCopying()
@@ -409,14 +482,16 @@ internal sealed class StandbyCoordinator
         _copier?.ContinueProposing();
     }
 
-    /// <summary>Handles the result of saving the transactions that exist only in this ensemble.</summary>
-    public void OnAloneSaved(long ticket, string? problem) => _copier?.OnAloneSaved(ticket, problem);
-
     /// <summary>Handles a state change of the root tree's replica.</summary>
-    public void OnRootChanged(RootStandbyState state)
+    private void OnRootChanged(RootStandbyState state)
     {
         var before = _root;
-        _root = state;
+        (_root, Lineage) = (state, state.Lineage);
+        if (IsLeader && before.Record is null && before.Lineage != Lineage && !IsPaired)
+        {
+            Leave("this leader's transactions must know that the ensemble was promoted or detached");
+        }
+
         if (state.Record?.Pair != before.Record?.Pair)
         {
             // One pair may directly replace another pair. The copier's state belongs to the old pair, so discard it.
@@ -442,7 +517,7 @@ internal sealed class StandbyCoordinator
     }
 
     /// <summary>Carries out a command.</summary>
-    public void OnCommanded(long ticket, StandbyCommand command, bool isServing)
+    private void OnCommanded(long ticket, StandbyCommand command, bool isServing)
     {
         var problem = command switch
         {
@@ -450,24 +525,33 @@ internal sealed class StandbyCoordinator
             StandbyCommand.Promote promote => Promote(promote),
             _ when !IsLeader => $"server {_self} does not lead the tree",
             _ when _commands.IsFull => "too many commands are in progress",
-            StandbyCommand.SetRecord set => SetRecord(ticket, set.Record),
+            StandbyCommand.SetRecord or StandbyCommand.LeavePair when !_isRoot || !CanPropose || IsChanging =>
+                "the root tree cannot change its record now: try again",
+            StandbyCommand.SetRecord { Record: { } record } => _roles.Join(ticket, record),
+            StandbyCommand.SetRecord => IsPaired ? _roles.Leave(ticket, new(Record!.Pair, Role, PairRole.Alone)) : null,
+            StandbyCommand.LeavePair leave => _roles.Leave(ticket, leave),
             StandbyCommand.SetTreesCopied copied => SetTreesCopied(copied),
-            StandbyCommand.Switch change => BeginSwitch(ticket, change, isServing),
-            StandbyCommand.SetTreesClosed closed => SetTreesClosed(closed),
-            StandbyCommand.Close close => Close(ticket, close, isServing),
-            StandbyCommand.Reopen reopen => Reopen(ticket, reopen),
-            StandbyCommand.ConfirmFailed failed => ConfirmFailed(ticket, failed),
+            StandbyCommand.Switch change => _switch.Begin(ticket, change.Number, isServing, _now.Monotonic),
+            StandbyCommand.SetTreesClosed closed => _switch.SetTreesClosed(closed),
+            StandbyCommand.Close close => _switch.Close(ticket, close.Number, isServing),
+            StandbyCommand.Reopen reopen => _switch.Reopen(ticket, reopen.Number, _now.Monotonic < _root.ServesUntil),
+            StandbyCommand.ConfirmFailed failed => _switch.ConfirmFailed(ticket, failed.Number),
             _ => throw new InvariantViolationException($"unknown command {command.GetType().Name}"),
         };
-        if (problem != Pending)
+        if (problem != PendingCommands.Pending)
         {
             _commands.Complete(ticket, problem);
         }
     }
 
     /// <summary>Chooses the epoch of a prospective leader.</summary>
-    public Epoch ChooseEpoch(Epoch next) =>
-        Record is { } record ? StandbyRecordRules.ChooseEpoch(record, next, CurrentPromotion, Mode, Generation, _remoteEpoch) : next;
+    public Epoch ChooseEpoch(Epoch next)
+    {
+        _ticket.OnElected(_now.Monotonic);
+        return Record is { } record
+            ? StandbyRecordRules.ChooseEpoch(record, next, CurrentPromotion, Mode, Generation, _remoteEpoch)
+            : Epoch.Max(next, Lineage.FirstEpoch);
+    }
 
     /// <summary>Whether this server may promise an epoch. An epoch that is reserved for a promotion requires a valid ticket.</summary>
     public bool MayPromise(Epoch epoch) =>
@@ -478,7 +562,7 @@ internal sealed class StandbyCoordinator
     /// <param name="effects">Receives the effects.</param>
     public void Finish(bool isServing, List<Effect> effects)
     {
-        _wasPaired |= IsPaired;
+        _wasPaired |= IsPaired || Lineage != default;
         if (!_wasPaired && _reported is null && _commands.IsIdle && (_isRoot || _state.Standby is null))
         {
             return;
@@ -499,14 +583,23 @@ internal sealed class StandbyCoordinator
             _lease.Renew(Record!, _now.Monotonic, generation => Record?.Generation == generation, OnProbed);
         }
 
-        _calls.Flush(effects);
-        _commands.Flush(effects);
-        var state = new RootStandbyState(Record, Generation, Mode == StandbyMode.Active ? ServesUntil : 0);
+        if (_now.Monotonic >= NextOffer)
+        {
+            _nextAsk = _now.Monotonic;
+            _peer.SendApplication(_peer.Leader!.Value, new[] { (byte)ForwardingMessageKind.Permitted }, effects);
+        }
+
+        var until = Mode == StandbyMode.Active ? ServesUntil : 0;
+        var state = new RootStandbyState(Record, Generation, until) { Lineage = Lineage };
         if (_isRoot && state != _reported)
         {
             _reported = state;
             effects.Add(new ReplicaEffect.StandbyChanged(state));
         }
+
+        // The host signs requests with the key of the reported record, so they follow the report.
+        _calls.Flush(effects);
+        _commands.Flush(effects);
     }
 
     /// <summary>Returns and clears the reason why this server must step down; null if it need not.</summary>
@@ -517,7 +610,6 @@ internal sealed class StandbyCoordinator
         return reason;
     }
 
-    private const string Pending = "pending";
     private const string Suspended = "this server was suspended";
 
     private int? CurrentPromotion => _ticket.GetPromotion(_now.Monotonic);
@@ -528,7 +620,13 @@ internal sealed class StandbyCoordinator
         if (_commands.AreConfirming)
         {
             _peer.BeginConfirmation(_effects);
-            _commands.OnConfirmed(_peer.ConfirmedRound, number => _switch?.Number == number || Mode != StandbyMode.Active ? "the switch is in progress, or decided" : null);
+            _commands.OnConfirmed(_peer.ConfirmedRound, _switch.FindProgress);
+        }
+
+        _roles.Continue(isServing, _now);
+        if (NeedsLaterEpoch)
+        {
+            Leave("this ensemble was promoted or detached: a new epoch is needed");
         }
 
         if (Record is not { } record)
@@ -550,6 +648,12 @@ internal sealed class StandbyCoordinator
             DropCopier();
             ProposeRecord(record.Promote(generation, _peer.LastProposed), 0);
             return;
+        }
+
+        if (_isRoot && record.PromotedGenerationOf(_peer.CurrentEpoch) > record.Generation && CanPropose && !IsChanging)
+        {
+            // The servers refuse the other ensemble until they follow a leader with an ordinary epoch.
+            Leave("the promotion for which this leader was elected has ended");
         }
 
         switch (Mode)
@@ -577,7 +681,7 @@ internal sealed class StandbyCoordinator
 
     private void DropUnusedCopier()
     {
-        if (_copier is not null && Mode != StandbyMode.Following)
+        if (_copier is not null && (Role != PairRole.Standby || _roles.IsLeaving))
         {
             DropCopier();
         }
@@ -595,9 +699,9 @@ internal sealed class StandbyCoordinator
 
     private void Copy(StandbyRecord record)
     {
-        if (_commands.HasProposals || _stepDownReason is not null)
+        if (_commands.HasProposals || _roles.IsLeaving || record.IsDetached || _stepDownReason is not null)
         {
-            // Do not copy: either this ensemble has proposed a record that ends the pair, or this leader is stepping down and the next leader will copy.
+            // Either this ensemble leaves the pair, or this leader is stepping down and the next leader will copy.
             return;
         }
 
@@ -628,6 +732,10 @@ internal sealed class StandbyCoordinator
             // No permission is needed, because the promotion has replaced the other ensemble's data.
             Permit();
         }
+        else if (!HasPermission && KeepsPermission)
+        {
+            OnPermitted();
+        }
         else if (!HasPermission)
         {
             if (_now.Monotonic >= _nextAsk)
@@ -653,7 +761,7 @@ internal sealed class StandbyCoordinator
             }
         }
 
-        ContinueSwitch(record);
+        _switch.Continue(record, _source!.StandbyCommitted, _now.Monotonic);
     }
 
     /// <summary>Grants and renews the learners' permission to serve clients. In a standby, sends the learners the age of the copy, so that the next leader knows it.</summary>
@@ -701,7 +809,7 @@ internal sealed class StandbyCoordinator
     }
 
     /// <summary>Returns the record for this tree: the root tree's record, with this tree's own promotions.</summary>
-    private StandbyRecord RecordOfTree(StandbyRecord record) =>
+    public StandbyRecord RecordOfTree(StandbyRecord record) =>
         _isRoot ? record : StandbyRecordRules.ForTree(record, _state.Standby, OwnGeneration, _peer.LastProposed);
 
     private void OnProbed(StandbyAnswer? answer)
@@ -748,10 +856,13 @@ internal sealed class StandbyCoordinator
     private string? FindObjection(StandbyRecord record, StandbyQuestion.Permission question, bool isServing)
     {
         var known = Math.Max(Generation, StandbyTranslation.LastGenerationOf(_peer.GetUnappliedTransactions()));
+        var isPromoting = _ticket.HasPriority(question.Generation, _now.Monotonic)
+            || (record.GenerationOf(_peer.AcceptedEpoch) > question.Generation && !IsPromotionOver(record));
         var problem = question.Generation < known ? $"generation {known} has begun"
             : isServing || (Mode == StandbyMode.Active && HasPermission) ? "this ensemble is active"
             : record.FindServerListProblem(_peer.Configuration) is { } changed ? changed
-            : CurrentPromotion > question.Generation || (record.GenerationOf(_peer.AcceptedEpoch) > question.Generation && !IsPromotionOver(record)) ? "this ensemble is being promoted"
+            : isPromoting ? "this ensemble is being promoted"
+            : record.IsDetached ? null
             : FindMissing(question, record.Generation);
         if (problem is not null)
         {
@@ -818,7 +929,7 @@ internal sealed class StandbyCoordinator
 
     private string? Promote(StandbyCommand.Promote command)
     {
-        if (_ticket.FindProblem(command, Record, Generation, _ages.ContactAt is not null, _now.Monotonic) is { } problem)
+        if (_ticket.FindProblem(command, Record, Generation, TrustsLease, _now.Monotonic) is { } problem)
         {
             return problem;
         }
@@ -832,126 +943,14 @@ internal sealed class StandbyCoordinator
         return null;
     }
 
-    private string? SetRecord(long ticket, StandbyRecord? record)
-    {
-        if (!_isRoot || !CanPropose || _commands.HasProposals || _switch is not null)
-        {
-            return "the root tree cannot change its record now: try again";
-        }
-
-        if (record is not null && record.FindServerListProblem(_peer.Configuration) is { } problem)
-        {
-            return problem;
-        }
-
-        if (record is not null && _host.OutdatedServers.Count > 0)
-        {
-            return $"server {string.Join(", ", _host.OutdatedServers.Order())} could not read the record of a pair: upgrade it first";
-        }
-
-        if (record is { SessionKey.IsEmpty: false } && !_state.PairSessionKey.IsEmpty)
-        {
-            // Keep the existing key, because clients still have session passwords that an earlier pair has issued with it.
-            record = record with { SessionKey = _state.PairSessionKey };
-        }
-
-        DropCopier();
-        ProposeRecord(record, ticket);
-        return Pending;
-    }
-
     private string? SetTreesCopied(StandbyCommand.SetTreesCopied command)
     {
         _treesCopied = command.AreCopied;
         return null;
     }
 
-    private string? BeginSwitch(long ticket, StandbyCommand.Switch command, bool isServing)
-    {
-        if (!_isRoot || !isServing || Mode != StandbyMode.Active || Record is not { IsComplete: true, AwaitsReturn: false } record)
-        {
-            return "this ensemble is not active, or its standby has no complete copy yet";
-        }
-
-        if (record.FindServerListProblem(_peer.Configuration) is { } problem)
-        {
-            return problem;
-        }
-
-        if (_switch is not null || _commands.HasProposals)
-        {
-            return "another change is in progress";
-        }
-
-        _switch = new PlannedSwitch(command.Number, ticket, _now.Monotonic + PlannedSwitch.MaxTime);
-        return Pending;
-    }
-
-    private string? SetTreesClosed(StandbyCommand.SetTreesClosed command)
-    {
-        if (_switch?.Number != command.Number)
-        {
-            return "the switch has ended";
-        }
-
-        _switch.ClosedTrees = command.Trees;
-        return null;
-    }
-
-    private void ContinueSwitch(StandbyRecord record)
-    {
-        if (_switch is not { IsDecided: false } change)
-        {
-            return;
-        }
-
-        // No further proposal is possible until the switch is decided, so the list of trees is final.
-        var isCopied = _isRoot && change.ClosedTrees is not null && CanPropose && _peer.LastCommitted == _peer.LastProposed && _source?.StandbyCommitted >= _peer.LastProposed;
-        if ((change.FindTimeout(_now.Monotonic) ?? (isCopied ? change.FindOpenTree(_state, _self) : null)) is { } problem)
-        {
-            _switch = null;
-            _commands.Complete(change.Ticket, problem);
-        }
-        else if (isCopied)
-        {
-            // This one transaction is the decision. If this leader fails, the switch takes place only if the next leader has the transaction.
-            change.IsDecided = true;
-            change.Until = long.MaxValue;
-            ProposeRecord(record with { Generation = record.Generation + 1 }, change.Ticket);
-        }
-    }
-
-    private string? Close(long ticket, StandbyCommand.Close command, bool isServing)
-    {
-        if (_isRoot || !isServing || Mode != StandbyMode.Active || _switch is not null || !CanPropose || !HasPresentRecord)
-        {
-            return "the tree cannot be closed now";
-        }
-
-        _switch = new PlannedSwitch(command.Number, 0, long.MaxValue) { IsDecided = true };
-        _commands.AwaitCopy(ticket, ProposeRecord(RecordOfTree(Record!) with { Switch = command.Number }, 0));
-        return Pending;
-    }
-
-    private string? Reopen(long ticket, StandbyCommand.Reopen command)
-    {
-        if (_isRoot || _state.Standby?.Switch != command.Number || !CanPropose || _now.Monotonic >= _root.ServesUntil)
-        {
-            return "the tree is not closed for this switch, or this ensemble may not write";
-        }
-
-        _switch = null;
-        ProposeRecord(_state.Standby with { Switch = 0 }, ticket);
-        return Pending;
-    }
-
-    private string? ConfirmFailed(long ticket, StandbyCommand.ConfirmFailed command)
-    {
-        _commands.AwaitConfirmation(ticket, _peer.RequestConfirmation(), command.Number);
-        return Pending;
-    }
-
-    private Zxid ProposeRecord(StandbyRecord? record, long ticket)
+    /// <summary>Proposes a record, and completes a command when it is applied.</summary>
+    public Zxid ProposeRecord(StandbyRecord? record, long ticket)
     {
         var zxid = _peer.NextZxid;
         Propose(StandbyTranslation.Encode(record, _now.Wall));
@@ -978,10 +977,13 @@ internal sealed class StandbyCoordinator
     /// </summary>
     private void EndLeadership()
     {
-        _commands.End(_switch is { IsDecided: false } change ? change.Ticket : 0);
+        _commands.End(_switch.Ticket);
+        _switch.Reset();
+        _roles.End(PendingCommands.Interrupted);
         _permittedBy.Clear();
         _calls.Forget();
         _source?.End(_effects);
-        (_switch, _source, _copier, _stepDownReason, _treesCopied, _wasServing, HasMissedRequests) = (null, null, null, _stepDownReason == Suspended ? Suspended : null, false, false, false);
+        (_source, _copier, _treesCopied, _wasServing, HasMissedRequests) = (null, null, false, false, false);
+        _stepDownReason = _stepDownReason == Suspended ? Suspended : null;
     }
 }

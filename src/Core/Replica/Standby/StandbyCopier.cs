@@ -74,6 +74,9 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     /// <summary>Why copying has stopped for now; empty if no problem exists.</summary>
     public string Problem { get; private set; } = string.Empty;
 
+    /// <summary>See <see cref="CopyAges.IsAbandoned"/>; null until a response shows it.</summary>
+    public bool? IsAbandoned { get; private set; }
+
     /// <summary>Why this server must step down; null if it need not.</summary>
     public string? MustStepDown { get; private set; }
 
@@ -262,7 +265,13 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     {
         _fetcher.Reset();
         _notBefore = _now.Monotonic + RetryDelay;
-        if (answer is StandbyAnswer.Refused refused)
+        if (answer == StandbyAnswer.NotInPair)
+        {
+            IsAbandoned = true;
+            Problem = $"{_record!.Remote.Name} does not know this pair: "
+                + "if it has left, run 'gk standby detach --closed'";
+        }
+        else if (answer is StandbyAnswer.Refused refused)
         {
             Problem = refused.Reason;
             HigherGeneration = refused.Generation > _generation ? refused.Generation : HigherGeneration;
@@ -292,6 +301,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     {
         ContactAt = _now.Monotonic;
         Problem = string.Empty;
+        IsAbandoned = false;
         _isConnected = true;
         RemoteCommitted = answer.Committed > RemoteCommitted ? answer.Committed : RemoteCommitted;
         _committedAtAnswer = answer.Committed > _committedAtAnswer ? answer.Committed : _committedAtAnswer;

@@ -1,5 +1,6 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Transactions;
 
@@ -107,7 +108,15 @@ public abstract record TransactionLogEvent
     /// The offset of the previous leader's wall clock from this server's monotonic clock, in ms. It is derived from the timestamps of that leader's last
     /// transactions; null if none was received.
     /// </param>
-    public sealed record LeadershipStarted(Epoch Epoch, IReadOnlyList<TransactionRecordSet> Records, long? PreviousLeaderClock) : TransactionLogEvent;
+    public sealed record LeadershipStarted(
+        Epoch Epoch, IReadOnlyList<TransactionRecordSet> Records, long? PreviousLeaderClock) : TransactionLogEvent
+    {
+        /// <summary>Shows which records may be missing because of a promotion.</summary>
+        public Lineage Lineage { get; init; }
+
+        /// <summary>The pair to which the ensemble belongs, or null.</summary>
+        public StandbyRecord? Pair { get; init; }
+    }
 
     /// <summary>The leadership has ended: state machines stop without sending anything. All pending requests have been answered before.</summary>
     /// <param name="Epoch">The epoch.</param>

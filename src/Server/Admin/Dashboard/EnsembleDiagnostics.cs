@@ -3,6 +3,7 @@ using System.Text.Json.Serialization;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;
@@ -85,6 +86,14 @@ internal static class EnsembleDiagnostics
         }
 
         var (name, other) = (pair.Name, pair.RemoteName);
+        if (pair.Role == PairRole.Detached)
+        {
+            return (string.Empty, new Finding(
+                HealthLevel.Weakened,
+                $"{name} is detached from {other}, and refuses clients.",
+                "'gk standby follow --replace' makes it a standby again."));
+        }
+
         var delay = pair.Delay < 0 ? string.Empty : string.Create(CultureInfo.InvariantCulture, $", {pair.Delay / 1_000.0:0.0} s behind");
         var summary = !pair.IsActive ? $" {name} is the standby of {other}{delay}." : $" {other} is its standby.";
         var finding = pair.ServerListProblem.Length > 0 ? new Finding(HealthLevel.Weakened, $"Neither 'gk standby switch' nor a restart of all servers is possible: {pair.ServerListProblem}.", "See docs/use/standby.md.")

@@ -1,0 +1,107 @@
+using GrainKeeper.Core.Replica.Leader;
+using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Replica.Standby;
+
+/// <summary>
+/// Changes the <see cref="PairRole"/> when an ensemble joins or leaves a pair, and refuses unsafe changes. It runs on
+/// the leader of the root tree. Methods for commands return the refusal, or <see cref="PendingCommands.Pending"/>.
+/// </summary>
+internal sealed class PairRoleMachine(
+    StandbyCoordinator pair, ReplicaState state, ZabPeer peer, ReplicaHostInfo host, PendingCommands commands)
+{
+    private (long Ticket, PairRole From, PairRole To)? _leaving;
+
+    /// <summary>Whether the ensemble is leaving its pair. During that time it neither writes nor copies.</summary>
+    public bool IsLeaving => _leaving is not null;
+
+    /// <summary>Joins a pair.</summary>
+    public string Join(long ticket, StandbyRecord record)
+    {
+        var to = record.IsActive ? PairRole.Active : PairRole.Standby;
+        if ((FindProblem(pair.Role, to) ?? record.FindServerListProblem(peer.Configuration)) is { } problem)
+        {
+            return problem;
+        }
+
+        if (host.OutdatedServers.Count > 0)
+        {
+            var outdated = string.Join(", ", host.OutdatedServers.Order());
+            return $"server {outdated} could not read the record of a pair: upgrade it first";
+        }
+
+        if (!record.SessionKey.IsEmpty && !state.PairSessionKey.IsEmpty)
+        {
+            // Keep the existing key, because clients still have session passwords that an earlier pair has issued.
+            record = record with { SessionKey = state.PairSessionKey };
+        }
+
+        pair.ProposeRecord(record, ticket);
+        return PendingCommands.Pending;
+    }
+
+    /// <summary>Begins to leave the pair.</summary>
+    public string Leave(long ticket, StandbyCommand.LeavePair command)
+    {
+        if (state.Standby?.Pair != command.Pair || command.To is not (PairRole.Alone or PairRole.Detached))
+        {
+            return "this ensemble does not belong to that pair: check 'gk standby status'";
+        }
+
+        _leaving = (ticket, command.From, command.To);
+        return PendingCommands.Pending;
+    }
+
+    /// <summary>
+    /// Proposes the next transaction of a departure: the detached record, the lineage, or the end of the pair. Each
+    /// leaves a safe state, from which a repeated command continues.
+    /// </summary>
+    public void Continue(bool isServing, Now now)
+    {
+        if (_leaving is not var (ticket, from, to) || !pair.CanPropose || peer.OutstandingCount > 0)
+        {
+            return;
+        }
+
+        // The role is checked only now, because one of the last copied transactions may have been a switch.
+        if (state.Standby is not { } record || pair.Role != from || (isServing && to == PairRole.Detached))
+        {
+            End("the role of this ensemble has changed: check 'gk standby status', and repeat the command");
+        }
+        else if (from == PairRole.Standby || (from == PairRole.Active && to == PairRole.Detached))
+        {
+            _leaving = (ticket, PairRole.Detached, to);
+            pair.ProposeRecord(record.Detach(), 0);
+        }
+        else if (LineageNode.Read(state.Tree) is var stored && stored.With(record) != stored)
+        {
+            pair.Propose(LineageNode.Write(state.Tree, stored.With(record), now.Wall));
+        }
+        else if (to == PairRole.Alone)
+        {
+            _leaving = null;
+            pair.ProposeRecord(null, ticket);
+        }
+        else
+        {
+            End(null);
+        }
+    }
+
+    /// <summary>Completes the departure in progress, if any.</summary>
+    public void End(string? problem)
+    {
+        commands.Complete(_leaving?.Ticket ?? 0, problem);
+        _leaving = null;
+    }
+
+    /// <summary>Returns why an ensemble cannot take a role in a new pair; null if it can.</summary>
+    public static string? FindProblem(PairRole from, PairRole to) => (from, to) switch
+    {
+        (PairRole.Alone, _) or (PairRole.Detached, PairRole.Standby) => null,
+        (PairRole.Detached, _) => "its ensemble is a detached standby: 'gk standby detach' there lets it serve",
+        _ => "its ensemble belongs to a pair already: end that with 'gk standby detach --closed' first",
+    };
+}

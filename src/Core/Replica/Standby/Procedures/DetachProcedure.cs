@@ -1,0 +1,112 @@
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Replica.Standby.Procedures;
+
+/// <summary>
+/// Ends a pair in both ensembles. The standby is detached first: it can then no longer be promoted, but still permits
+/// the active ensemble to serve. Only then does the active ensemble leave the pair, and stop obeying the lease. Last,
+/// the former standby begins to serve, if the command runs there and does not keep it closed.
+/// </summary>
+/// <param name="staysClosed">Whether an ensemble that serves no clients now must continue to refuse them.</param>
+public sealed class DetachProcedure(bool staysClosed) : PairProcedure
+{
+    /// <summary>From <see cref="PairStep.Confirm"/> on: the result of the command, for the operator.</summary>
+    public string Consequence { get; private set; } = string.Empty;
+
+    /// <summary>The leader of the other ensemble, if that answers and belongs to this pair.</summary>
+    private PairServerView? Partner => Other.Leader?.Pair == Own.Leader!.Pair ? Other.Leader : null;
+
+    private protected override IEnumerable<PairStep> Run()
+    {
+        yield return new PairStep.Read(PairSide.Own);
+        if (FindMissingPair() is { } problem)
+        {
+            yield return new PairStep.End(problem);
+        }
+
+        yield return ToLeader(PairSide.Own, null);
+        yield return new PairStep.Read(PairSide.Other);
+
+        // An ensemble that was replaced while it was stopped may still consider itself active.
+        var own = Own.Leader!;
+        var isReplaced = !own.Serves && (staysClosed ? Other.Leader : Partner) is { Serves: true };
+        var isActive = own.Role == PairRole.Active && !isReplaced;
+        if (staysClosed && (isActive ? own : Partner) is { Serves: false } waiting)
+        {
+            yield return new PairStep.End(
+                $"{waiting.Name} does not serve, and may lack writes: check 'gk standby status'. Nothing has changed");
+        }
+
+        foreach (var step in isActive ? RunInActive(own) : RunInStandby(own))
+        {
+            yield return step;
+        }
+    }
+
+    private IEnumerable<PairStep> RunInActive(PairServerView own)
+    {
+        var detachesOther = Partner is { KnowsRoles: true, Serves: false };
+        if (detachesOther)
+        {
+            // The active ensemble's administrator may end the pair without credentials for the standby.
+            yield return ToLeader(PairSide.Other, null) with { IsRequired = false };
+            detachesOther = Problem is null;
+        }
+
+        Consequence = $"{own.Name} continues without a standby" + (
+            detachesOther ? $". {DescribeClosed(own.RemoteName)}"
+            : Other.Leader is not null && Partner is null ? string.Empty
+            : $". {own.RemoteName} cannot be changed from here: run 'gk standby detach --closed' there. "
+                + $"Do not promote it{(own.Lease > 0 ? $", because {own.Name} no longer obeys the lease" : "")}");
+        yield return new PairStep.Confirm();
+        IsChanging = true;
+        if (detachesOther)
+        {
+            yield return Leave(PairSide.Other, PairRole.Detached);
+        }
+
+        yield return Leave(PairSide.Own, PairRole.Alone);
+    }
+
+    private IEnumerable<PairStep> RunInStandby(PairServerView own)
+    {
+        if (staysClosed && !own.KnowsRoles)
+        {
+            yield return new PairStep.End($"server {own.Id} ({own.Host}) does not know --closed: upgrade it first");
+        }
+
+        if (Partner is not null)
+        {
+            yield return ToLeader(PairSide.Other, null);
+        }
+
+        Consequence = staysClosed ? DescribeClosed(own.Name)
+            : $"{own.Name} serves clients on its own from now on, even if {own.RemoteName} does too. Each client must "
+                + "first name only one of them: otherwise a lock can have two holders. --closed avoids that";
+        if (Other.Leader is null)
+        {
+            Consequence += $". Run this command in {own.RemoteName}, too: otherwise it waits for {own.Name} after a "
+                + $"restart{(own.Lease > 0 ? ", and when its lease ends" : "")}";
+        }
+
+        yield return new PairStep.Confirm();
+        IsChanging = true;
+        if (own.KnowsRoles)
+        {
+            yield return Leave(PairSide.Own, PairRole.Detached);
+        }
+
+        if (Partner is { } partner)
+        {
+            yield return Leave(PairSide.Other, partner.Role == PairRole.Active ? PairRole.Alone : PairRole.Detached);
+        }
+
+        if (!staysClosed)
+        {
+            yield return Leave(PairSide.Own, PairRole.Alone, from: PairRole.Detached);
+        }
+    }
+
+    private static string DescribeClosed(string name) =>
+        $"{name} stops copying, and refuses clients until 'gk standby follow --replace' or 'gk standby detach' there";
+}

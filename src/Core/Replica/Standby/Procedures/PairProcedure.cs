@@ -1,0 +1,108 @@
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Replica.Standby.Procedures;
+
+/// <summary>
+/// An operator's command that changes several servers, as a sequence of steps without I/O. Its host carries out each
+/// step, and passes the result to <see cref="Next"/>. The host may stop after any step: that never lets both ensembles
+/// serve.
+/// </summary>
+public abstract class PairProcedure
+{
+    private IEnumerator<PairStep>? _steps;
+    private PairStep? _last;
+
+    /// <summary>Whether an interruption would leave work for the operator. Hosts ignore cancellation then.</summary>
+    public bool IsChanging { get; private protected set; }
+
+    /// <summary>The ensemble in which the operator runs the command, as it was last read.</summary>
+    private protected PairView Own { get; private set; } = PairView.Unreachable;
+
+    /// <summary>The other ensemble, as it was last read.</summary>
+    private protected PairView Other { get; private set; } = PairView.Unreachable;
+
+    /// <summary>Why the last step failed; null if it succeeded.</summary>
+    private protected string? Problem { get; private set; }
+
+    /// <summary>Returns the next step. <see cref="PairStep.End"/> is the last one.</summary>
+    /// <param name="problem">Why the previous step failed; null if it succeeded, and in the first call.</param>
+    /// <param name="view">The result of <see cref="PairStep.Read"/>; null if no server answers.</param>
+    public PairStep Next(string? problem = null, PairView? view = null)
+    {
+        Invariant.That(_last is not PairStep.End, "the procedure has ended");
+        Problem = problem;
+        if (_last is PairStep.Read read)
+        {
+            view ??= PairView.Unreachable;
+            (Own, Other) = read.Side == PairSide.Own ? (view, Other) : (Own, view);
+        }
+
+        _steps ??= Run().GetEnumerator();
+        return _last = _last is PairStep.Send { IsRequired: true } && problem is not null ? new PairStep.End(problem)
+            : _steps.MoveNext() ? _steps.Current
+            : new PairStep.End(null);
+    }
+
+    /// <summary>Returns the steps. It is not resumed after an end, or after a required request has failed.</summary>
+    private protected abstract IEnumerable<PairStep> Run();
+
+    private protected PairView ViewOf(PairSide side) => side == PairSide.Own ? Own : Other;
+
+    private protected PairStep.Send ToLeader(PairSide side, StandbyCommand? command) =>
+        new(side, ViewOf(side).Leader!.Id, command);
+
+    /// <summary>Makes an ensemble leave its pair, unless its role has changed since it was read.</summary>
+    private protected PairStep.Send Leave(PairSide side, PairRole to, PairRole? from = null)
+    {
+        var leader = ViewOf(side).Leader!;
+        return ToLeader(side, leader.KnowsRoles
+            ? new StandbyCommand.LeavePair(leader.Pair, from ?? leader.Role, to)
+            : new StandbyCommand.SetRecord(null));
+    }
+
+    /// <summary>Returns why a command for a member of a pair cannot run in this ensemble; null if it can.</summary>
+    private protected string? FindMissingPair() => Own.Leader switch
+    {
+        null => Problem ?? "this ensemble has no leader: check 'gk status'",
+        { Role: PairRole.Alone } => "this ensemble belongs to no pair",
+        _ => null,
+    };
+}
+
+/// <summary>One of the two ensembles in a procedure.</summary>
+public enum PairSide
+{
+    /// <summary>The ensemble in which the operator runs the command.</summary>
+    Own,
+
+    /// <summary>The other ensemble.</summary>
+    Other,
+}
+
+/// <summary>What the host of a <see cref="PairProcedure"/> does next.</summary>
+public abstract record PairStep
+{
+    private PairStep()
+    {
+    }
+
+    /// <summary>Read the state of all servers of an ensemble.</summary>
+    public sealed record Read(PairSide Side) : PairStep;
+
+    /// <summary>Send a command to the root tree's replica on a server.</summary>
+    /// <param name="Side">The ensemble.</param>
+    /// <param name="Server">The server.</param>
+    /// <param name="Command">The command; null only checks the administrator's credentials.</param>
+    /// <param name="IsRequired">Whether a failure ends the procedure.</param>
+    public sealed record Send(PairSide Side, int Server, StandbyCommand? Command, bool IsRequired = true) : PairStep;
+
+    /// <summary>Wait for some time.</summary>
+    public sealed record Wait(long Milliseconds) : PairStep;
+
+    /// <summary>Show the consequences to the operator. The host stops unless the operator agrees.</summary>
+    public sealed record Confirm : PairStep;
+
+    /// <summary>The procedure has ended.</summary>
+    /// <param name="Failure">The reason and the remedy; null after success.</param>
+    public sealed record End(string? Failure) : PairStep;
+}

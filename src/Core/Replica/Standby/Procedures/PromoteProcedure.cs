@@ -1,0 +1,85 @@
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Replica.Standby.Procedures;
+
+/// <summary>Makes this ensemble active after the loss of the other one.</summary>
+/// <param name="number">The number of the promotion; not 0.</param>
+/// <param name="isStated">Whether the operator will state that the other ensemble is stopped, despite a lease.</param>
+public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
+{
+    /// <summary>Milliseconds added to the wait. Safety does not depend on it: the servers check the lease.</summary>
+    private const int LeaseMargin = 500;
+
+    /// <summary>
+    /// At <see cref="PairStep.Confirm"/>: the time in ms until all leases have ended. Null if the operator must state
+    /// that the other ensemble is stopped.
+    /// </summary>
+    public long? LeaseWait { get; private set; }
+
+    private protected override IEnumerable<PairStep> Run()
+    {
+        yield return new PairStep.Read(PairSide.Own);
+        if ((FindMissingPair() ?? FindObstacle(Own.Leader!)) is { } obstacle)
+        {
+            yield return new PairStep.End(obstacle);
+        }
+
+        var leader = Own.Leader!;
+        yield return new PairStep.Read(PairSide.Other);
+        if (Other.IsReachable)
+        {
+            yield return new PairStep.End(Problem
+                ?? $"a server of {leader.RemoteName} answers: use 'gk standby switch', or stop its servers first");
+        }
+
+        // The tickets precede the statement, so that a start of the other ensemble after it invalidates them.
+        var (ready, refusal) = (new List<PairServerView>(), string.Empty);
+        foreach (var server in Own.Servers.Where(s => s.Problem is null))
+        {
+            yield return new PairStep.Send(PairSide.Own, server.Id, new StandbyCommand.GiveTicket(number), false);
+            ready.AddRange(Problem is null ? [server] : []);
+            refusal = Problem ?? refusal;
+        }
+
+        if (ready.Count(s => s.IsVoter) <= Own.Servers.Count(s => s.IsVoter) / 2)
+        {
+            yield return new PairStep.End($"a majority of the servers must be ready: {refusal}");
+        }
+
+        var usesLease = !isStated && leader is { LeaseWait: > 0, IsLossKnown: true, Inconsistency: "" };
+        LeaseWait = usesLease ? ready.Max(s => s.LeaseWait) : null;
+        yield return new PairStep.Confirm();
+        if (LeaseWait is { } wait)
+        {
+            yield return new PairStep.Wait(wait + LeaseMargin);
+        }
+
+        yield return new PairStep.Read(PairSide.Own);
+        if ((FindMissingPair() ?? FindNewInconsistency(leader)) is { } change)
+        {
+            yield return new PairStep.End(change);
+        }
+
+        // The leader is last, because it then steps down, and the next leader needs the votes of the other servers.
+        IsChanging = true;
+        var command = new StandbyCommand.Promote(number, Own.Servers.Max(s => s.NextGeneration), !usesLease);
+        foreach (var server in ready.OrderBy(s => s.Id == Own.Leader!.Id))
+        {
+            yield return new PairStep.Send(PairSide.Own, server.Id, command);
+        }
+    }
+
+    private static string? FindObstacle(PairServerView leader) => leader switch
+    {
+        { Serves: true } => $"{leader.Name} is active already",
+        { Role: PairRole.Detached } =>
+            $"{leader.Name} belongs to no pair, and its data may be old: 'gk standby detach' lets it serve on its own",
+        _ => null,
+    };
+
+    /// <summary>The last part of a copy may have arrived after the operator has seen the consequences.</summary>
+    private string? FindNewInconsistency(PairServerView before) =>
+        before.Inconsistency.Length == 0 && Own.Leader!.Inconsistency is { Length: > 0 } arisen
+            ? $"{arisen}. Nothing has changed: repeat the command to promote {before.Name} nevertheless"
+            : null;
+}

@@ -1,0 +1,137 @@
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>Tests the role changes of an ensemble with one server. The test plays the other ensemble.</summary>
+public class PairRoleTests
+{
+    private readonly TestServer _server = new TestEnsemble(1).Leader;
+    private readonly StandbyRecord _standby;
+
+    public PairRoleTests()
+    {
+        var servers = new StandbyEnsemble("us", [new StandbyServer(_server.Id, "us1:2180")]);
+        _standby = new StandbyRecord
+        {
+            Pair = 7, Generation = 1, IsSecond = true, IsComplete = true, Base = _server.Peer.AcceptedEpoch,
+            First = servers, Second = servers, Key = new byte[32],
+        };
+    }
+
+    private (PairRole Role, bool Serves) State =>
+        (_server.Core.Status.Standby?.Role ?? PairRole.Alone, _server.Core.Status.Serving);
+
+    [Fact]
+    public void Detached_standby_cannot_be_promoted_or_become_active_even_after_a_restart()
+    {
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby)));
+        Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
+
+        Assert.Null(Command(new StandbyCommand.LeavePair(7, PairRole.Standby, PairRole.Detached)));
+
+        AssertRefused("no longer valid", new StandbyCommand.Promote(9, 2, IsStated: true));
+        _server.Ensemble.Kill(_server);
+        _server.Restart();
+        AssertRefused("no complete copy", new StandbyCommand.GiveTicket(9));
+        AssertRefused("detached standby", new StandbyCommand.SetRecord(_standby with { Pair = 8, IsSecond = false }));
+        Assert.Equal((PairRole.Detached, false), State);
+    }
+
+    [Fact]
+    public void Active_ensemble_refuses_commands_for_another_pair_or_role()
+    {
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby with { IsSecond = false })));
+
+        AssertRefused("a pair already", new StandbyCommand.SetRecord(_standby with { Pair = 8 }));
+        AssertRefused("that pair", new StandbyCommand.LeavePair(8, PairRole.Active, PairRole.Alone));
+        AssertRefused("has changed", new StandbyCommand.LeavePair(7, PairRole.Standby, PairRole.Alone));
+        AssertRefused("has changed", new StandbyCommand.LeavePair(7, PairRole.Active, PairRole.Detached));
+
+        Assert.Equal((PairRole.Active, true), State);
+        new TestClient(_server).Connect().Create("/a");
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Lineage_remains_after_the_end_of_the_pair_and_a_restart(bool isPromoted)
+    {
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby)));
+        if (isPromoted)
+        {
+            Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
+            Assert.Null(Command(new StandbyCommand.Promote(9, 2, IsStated: true)));
+        }
+
+        Assert.Null(Command(new StandbyCommand.SetRecord(null)));
+        _server.Ensemble.Kill(_server);
+        _server.StandbyEffects.Clear();
+        _server.Restart();
+        Elect();
+
+        var complete = isPromoted ? _standby.PromotionEpoch(2) : _standby.FollowingEpoch(1);
+        Assert.Equal(
+            new Lineage(complete, _standby.ActiveEpoch(1), isPromoted ? 0 : 7),
+            _server.StandbyEffects.OfType<ReplicaEffect.StandbyChanged>().Last().State.Lineage);
+        Assert.Equal((PairRole.Alone, true), State);
+    }
+
+    [Fact]
+    public void Short_lease_counts_only_after_earlier_permissions_have_ended()
+    {
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby with { Lease = 2_000 })));
+        var position = _server.StandbyEffects.OfType<ReplicaEffect.AskRemote>()
+            .Last(a => StandbyQuestion.Decode(a.Question.Span) is StandbyQuestion.Position);
+        _server.Step(new ReplicaInput.RemoteAnswered(position.Ticket, new StandbyAnswer.Reached(default).Encode()));
+        Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
+        var promote = new StandbyCommand.Promote(9, 2, IsStated: false);
+
+        _server.Ensemble.Advance(12_000);
+        AssertRefused("have not ended", promote);
+        _server.Ensemble.Advance(500);
+
+        Assert.Equal(2_500, _server.Core.Status.Standby!.LeaseWait);
+        Assert.Null(Command(promote));
+        Assert.Equal((PairRole.Active, true), State);
+    }
+
+    [Fact]
+    public void Server_abandons_a_promotion_for_which_its_elections_find_no_quorum()
+    {
+        var ticket = new PromotionTicket();
+        ticket.Promote(2, 0);
+
+        ticket.OnElected(20_000);
+        ticket.OnElected(24_000);
+        Assert.Equal(2, ticket.GetPromotion(24_000));
+        ticket.OnElected(25_000);
+
+        Assert.Null(ticket.GetPromotion(25_000));
+    }
+
+    private void AssertRefused(string reason, StandbyCommand command) =>
+        Assert.Contains(reason, Command(command), StringComparison.Ordinal);
+
+    private string? Command(StandbyCommand command)
+    {
+        _server.StandbyEffects.Clear();
+        _server.Step(new ReplicaInput.StandbyCommanded(1, command));
+        _server.Ensemble.Run();
+        Elect();
+        return Assert.Single(_server.StandbyEffects.OfType<ReplicaEffect.StandbyCommandCompleted>()).Problem;
+    }
+
+    /// <summary>Elects the server if it has stepped down. A promotion needs two elections.</summary>
+    private void Elect()
+    {
+        for (var i = 0; i < 2 && _server.Core.Status.Phase == ZabPhase.Election; i++)
+        {
+            _server.Step(new ReplicaInput.Zab(new ZabInput.Elected(_server.Id)));
+            _server.Ensemble.Run();
+        }
+    }
+}

@@ -1,0 +1,189 @@
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Replica.Standby.Procedures;
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Simulation.Pairs;
+
+/// <summary>
+/// Forms the pair of a run. At the end of the run it exercises the healed pair with interrupted commands, and ends it.
+/// </summary>
+/// <param name="world">The simulation.</param>
+/// <param name="random">Random numbers.</param>
+public sealed class PairMaintenance(PairSimulation world, SimRandom random)
+{
+    private const long Second = EventLoop.Second;
+
+    /// <summary>Half of the time after which a promotion expires, so that no check passes because of that.</summary>
+    private const long Limit = 30 * Second;
+
+    private PairEnsemble? Active => world.Ensembles.FirstOrDefault(e => TreesOf(e).All(Serves));
+
+    /// <summary>Makes an ensemble the standby of the other one.</summary>
+    public void Follow(PairEnsemble standby) => Repeat(
+        standby,
+        () => new FollowProcedure(standby.Description, standby.Other.Description, mayReplace: true, RandomBytes),
+        () => RoleOf(standby) == PairRole.Standby);
+
+    /// <summary>Runs the exercise of a seed, then ends the pair. Afterwards all servers must serve.</summary>
+    public void Finish(long seed)
+    {
+        Action<PairEnsemble>[] exercises = [PromotePartly, LoseQuorumAfterPromotion, Replace, Abandon, Replace];
+        exercises[(ulong)seed % (ulong)exercises.Length](AwaitPair());
+        var standby = AwaitPair().Other;
+        world.SplitUntil = long.MaxValue;
+        Repeat(standby, () => new DetachProcedure(staysClosed: false), () => RoleOf(standby) == PairRole.Alone);
+        var servers = world.Trees.SelectMany(t => t).SelectMany(e => e.Servers);
+        Await("all servers serve after detach", () => servers.All(s => s.Status is { Serving: true, Standby: null }));
+        var (copy, original) = (LineageOf(standby), LineageOf(standby.Other));
+        if (copy.Copy == original.Copy
+            || TreesOf(standby).Any(t => copy.MayHaveLost(t.Leader!.Status!.CurrentEpoch.Value)))
+        {
+            throw new PropertyViolatedException("a detached standby has a lineage of its own", $"{copy}, {original}");
+        }
+    }
+
+    private static bool Serves(PairEnsemble tree) => tree.AcknowledgingLeader is not null;
+
+    private static Lineage LineageOf(PairEnsemble ensemble) => LineageNode.Read(ensemble.Leader!.State!.Tree);
+
+    private static PairRole RoleOf(PairEnsemble ensemble) =>
+        ensemble.Leader is { } leader ? leader.Status!.Standby?.Role ?? PairRole.Alone : PairRole.Unknown;
+
+    /// <summary>A promotion reaches all servers but the leader. Then the lost ensemble returns.</summary>
+    private void PromotePartly(PairEnsemble active)
+    {
+        Lose(active);
+        var left = active.Other.Servers.Count;
+        Run(active.Other, NewPromotion(), s => s is PairStep.Send { Command: StandbyCommand.Promote } && --left == 0);
+        PairOperator.StartAll(active);
+        Await("an ensemble serves after a partial promotion", () => Active is not null);
+    }
+
+    /// <summary>All but one server of a promoted ensemble are down for longer than a permission lasts.</summary>
+    private void LoseQuorumAfterPromotion(PairEnsemble lost)
+    {
+        var promoted = lost.Other;
+        Lose(lost);
+        Run(promoted, NewPromotion());
+        Await("a promoted ensemble serves", () => TreesOf(promoted).All(t => t.Servers.All(s => s.Status!.Serving)));
+        foreach (var server in promoted.Servers.Skip(1))
+        {
+            world.Restart(server, 14 * Second);
+        }
+
+        world.RunUntil(world.Loop.Now + (14 * Second));
+        Await("a promoted ensemble does not need the lost one", () => Active == promoted);
+        PairOperator.StartAll(lost);
+    }
+
+    /// <summary>The procedure for a new server list, interrupted after one step more in each attempt.</summary>
+    private void Replace(PairEnsemble active)
+    {
+        var at = random.Pick(world.Ensembles);
+        for (var steps = 0; RoleOf(active) != PairRole.Alone; steps++)
+        {
+            var left = steps;
+            if (Run(at, new DetachProcedure(staysClosed: true), _ => left-- == 0)?.Failure is { } failure && steps > 20)
+            {
+                throw new PropertyViolatedException("an interrupted command can be repeated", failure);
+            }
+
+            if (RoleOf(active.Other) == PairRole.Detached && random.Chance(0.5))
+            {
+                var restarted = random.Pick(world.Ensembles);
+                PairOperator.StopAll(restarted);
+                PairOperator.StartAll(restarted);
+                Await("the active ensemble serves during detach", () => Active == active && active.Other.IsHealthy);
+            }
+        }
+
+        PromoteByLease(active.Other);
+        Await("detach ends the pair in both ensembles", () => RoleOf(active.Other) == PairRole.Detached);
+        FollowAgain(active.Other);
+    }
+
+    /// <summary>The active ensemble leaves the pair while the operator cannot reach the standby.</summary>
+    private void Abandon(PairEnsemble active)
+    {
+        Run(active, new DetachProcedure(staysClosed: false), reachesOther: false);
+        Await("a standby learns that the pair has ended", () => active.Other.Leader?.Status!.Standby!.Problem
+            .Contains("does not know this pair", StringComparison.Ordinal) == true);
+        PromoteByLease(active.Other);
+        Repeat(active.Other, () => new DetachProcedure(staysClosed: true), () => false);
+        FollowAgain(active.Other);
+    }
+
+    /// <summary>Tries a promotion without a statement. The checker reports it if both ensembles serve then.</summary>
+    private void PromoteByLease(PairEnsemble standby)
+    {
+        var procedure = NewPromotion(isStated: false);
+        Run(standby, procedure, s => s is PairStep.Confirm && procedure.LeaseWait is null, reachesOther: false);
+        world.RunUntil(world.Loop.Now + (3 * Second));
+    }
+
+    /// <summary>Stops an ensemble, and lets its last requests arrive, because they would invalidate tickets.</summary>
+    private void Lose(PairEnsemble ensemble)
+    {
+        PairOperator.StopAll(ensemble);
+        world.RunUntil(world.Loop.Now + (2 * Second));
+    }
+
+    private void FollowAgain(PairEnsemble standby)
+    {
+        world.IsReplacing = true;
+        Follow(standby);
+    }
+
+    /// <summary>Waits until the standby is complete, and returns the active ensemble.</summary>
+    private PairEnsemble AwaitPair()
+    {
+        Await("the standby catches up", () => Active is { } active && world.Trees.All(t => t.All(e => e.IsHealthy))
+            && active.Other.Servers.All(s => s.Status!.Standby is
+                { Role: PairRole.Standby, Record: { IsComplete: true, AwaitsReturn: false, IsActive: false } }));
+        return Active!;
+    }
+
+    private PromoteProcedure NewPromotion(bool isStated = true) => new(random.Between(1, long.MaxValue - 1), isStated);
+
+    private byte[] RandomBytes(int count) => [.. Enumerable.Range(0, count).Select(_ => (byte)random.Below(256))];
+
+    private IEnumerable<PairEnsemble> TreesOf(PairEnsemble root) => world.Trees.Select(t => t[world.IndexOf(root)]);
+
+    /// <summary>Repeats a command until it reports success, or has had its effect.</summary>
+    private void Repeat(PairEnsemble own, Func<PairProcedure> create, Func<bool> isDone) =>
+        Await("a repeated command succeeds", () => isDone() || Run(own, create()) is { Failure: null });
+
+    /// <returns>The result; null after an interrupt.</returns>
+    private PairStep.End? Run(
+        PairEnsemble own, PairProcedure procedure, Func<PairStep, bool>? interrupts = null, bool reachesOther = true)
+    {
+        var isInterrupted = false;
+        var host = new PairProcedureHost(world, own, procedure)
+        {
+            ReachesOther = reachesOther,
+            Before = (step, proceed) =>
+            {
+                isInterrupted = interrupts?.Invoke(step) == true;
+                if (!isInterrupted)
+                {
+                    proceed();
+                }
+            },
+        };
+        host.Start();
+        Await("a command ends", () => isInterrupted || host.End is not null);
+        return host.End;
+    }
+
+    private void Await(string property, Func<bool> holds)
+    {
+        for (var deadline = world.Loop.Now + Limit; !holds(); world.RunUntil(world.Loop.Now + (Second / 10)))
+        {
+            if (world.Loop.Now > deadline)
+            {
+                var leaders = world.Trees.SelectMany(t => t).Select(e => $"{e.Leader?.Name}: {e.Leader?.Describe()}");
+                throw new PropertyViolatedException(property, string.Join(" | ", leaders));
+            }
+        }
+    }
+}

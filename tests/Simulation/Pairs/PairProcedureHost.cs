@@ -1,0 +1,106 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby.Procedures;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Simulation.Pairs;
+
+/// <summary>Carries out the steps of one of the product's procedures on simulated servers, as <c>gk</c> does.</summary>
+/// <param name="world">The simulation.</param>
+/// <param name="own">The ensemble in which the operator runs the command.</param>
+/// <param name="procedure">The procedure.</param>
+public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, PairProcedure procedure)
+{
+    private const long Timeout = 3 * EventLoop.Second;
+
+    /// <summary>Whether the operator can reach the other ensemble.</summary>
+    public bool ReachesOther { get; init; } = true;
+
+    /// <summary>Called before each step with the action that carries it out. Omitting that is an interrupt.</summary>
+    public Action<PairStep, Action> Before { get; init; } = (_, proceed) => proceed();
+
+    /// <summary>Called when a server has accepted a request.</summary>
+    public Action<PairStep.Send>? Accepted { get; init; }
+
+    /// <summary>The result; null until the procedure has ended.</summary>
+    public PairStep.End? End { get; private set; }
+
+    /// <summary>Starts the procedure.</summary>
+    public void Start() => Continue();
+
+    private void Continue(string? problem = null, PairView? view = null)
+    {
+        var step = procedure.Next(problem, view);
+        world.Loop.After(world.Random.Between(0, 5 * EventLoop.Millisecond), () => Before(step, () => CarryOut(step)));
+    }
+
+    private void CarryOut(PairStep step)
+    {
+        world.Trace.Write("op", $"in {own.Name}: {step}");
+        switch (step)
+        {
+            case PairStep.Read read:
+                var servers = Of(read.Side).Servers;
+                var answers = (read.Side == PairSide.Own || ReachesOther) && servers.Any(s => s.Status is not null);
+                Continue(view: answers ? new PairView([.. servers.Select(ViewOf)]) : null);
+                break;
+            case PairStep.Send { Command: not null } send:
+                Send(send);
+                break;
+            case PairStep.Wait wait:
+                // The servers' clocks may be 5 % slow.
+                world.Loop.After(wait.Milliseconds * EventLoop.Millisecond * 106 / 100, () => Continue());
+                break;
+            case PairStep.End end:
+                End = end;
+                break;
+            default:
+                Continue();
+                break;
+        }
+    }
+
+    private void Send(PairStep.Send send)
+    {
+        var answers = 0;
+        world.Loop.After(Timeout, () => Answer("the server does not answer"));
+        Of(send.Side).Servers[send.Server - 1].Command(send.Command!, Answer);
+
+        void Answer(string? problem)
+        {
+            if (problem is null)
+            {
+                Accepted?.Invoke(send);
+            }
+
+            if (++answers == 1)
+            {
+                Continue(problem);
+            }
+        }
+    }
+
+    private PairEnsemble Of(PairSide side) => side == PairSide.Own ? own : own.Other;
+
+    private PairServerView ViewOf(PairServer server)
+    {
+        var view = new PairServerView(server.Id.Value, server.Name, IsVoter: true);
+        return !server.IsAwake || server.Status is not { } status ? view with { Problem = "no answer" } : view with
+        {
+            Leads = status is { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast },
+            Serves = status.Serving,
+            Role = status.Standby?.Role ?? PairRole.Alone,
+            Pair = status.Standby?.Record.Pair ?? 0,
+            Name = server.Home.Name,
+            RemoteName = server.Home.Other.Name,
+            HasData = server.State!.HasNodes,
+            HighestEpoch = Math.Max(status.AcceptedEpoch.Value, server.OtherTree!.Status?.AcceptedEpoch.Value ?? 0),
+            NextGeneration = status.Standby?.NextGeneration ?? 0,
+            Lease = world.Lease,
+            LeaseWait = status.Standby?.LeaseWait ?? 0,
+
+            // This operator relies on a lease whenever the servers permit that.
+            IsLossKnown = true,
+        };
+    }
+}
