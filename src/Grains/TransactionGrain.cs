@@ -130,8 +130,7 @@ internal sealed class TransactionGrain(
     {
         if (callers.TryAdmit(transactionProof) is not { IsSuper: true } caller)
         {
-            return Refused(
-                "only the administrator may decide for a participant: use digest credentials whose digest is DigestAuthenticationProvider.superDigest on the servers");
+            return Refused("only the administrator may decide for a participant: " + EnsembleAuthorization.Remedy);
         }
 
         var name = new ParticipantId(participant ?? string.Empty);

@@ -81,6 +81,30 @@ public sealed class ClientTlsTests : IDisposable
         });
     }
 
+    [Fact]
+    public void Cipher_suites_that_need_another_kind_of_key_cause_a_warning()
+    {
+        using var authority = new CertificateAuthority("CN=authority");
+        File.WriteAllText(_store, authority.IssuePem("CN=server"));
+        Assert.Empty(WarningsFor("ECDSA"));
+        Assert.Equal(["no suite works with the server's ECDSA key, so all handshakes fail"], WarningsFor("RSA"));
+
+        IEnumerable<string> WarningsFor(string kind) => _temporaryConfiguration
+            .Load(With("gateway.portUnification=false", $"ssl.ciphersuites=TLS_ECDHE_{kind}_WITH_AES_256_GCM_SHA384"))
+            .Warnings.Select(w => w.What);
+    }
+
+    [Fact]
+    public void Witness_uses_the_secure_client_port_only_to_protect_its_gateway()
+    {
+        using var file = new TemporaryConfiguration(
+            "id=3\nserver.1=127.0.0.1:11:12\nserver.2=127.0.0.1:21:22\nserver.3=127.0.0.1:31:32:witness\n");
+        var witness = file.Load(
+            With($"dataDir={file.Directory}", "secret=0123456789abcdef", "gateway.portUnification=false"));
+        Assert.True(witness.Clients is { SecureClientPort: null, Tls: not null, GatewayRequiresTls: true });
+        Assert.Empty(witness.Warnings);
+    }
+
     [Theory]
     [InlineData("none", ClientCertificateRule.None)]
     [InlineData("Want", ClientCertificateRule.Want)]

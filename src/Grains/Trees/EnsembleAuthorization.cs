@@ -7,7 +7,11 @@ namespace GrainKeeper.Grains.Trees;
 /// <summary>Authorizes operations that affect the whole ensemble. They require the permission to change the ensemble's servers.</summary>
 internal sealed class EnsembleAuthorization(TreeHosts trees, CallerAuthenticator callers)
 {
-    public const string AccessDeniedMessage = "only the administrator may do this, as with changes of the server list: use credentials whose digest is DigestAuthenticationProvider.superDigest on the servers";
+    public const string Remedy = "use the password of DigestAuthenticationProvider.superDigest, "
+        + "or the certificate of X509AuthenticationProvider.superUser";
+
+    public const string AccessDeniedMessage =
+        "only the administrator may do this, as with changes of the server list: " + Remedy;
 
     public async Task<bool> IsAuthorizedAsync(TransactionProof[]? transactionProof) =>
         callers.TryAdmit(transactionProof) is { } caller

@@ -138,7 +138,7 @@ internal static class AdminKeys
             ? null
             : new AdminTlsOptions(certificate, password, trust, trustPassword, isForced)
             {
-                Restrictions = TlsKeys.PeerRestrictions.Read(values),
+                Restrictions = TlsKeys.PeerRestrictions.Read(values, certificate, password),
             };
     }
 

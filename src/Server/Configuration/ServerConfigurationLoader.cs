@@ -37,9 +37,10 @@ public static class ServerConfigurationLoader
 
     private static ServerConfiguration MakeWitness(ValueReader values, ServerConfiguration configuration)
     {
-        foreach (var key in new[] { ClientKeys.Port, ClientKeys.SecurePort }.Where(k => values.Has(k)))
+        // secureClientPort causes no warning: the witness opens no such port, but its gateway needs the key for TLS.
+        if (values.Has(ClientKeys.Port))
         {
-            values.Warn(key, "ignored: a witness serves no clients", "remove the line");
+            values.Warn(ClientKeys.Port, "ignored: a witness serves no clients", "remove the line");
         }
 
         return configuration with

@@ -96,7 +96,7 @@ internal static class TlsKeys
 
         var tls = new ClientTlsOptions(certificate ?? string.Empty, password, trust, trustPassword, rule)
         {
-            Restrictions = ClientRestrictions.Read(values),
+            Restrictions = ClientRestrictions.Read(values, certificate, password),
         };
         return configuration with
         {
@@ -120,7 +120,8 @@ internal static class TlsKeys
         var (trust, trustPassword) = PeerAuthorities.Read(values, "sslQuorum=true");
         var tls = new PeerTlsOptions(
             certificate ?? string.Empty, password, trust ?? string.Empty, trustPassword, VerifiesHosts.Read(values));
-        return configuration with { PeerTls = tls with { Restrictions = PeerRestrictions.Read(values) } };
+        var restrictions = PeerRestrictions.Read(values, certificate, password);
+        return configuration with { PeerTls = tls with { Restrictions = restrictions } };
     }
 
     private static void WarnOf(ValueReader values, IEnumerable<ConfigurationKey> keys, string missing, string remedy)

@@ -1,5 +1,7 @@
 using System.Net.Security;
 using System.Runtime.Versioning;
+using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Contracts.Certificates;
 
 namespace GrainKeeper.Silo.Configuration;
 
@@ -25,7 +27,30 @@ internal sealed class TlsRestrictionKeys(string prefix)
 
     public ConfigurationKey[] All => [_crl, _suites];
 
-    public TlsRestrictions Read(ValueReader values) => new(_crl.Read(values), ReadSuites(values));
+    /// <param name="values">The settings.</param>
+    /// <param name="certificate">The server's own certificate file; null if it cannot be loaded.</param>
+    /// <param name="password">The password of that file.</param>
+    public TlsRestrictions Read(ValueReader values, string? certificate, string? password)
+    {
+        var suites = ReadSuites(values);
+        if (suites is not null && certificate is not null && !OperatingSystem.IsWindows())
+        {
+            using var key = CertificateFileLoader.LoadWithChain(certificate, password).Certificate.GetRSAPublicKey();
+            var kind = key is null ? "ECDSA" : "RSA";
+
+            // The suites of TLS 1.3 have no WITH in their names, and work with any key.
+            var names = suites.AllowedCipherSuites.Select(s => s.ToString().Split('_'));
+            if (names.All(parts => parts.Contains("WITH") && !parts.Contains(kind)))
+            {
+                values.Warn(
+                    _suites,
+                    $"no suite works with the server's {kind} key, so all handshakes fail",
+                    $"add TLS_AES_256_GCM_SHA384, or a suite with {kind} in its name");
+            }
+        }
+
+        return new TlsRestrictions(_crl.Read(values), suites);
+    }
 
     private CipherSuitesPolicy? ReadSuites(ValueReader values)
     {
