@@ -79,7 +79,8 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
             {
                 // Do not wait for the standby. If a failover undoes this commit, the record still holds the commit
                 // decision, because the worker calls VerifyAsync before every change of the record.
-                await PreparedTransactionCommands.QueryAsync(connection, PreparedTransactionCommands.WithoutStandby($"COMMIT PREPARED '{branch}'"), token).ConfigureAwait(false);
+                var commit = PreparedTransactionCommands.WithoutStandby($"COMMIT PREPARED '{branch}'");
+                await PreparedTransactionCommands.FinishAsync(connection, branch, commit, token).ConfigureAwait(false);
             }
             catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
             {

@@ -37,7 +37,8 @@ internal static class PreparedTransactionCommands
     public static async Task CommitAsync(NpgsqlConnection connection, string branch, CancellationToken cancellationToken)
     {
         using var standby = new StandbyWaitObserver(connection);
-        await QueryAsync(connection, With(DurableSettings(isLocal: false), $"COMMIT PREPARED '{branch}'"), cancellationToken).ConfigureAwait(false);
+        var statements = With(DurableSettings(isLocal: false), $"COMMIT PREPARED '{branch}'");
+        await FinishAsync(connection, branch, statements, cancellationToken).ConfigureAwait(false);
         if (standby.WasInterrupted)
         {
             throw new InvalidOperationException(StandbyWaitObserver.Explanation);
@@ -49,11 +50,36 @@ internal static class PreparedTransactionCommands
     {
         try
         {
-            await QueryAsync(connection, WithoutStandby($"ROLLBACK PREPARED '{branch}'"), cancellationToken).ConfigureAwait(false);
+            var statements = WithoutStandby($"ROLLBACK PREPARED '{branch}'");
+            await FinishAsync(connection, branch, statements, cancellationToken).ConfigureAwait(false);
         }
         catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
         {
             return;
+        }
+    }
+
+    /// <summary>
+    /// Runs the statements that finish a prepared transaction. Only its owner or a superuser may do that, and after
+    /// <c>SET LOCAL ROLE</c> the owner is not the session's role. In that case the statements run again as the owner.
+    /// </summary>
+    public static async Task FinishAsync(
+        NpgsqlConnection connection, string branch, string[] statements, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await QueryAsync(connection, statements, cancellationToken).ConfigureAwait(false);
+        }
+        catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.InsufficientPrivilege)
+        {
+            string[] asOwner =
+            [
+                "SELECT set_config('grainkeeper.role', current_setting('role'), false)",
+                $"SELECT set_config('role', owner::text, false) FROM pg_prepared_xacts WHERE gid = '{branch}'",
+                .. statements,
+                "SELECT set_config('role', current_setting('grainkeeper.role'), false)",
+            ];
+            await QueryAsync(connection, asOwner, cancellationToken).ConfigureAwait(false);
         }
     }
 
