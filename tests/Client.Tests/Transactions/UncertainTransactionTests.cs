@@ -104,10 +104,11 @@ public sealed class UncertainTransactionTests : RecipeTest
         await client.EnlistedTransactions.EndAsync(id, default);
         await client.SetDataAsync(EnlistedTransactionStore.PathOf(id), "later");
         var (requests, began) = (Replica.Requests, Stopwatch.GetTimestamp());
-        var committing = Task.Run(() =>
+        var committing = Task.Run(async () =>
         {
-            using var scope = new TransactionScope(TransactionScopeOption.Required, TimeSpan.FromMinutes(5));
-            ScopeCommitter.Enlist(Transaction.Current!, coordinator, Guid.Parse(id));
+            using var scope = new TransactionScope(
+                TransactionScopeOption.Required, TimeSpan.FromMinutes(5), TransactionScopeAsyncFlowOption.Enabled);
+            await new ScopeCommitter(Transaction.Current!.Clone(), coordinator).PromoteAsync(default);
             scope.Complete();
         });
 

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Data;
 using System.Transactions;
 using Npgsql;
@@ -21,8 +22,9 @@ public static class NpgsqlScopeExtensions
     /// </example>
     /// <param name="transactions">The session's transactions.</param>
     /// <param name="connections">
-    /// The connections, either closed or opened in the scope. If the scope uses a database that is not listed here, and that database is on the
-    /// same server as a listed one, the scope aborts. If it is on another server, its changes can be lost although the other databases commit.
+    /// The connections, open or closed; all of them are enlisted. A further call, as in a nested scope, adds to them.
+    /// If the scope uses a database that is not listed, and that database is on the same server as a listed one, the
+    /// scope aborts. If it is on another server, its changes can be lost although the other databases commit.
     /// </param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     /// <exception cref="InvalidOperationException">No scope is active, another resource already controls its commit, or the client has no session.</exception>
@@ -36,21 +38,40 @@ public static class NpgsqlScopeExtensions
             throw new ArgumentException("name the connections that the scope uses", nameof(connections));
         }
 
-        var coordinator = (transactions as TransactionClient)?.Coordinate(null, new TransactionSettings()) ?? throw new InvalidOperationException("only the transactions of a GrainKeeperClient can control a scope");
-        var named = new HashSet<(string Server, string Database)>();
+        var outer = ScopeCommitter.Find(scope);
+        var committer = outer ?? new ScopeCommitter(
+            scope.Clone(),
+            (transactions as TransactionClient)?.Coordinate(null, new TransactionSettings())
+                ?? throw new InvalidOperationException(
+                    "only the transactions of a GrainKeeperClient can control a scope"));
+        var isPromoted = outer is not null;
         try
         {
             foreach (var connection in connections)
             {
-                coordinator.Enlist(await NpgsqlScopeResource.CreateAsync(connection, named, cancellationToken).ConfigureAwait(false));
+                await committer.AddAsync(connection, cancellationToken).ConfigureAwait(false);
             }
 
-            var id = await coordinator.GetIdAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
-            ScopeCommitter.Enlist(scope, coordinator, Guid.Parse(id));
+            if (!isPromoted)
+            {
+                await committer.PromoteAsync(cancellationToken).ConfigureAwait(false);
+                isPromoted = true;
+            }
+
+            // Npgsql enlists a connection only when it is opened. Without this, its statements would commit at once.
+            foreach (var connection in connections.Where(c => c.State == ConnectionState.Open))
+            {
+                connection.EnlistTransaction(scope);
+            }
+        }
+        catch (Exception e) when (isPromoted)
+        {
+            scope.Rollback(e);
+            throw;
         }
         catch
         {
-            await coordinator.DisposeAsync().ConfigureAwait(false);
+            await committer.AbandonAsync().ConfigureAwait(false);
             throw;
         }
     }
@@ -65,26 +86,57 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 {
     private static readonly Guid PromoterType = new("5a0e1c1e-73a5-4c58-8f0e-6f2b8c1d9a47");
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
+    private static readonly ConcurrentDictionary<Transaction, ScopeCommitter> _active = new();
     private readonly Transaction _transaction;
     private readonly EnlistedTransactionCoordinator _coordinator;
-    private readonly Guid _id;
+    private readonly ConcurrentDictionary<NpgsqlConnection, bool> _connections = new();
+    private readonly HashSet<(string Server, string Database)> _named = [];
+    private Guid _id;
 
-    private ScopeCommitter(Transaction transaction, EnlistedTransactionCoordinator coordinator, Guid id) => (_transaction, _coordinator, _id) = (transaction, coordinator, id);
+    public ScopeCommitter(Transaction transaction, EnlistedTransactionCoordinator coordinator) =>
+        (_transaction, _coordinator) = (transaction, coordinator);
 
-    public static void Enlist(Transaction transaction, EnlistedTransactionCoordinator coordinator, Guid id)
+    /// <summary>Returns the committer of a transaction that has not ended, or null.</summary>
+    public static ScopeCommitter? Find(Transaction transaction) => _active.GetValueOrDefault(transaction);
+
+    /// <summary>Adds a connection, unless it was added before. Nested scopes may call this concurrently.</summary>
+    public async Task AddAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
     {
-        if (!transaction.EnlistPromotableSinglePhase(new ScopeCommitter(transaction.Clone(), coordinator, id), PromoterType))
+        if (_connections.TryAdd(connection, true))
+        {
+            var resource = await NpgsqlScopeResource.CreateAsync(connection, _named, cancellationToken)
+                .ConfigureAwait(false);
+            lock (_named)
+            {
+                _coordinator.Enlist(resource);
+                resource.Attach(_transaction);
+            }
+        }
+    }
+
+    /// <summary>Ends a transaction that will not commit, and removes its record.</summary>
+    public ValueTask AbandonAsync()
+    {
+        // A rollback must not miss a connection that is being added.
+        lock (_named)
+        {
+            return _coordinator.DisposeAsync();
+        }
+    }
+
+    /// <summary>Takes control of the transaction's commit.</summary>
+    public async Task PromoteAsync(CancellationToken cancellationToken)
+    {
+        _id = Guid.Parse(await _coordinator.GetIdAsync().WaitAsync(cancellationToken).ConfigureAwait(false));
+        if (!_transaction.EnlistPromotableSinglePhase(this, PromoterType))
         {
             throw new InvalidOperationException("another resource already controls the scope's commit: call EnlistScopeAsync before the first connection is opened in the scope");
         }
 
-        transaction.GetPromotedToken();
+        _transaction.GetPromotedToken();
     }
 
-    public void Initialize()
-    {
-        // Nothing to do: the transaction's record and id were created before the enlistment.
-    }
+    public void Initialize() => _active[_transaction] = this;
 
     public byte[] Promote()
     {
@@ -95,7 +147,8 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 
     public void Rollback(SinglePhaseEnlistment singlePhaseEnlistment)
     {
-        _ = _coordinator.DisposeAsync().AsTask();
+        _active.TryRemove(_transaction, out _);
+        _ = AbandonAsync().AsTask();
         singlePhaseEnlistment.Aborted();
         _transaction.Dispose();
     }
@@ -104,6 +157,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     // Npgsql roll back, so the method waits until the outcome is known, or until no database has the transaction prepared.
     public void SinglePhaseCommit(SinglePhaseEnlistment singlePhaseEnlistment)
     {
+        _active.TryRemove(_transaction, out _);
         var outcome = Task.Run(CommitAsync).GetAwaiter().GetResult();
         while (outcome is TransactionOutcome.InDoubt && !_coordinator.IsForgotten)
         {
@@ -154,12 +208,11 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     private readonly IReadOnlySet<(string Server, string Database)> _named;
     private readonly HashSet<int> _sessions = [];
     private IReadOnlyList<string> _xids = [];
+    private Transaction? _scope;
 
     private NpgsqlScopeResource(NpgsqlConnection connection, SeparateConnections observers, IReadOnlySet<(string Server, string Database)> named, string name, string databaseId, string server)
     {
         (_connection, _observers, _named, Name, DatabaseId, Server) = (connection, observers, named, name, databaseId, server);
-        connection.StateChange += Observe;
-        Observe(connection, new StateChangeEventArgs(ConnectionState.Closed, connection.State));
     }
 
     public string Name { get; }
@@ -169,7 +222,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     public string? Server { get; }
 
     /// <summary>Observes a connection.</summary>
-    /// <param name="connection">The connection, closed or opened in the scope.</param>
+    /// <param name="connection">The connection.</param>
     /// <param name="named">All databases that the scope may change. This adds the connection's database.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     public static async Task<NpgsqlScopeResource> CreateAsync(NpgsqlConnection connection, HashSet<(string Server, string Database)> named, CancellationToken cancellationToken)
@@ -181,10 +234,25 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
             async observer =>
             {
                 var row = (await PreparedTransactionCommands.QueryAsync(observer, [$"SELECT {PreparedTransactionCommands.DatabaseId}, {PreparedTransactionCommands.Server}, current_database()::text"], cancellationToken).ConfigureAwait(false))[0][0];
-                named.Add(((string)row[1], (string)row[2]));
+                lock (named)
+                {
+                    named.Add(((string)row[1], (string)row[2]));
+                }
+
                 return new NpgsqlScopeResource(connection, observers, named, PreparedTransactionCommands.NameOf(observer), (string)row[0], (string)row[1]);
             },
             cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Enlists the connection each time it is opened, until the scope is prepared or rolled back.</summary>
+    public void Attach(Transaction scope)
+    {
+        _scope = scope;
+        _connection.StateChange += Observe;
+        if (_connection.State == ConnectionState.Open)
+        {
+            AddSession();
+        }
     }
 
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
@@ -232,12 +300,30 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     // A connection can be opened several times in a scope.
     private void Observe(object sender, StateChangeEventArgs change)
     {
-        if (change.CurrentState == ConnectionState.Open)
+        if (change.CurrentState != ConnectionState.Open)
         {
-            lock (_sessions)
-            {
-                _sessions.Add(_connection.ProcessID);
-            }
+            return;
+        }
+
+        AddSession();
+        try
+        {
+            // Has no effect if Npgsql has enlisted the connection. It does not with Enlist=false.
+            _connection.EnlistTransaction(_scope);
+        }
+        catch (Exception e) when (e is InvalidOperationException or TransactionException or NotSupportedException)
+        {
+            // The scope has just ended, or another scope has the connection. Without a prepared transaction of this
+            // session, this scope cannot commit. An exception here would return the session to the pool while in use.
+            return;
+        }
+    }
+
+    private void AddSession()
+    {
+        lock (_sessions)
+        {
+            _sessions.Add(_connection.ProcessID);
         }
     }
 

@@ -1,0 +1,116 @@
+using System.Transactions;
+using GrainKeeper.Client.Tests.Recipes;
+using GrainKeeper.Client.Transactions;
+using Npgsql;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>Tests connections that Npgsql does not enlist by itself, nested scopes, and changed roles.</summary>
+[Collection(nameof(ShopDatabases))]
+public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
+{
+    [Theory]
+    [InlineData(true, true)]
+    [InlineData(false, true)]
+    [InlineData(false, false)]
+    public async Task Connection_follows_each_scope_however_it_was_opened(bool enlists, bool staysOpen)
+    {
+        var client = await ConnectAsync();
+        await using var stock = new NpgsqlConnection($"{shop.TextOfPrimary("gk")};Enlist={enlists}");
+        await (staysOpen ? stock.OpenAsync() : Task.CompletedTask);
+        foreach (var completes in new[] { false, true, false, true })
+        {
+            var order = shop.NextOrder();
+            using (var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+            {
+                await using var orders = shop.Orders.CreateConnection();
+                await client.Transactions.EnlistScopeAsync([orders, stock]);
+                await orders.OpenAsync();
+                await (staysOpen ? Task.CompletedTask : stock.OpenAsync());
+                await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order})");
+                await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({order})");
+                await (staysOpen ? Task.CompletedTask : stock.CloseAsync());
+                CompleteIf(scope, completes);
+            }
+
+            await AssertOutcomeAsync(order, completes);
+        }
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Nested_scope_adds_its_connections_to_the_outer_scope(bool completes)
+    {
+        var (client, order) = (await ConnectAsync(), shop.NextOrder());
+        using (var outer = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await using var orders = shop.Orders.CreateConnection();
+            await client.Transactions.EnlistScopeAsync([orders]);
+            await orders.OpenAsync();
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order})");
+            using (var inner = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+            {
+                await using var stock = shop.Stock.CreateConnection();
+                await client.Transactions.EnlistScopeAsync([orders, stock]);
+                await stock.OpenAsync();
+                await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({order})");
+                inner.Complete();
+            }
+
+            CompleteIf(outer, completes);
+        }
+
+        await AssertOutcomeAsync(order, completes);
+    }
+
+    [Fact]
+    public async Task Connection_with_a_transaction_of_its_own_is_refused_and_aborts_the_scope()
+    {
+        var client = await ConnectAsync();
+        await using var orders = await shop.Orders.OpenConnectionAsync();
+        await using var own = await orders.BeginTransactionAsync();
+        using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+        await Assert.ThrowsAsync<InvalidOperationException>(() => client.Transactions.EnlistScopeAsync([orders]));
+        Assert.Equal(TransactionStatus.Aborted, Transaction.Current!.TransactionInformation.Status);
+    }
+
+    [Fact]
+    public async Task Program_and_worker_finish_a_transaction_that_was_prepared_under_a_local_role()
+    {
+        await ShopDatabases.RunAsync(shop.Stock, "CREATE ROLE tenant; CREATE ROLE site LOGIN IN ROLE tenant");
+        await using var source = NpgsqlDataSource.Create(shop.TextOfPrimary("site"));
+        await using var program = await source.OpenConnectionAsync();
+        await using var worker = new NpgsqlRecoverableDatabase(source);
+        Func<string, CancellationToken, Task>[] ways =
+        [
+            (branch, token) => PreparedTransactionCommands.CommitAsync(program, branch, token),
+            (branch, token) => PreparedTransactionCommands.RollbackAsync(program, branch, token),
+            worker.CommitAsync,
+            worker.RollbackAsync,
+        ];
+        foreach (var finish in ways)
+        {
+            var branch = Guid.NewGuid() + "/1";
+            await ShopDatabases.RunAsync(program, $"BEGIN; SET LOCAL ROLE tenant; PREPARE TRANSACTION '{branch}'");
+            await finish(branch, default);
+            await using var role = new NpgsqlCommand("SELECT current_user::text", program);
+            Assert.Equal(0, await shop.CountPreparedAsync(branch));
+            Assert.Equal("site", await role.ExecuteScalarAsync());
+        }
+    }
+
+    private static void CompleteIf(TransactionScope scope, bool completes)
+    {
+        if (completes)
+        {
+            scope.Complete();
+        }
+    }
+
+    private async Task AssertOutcomeAsync(int order, bool isCommitted)
+    {
+        await Eventually.Is(async () => await shop.CountPreparedAsync() == 0, "the end of the prepared transactions");
+        Assert.Equal((isCommitted, isCommitted), await shop.FindAsync(order));
+    }
+}
