@@ -190,7 +190,11 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
                 return;
             }
 
-            Assert.True(Environment.TickCount64 < until, $"not settled within {timeout} ms: {string.Join("; ", open)}\n{await DescribeAsync()}");
+            if (Environment.TickCount64 >= until)
+            {
+                Assert.Fail($"not settled within {timeout} ms: {string.Join("; ", open)}\n{await DescribeAsync()}");
+            }
+
             await Task.Delay(10);
         }
     }
