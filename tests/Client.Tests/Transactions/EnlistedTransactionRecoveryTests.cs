@@ -50,6 +50,17 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     }
 
     [Fact]
+    public async Task Branch_with_the_negative_process_id_of_a_connection_pooler_is_committed()
+    {
+        var client = await ConnectAsync();
+        var branch = await EndAsync(client, isCommitted: true) + "/-2147483648";
+        var database = new FakeDatabase { Prepared = [branch] };
+        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        await recovery.RecoverAsync(database, [], default);
+        Assert.Equal([$"commit {branch}"], database.Calls);
+    }
+
+    [Fact]
     public async Task Old_transactions_of_other_trees_are_reported_once_and_remain()
     {
         var client = await ConnectAsync();

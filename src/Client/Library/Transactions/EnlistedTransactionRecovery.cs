@@ -241,8 +241,10 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         }
     }
 
+    // Npgsql's number is the process id of the connection, which can be negative behind PgBouncer.
     private static bool IsBranch(string name) =>
-        name.Split('/') is [{ Length: 36 } id, var number] && Guid.TryParseExact(id, "D", out _) && int.TryParse(number, NumberStyles.None, CultureInfo.InvariantCulture, out _);
+        name.Split('/') is [{ Length: 36 } id, var number] && Guid.TryParseExact(id, "D", out _)
+        && int.TryParse(number, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out _);
 
     private static string IdOf(string branch) => branch[..branch.IndexOf('/', StringComparison.Ordinal)];
 

@@ -130,7 +130,9 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         _id = Guid.Parse(await _coordinator.GetIdAsync().WaitAsync(cancellationToken).ConfigureAwait(false));
         if (!_transaction.EnlistPromotableSinglePhase(this, PromoterType))
         {
-            throw new InvalidOperationException("another resource already controls the scope's commit: call EnlistScopeAsync before the first connection is opened in the scope");
+            throw new InvalidOperationException(
+                "another resource already controls the scope's commit: "
+                + "call EnlistScopeAsync before the first connection is opened in the scope");
         }
 
         _transaction.GetPromotedToken();
