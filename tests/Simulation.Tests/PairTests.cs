@@ -20,7 +20,7 @@ public sealed class PairTests(ITestOutputHelper output)
     [Fact]
     public void Pair_properties_hold_for_all_seeds_despite_faults()
     {
-        // The gate runs twice the highest seed that tests/BrokenRules/run needs.
+        // Some rules of tests/BrokenRules/run need more seeds than the gate runs.
         var (failures, seen) = PairSimulationCommand.RunAll(first: 1, TestDepth.Of(gate: 12, whole: GateSeeds.Pairs), Environment.ProcessorCount, keepGoing: false);
         output.WriteLine(seen.ToString());
         Assert.True(failures.Count == 0, failures.Count == 0 ? "" : $"seed {failures[0].Seed}: {failures[0].Failure}\nreplay: dotnet run -c Release --project tests/Simulation -- --pairs --seed {failures[0].Seed} --trace");
