@@ -224,7 +224,9 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
 
         Assert.Equal([$"roll back {aborted}/1", $"commit {committed}/1", $"roll back {late}/1"], database.Calls);
         var listed = client.EnlistedTransactions.ListAsync().Where(t => t.State == EnlistedTransactionState.InDoubt);
-        Assert.Equal([lost, undecided], await listed.Where(t => t.Unfinished.Any()).Select(t => t.Id).ToListAsync());
+        Assert.Equal(
+            new[] { lost, undecided }.Order(StringComparer.Ordinal),
+            await listed.Where(t => t.Unfinished.Any()).Select(t => t.Id).ToListAsync());
 
         // The operator has finished them in the database.
         database.Prepared = [];
