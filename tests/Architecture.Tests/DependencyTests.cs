@@ -54,7 +54,7 @@ public sealed partial class DependencyTests
         ["Sessions"] = ["Quorum", "Jute", "Tree", "Zab"],
         ["Standby"] = ["Quorum", "Wire", "Zab"],
         ["Requests"] = ["Quorum", "Wire", "Jute", "Tree", "Sessions", "Zab", "Watches"],
-        ["Migration"] = ["Quorum", "Wire", "Jute", "Tree", "Zab"],
+        ["Migration"] = ["Quorum", "Wire", "Jute", "Standby", "Tree", "Zab"],
         ["Replica"] = ["Quorum", "Wire", "Jute", "Zab", "Tree", "Watches", "Sessions", "Standby", "Requests", "AtomicCommit", "Sasl"],
     };
 

@@ -8,6 +8,7 @@ using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Console.Migration;
@@ -21,12 +22,17 @@ internal sealed record MigrationProgress(IReadOnlyList<(ServerDescription Server
     /// <summary>The servers that have answered.</summary>
     internal IReadOnlyList<MigrationStatus> Answers { get; } = [.. Servers.Select(s => s.Status).OfType<MigrationStatus>()];
 
-    /// <summary>Whether a majority of the voting servers, and every server that has answered, has reached a state.</summary>
-    internal bool HasReached(MigrationState state) =>
-        Answers.All(s => s.State >= state) && Answers.Count(s => s.Votes) * 2 > Servers.Count(s => !s.Server.Observer);
+    /// <summary>The servers, for a <see cref="SwitchProcedure"/>.</summary>
+    internal MigrationView View => new([.. Servers.Select(s => s.Status is { } status
+        ? new MigrationServerView(
+            s.Server.Id,
+            status.State == MigrationState.None ? !s.Server.Observer : status.Votes,
+            (MigrationStage)status.State,
+            new Zxid(Math.Max(status.SourceZxid, status.LastZxid)))
+        : new MigrationServerView(s.Server.Id, !s.Server.Observer, null))]);
 
-    /// <summary>The ids of the servers that have not reached a state, or have not answered.</summary>
-    internal IEnumerable<int> NotYet(MigrationState state) => Servers.Where(s => s.Status is null || s.Status.State < state).Select(s => s.Server.Id);
+    /// <inheritdoc cref="MigrationView.HasReached"/>
+    internal bool HasReached(MigrationState state) => View.HasReached((MigrationStage)state);
 
     /// <summary>The greatest zxid that ZooKeeper has reported to any server.</summary>
     internal long SourceZxid => Answers.Max(s => Math.Max(s.SourceZxid, s.LastZxid));

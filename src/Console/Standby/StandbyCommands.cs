@@ -43,7 +43,8 @@ internal static class StandbyCommands
                 throw new UsageException($"{source.Options.Servers} is this ensemble itself: name the servers of another one");
             }
 
-            var standby = own.Leader ?? throw own.NoLeader();
+            var migrating = own.Servers.FirstOrDefault(s => s.Report?.Role == PairRole.Migrating)?.Report;
+            var standby = own.Leader ?? migrating ?? throw own.NoLeader();
             if (standby is { Pair: 0 } or { Role: PairRole.Detached }
                 || standby.Pair != (source.Leader ?? throw source.NoLeader()).Pair)
             {

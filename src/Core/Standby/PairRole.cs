@@ -1,6 +1,6 @@
 namespace GrainKeeper.Core.Standby;
 
-/// <summary>The role of an ensemble with respect to a pair. The numbers are part of the protocol.</summary>
+/// <summary>The role of an ensemble in a pair or migration. The numbers are part of the protocol.</summary>
 public enum PairRole
 {
     /// <summary>The server runs version 0.3.0, which reports no role.</summary>
@@ -17,4 +17,7 @@ public enum PairRole
 
     /// <summary>The ensemble has left its pair. It refuses clients, copies nothing, and cannot be promoted.</summary>
     Detached = 4,
+
+    /// <summary>The ensemble follows ZooKeeper, and serves only read-only clients.</summary>
+    Migrating = 5,
 }

@@ -95,6 +95,9 @@ public sealed record StandbyRecord
     /// <summary>Whether this ensemble is the active one.</summary>
     public bool IsActive => (Generation % 2 == 1) != IsSecond;
 
+    /// <summary>The role of this ensemble, unless the other one has begun a later generation.</summary>
+    public PairRole Role => IsDetached ? PairRole.Detached : IsActive ? PairRole.Active : PairRole.Standby;
+
     /// <summary>This ensemble.</summary>
     public StandbyEnsemble Own => IsSecond ? Second : First;
 

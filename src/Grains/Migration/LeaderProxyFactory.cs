@@ -1,4 +1,3 @@
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Grains.Trees;
 
 namespace GrainKeeper.Grains.Migration;
@@ -16,7 +15,7 @@ internal sealed class LeaderProxyFactory(MigrationStore store, IQuorumTls? tls =
     /// <summary>Creates a proxy for a replica that will be started; null if this ensemble elects its own leaders.</summary>
     public LeaderProxyHost? Create(TreeLoadContext context)
     {
-        if (store.Record is not ({ IsActive: true } or { State: MigrationState.Completed, HasEnded: false }) || store.Record is not { } record)
+        if (store.Record is not { NeedsProxy: true } record)
         {
             return null;
         }

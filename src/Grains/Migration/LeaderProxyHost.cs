@@ -65,7 +65,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
         _connector = new ZooKeeperConnector(record, tls);
         _executor = new SerialExecutor(Tick, error => _logger.LogCritical(error, "The migration from ZooKeeper has stopped on this server: restart it"));
         _isDisposable = record.IsDisposable;
-        if (record.State != Contracts.Migration.MigrationState.Following)
+        if (record.State != MigrationStage.Following)
         {
             _ = ContinueAsync(record);
         }
@@ -121,7 +121,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
     public void Attach(ReplicaHost replica) => _replica = replica;
 
     /// <summary>
-    /// Applies a new decision about the current copy. If the decision is a return to <see cref="Contracts.Migration.MigrationState.Following"/>,
+    /// Applies a new decision about the current copy. If it is a return to <see cref="MigrationStage.Following"/>,
     /// the server acknowledges no further transaction to ZooKeeper once the task has completed.
     /// </summary>
     public Task ContinueAsync(MigrationRecord record)
@@ -131,9 +131,9 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
         return _executor.InvokeAsync(() =>
         {
             _connector = new ZooKeeperConnector(record, _tls);
-            Step(record.State == Contracts.Migration.MigrationState.Completed
+            Step(record.State == MigrationStage.Completed
                 ? new LeaderProxyInput.End(record.EpochOffset)
-                : new LeaderProxyInput.RoleChanged(record.State == Contracts.Migration.MigrationState.Joined));
+                : new LeaderProxyInput.RoleChanged(record.State == MigrationStage.Joined));
             return true;
         });
     }

@@ -33,13 +33,6 @@ internal sealed class MigrationManager(
     ILogger<MigrationManager> logger,
     IQuorumTls? tls = null) : ILifecycleParticipant<ISiloLifecycle>, IDisposable
 {
-    /// <summary>
-    /// The refusal while ZooKeeper has no leader, which is the case while it waits for the new servers, and after the
-    /// switch. In these states the operator must not force ZooKeeper to elect a leader.
-    /// </summary>
-    private const string NoLeader = "nothing was changed: ZooKeeper commits no transactions at present. Start all servers of both ensembles, and repeat the command. "
-        + "If ZooKeeper's servers elect no leader, 'gk migrate switch' names the remedy";
-
     /// <summary>Every tree has these nodes: <c>/</c>, <c>/zookeeper</c> and three below it.</summary>
     private const int SystemNodes = 5;
 
@@ -125,9 +118,9 @@ internal sealed class MigrationManager(
 
     private void Subscribe(LeaderProxyHost proxy)
     {
-        proxy.SwitchCommitted += _ => Repeat(() => AdoptAsync(r => r is { IsActive: true } ? r with { Number = r.Number + 1, State = MigrationState.Completed } : null));
+        proxy.SwitchCommitted += _ => Repeat(() => AdoptAsync(r => r?.Complete()));
         proxy.CopyFailed += () => Repeat(() => CopyAgainAsync(proxy));
-        proxy.Ended += () => Repeat(() => AdoptAsync(r => r is { State: MigrationState.Completed } ? r with { HasEnded = true } : null));
+        proxy.Ended += () => Repeat(() => AdoptAsync(r => r?.End()));
     }
 
     /// <summary>Applies a decision, and retries until it succeeds, because the event that requires it is raised only once. It can fail if the disk is full, for example.</summary>
@@ -165,9 +158,9 @@ internal sealed class MigrationManager(
             return $"name 1 to {MigrationRequest.MaxServers} servers of ZooKeeper by their client ports, for example zk1:2181,zk2:2181";
         }
 
-        if (ensemble.Quorum.Members.Any(m => m.Role == MemberRole.Witness))
+        if (MigrationRules.FindFollowObstacle(trees.Standby.Role, ensemble.Quorum) is { } conflict)
         {
-            return "a witness cannot follow ZooKeeper: remove it from the server list until the migration is over";
+            return conflict;
         }
 
         Array.ForEach(request.Source, address => ZooKeeperConnector.Split(address));
@@ -177,100 +170,59 @@ internal sealed class MigrationManager(
         }
 
         var before = store.Record;
-        var record = new MigrationRecord
+        var draft = new MigrationRecord
         {
-            Number = (before?.Number ?? 0) + 1,
-            State = MigrationState.Following,
             Copy = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds(),
-            Before = before?.Root.Value ?? 0,
             Source = request.Source,
             UsesTls = request.UsesTls,
             User = request.User,
             Password = request.Password,
         };
-        var servers = await new ZooKeeperConnector(record, tls).ReadServersAsync(_stopping.Token);
-        var members = ensemble.Quorum.Members.Select(m => m.Id.Value).Order().ToList();
-        var free = servers.FreeIds().Take(members.Count).ToList();
-        if (servers.Ids.Count == 0 || free.Count < members.Count)
+        var servers = await new ZooKeeperConnector(draft, tls).ReadServersAsync(_stopping.Token);
+        if (servers.Ids.Count == 0)
         {
-            return servers.Ids.Count == 0 ? "ZooKeeper's server list is empty: a standalone server cannot be followed. Import its files instead" : "ZooKeeper's ensemble has too few free server ids between 1 and 254";
+            return "ZooKeeper's server list is empty: a standalone server cannot be followed. Import its files instead";
         }
 
-        var accepted = trees.Find(TreeName.Root)?.Replica?.Latest?.Status.AcceptedEpoch ?? Epoch.None;
-        var elections = servers.Election.Select(a => ZooKeeperConnector.Join(a.Host, a.Port)).ToArray();
-        if (before is { State: MigrationState.Completed } && servers.Epoch.Value < before.EpochOffset
-            && (before.Source.Intersect(request.Source, StringComparer.Ordinal).Any() || before.ElectionAddresses.Intersect(elections, StringComparer.Ordinal).Any()))
+        var clients = servers.Clients.Select(a => ZooKeeperConnector.Join(a.Host, a.Port));
+        draft = draft with
         {
-            return "this ensemble has replaced ZooKeeper, whose servers run again with their old data: stop them. To follow them nevertheless, start the new servers without data";
-        }
-
-        var last = Math.Max(accepted.Value, servers.Epoch.Value);
-        if (last > (int.MaxValue / 2) - MigrationStatus.EpochsOfMigration)
-        {
-            return $"epoch {last} is too high: not enough epochs are left for this ensemble";
-        }
-
-        record = record with
-        {
-            Source = [.. request.Source.Union(servers.Clients.Select(a => ZooKeeperConnector.Join(a.Host, a.Port)), StringComparer.Ordinal)],
-            SourceIds = members.Zip(free).ToDictionary(p => p.First, p => p.Second),
-            ElectionAddresses = elections,
+            Source = [.. request.Source.Union(clients, StringComparer.Ordinal)],
+            ElectionAddresses = [.. servers.Election.Select(a => ZooKeeperConnector.Join(a.Host, a.Port))],
             QuorumAddresses = [.. servers.Quorum.Select(a => ZooKeeperConnector.Join(a.Host, a.Port))],
             SourceEpoch = servers.Epoch.Value,
-            EpochOffset = last + MigrationStatus.EpochsOfMigration,
         };
+        var accepted = trees.Find(TreeName.Root)?.Replica?.Latest?.Status.AcceptedEpoch ?? Epoch.None;
+        var (record, refusal) = MigrationRules.Begin(draft, before, ensemble.Quorum, servers.FreeIds(), accepted);
 
-        // This check comes last, because clients may write until then.
-        if (await FindObstacleAsync(request.Replace) is { } obstacle)
-        {
-            return obstacle;
-        }
-
-        await AdoptAsync(r => r?.Number == before?.Number ? record : null);
-        return string.Empty;
+        // These checks come last, because clients may write, and a pair may begin, until then.
+        refusal ??= await FindObstacleAsync(request.Replace)
+            ?? MigrationRules.FindFollowObstacle(trees.Standby.Role, ensemble.Quorum);
+        await AdoptAsync(r => refusal is null && r?.Number == before?.Number ? record : null);
+        return refusal ?? string.Empty;
     }
 
     /// <summary>Handles a repeated request to follow: updates the credentials, and turns servers that have joined ZooKeeper's ensemble into observers again.</summary>
     private async Task<string> FollowAgainAsync(MigrationRecord present, MigrationRequest request)
     {
-        if (!present.Source.Intersect(request.Source, StringComparer.Ordinal).Any())
-        {
-            return $"this ensemble already follows {string.Join(',', present.Source)}: cancel that first";
-        }
-
         var hasCredentials = request.UsesTls || request.User.Length > 0;
-        if (!hasCredentials && !present.HasJoined && (present.UsesTls || present.User.Length > 0))
+        if (MigrationRules.FindRepeatObstacle(present, request.Source, hasCredentials, ensemble.Quorum) is { } refusal)
         {
-            return "this ensemble follows ZooKeeper with TLS or a password between the servers: repeat these options, or use 'gk migrate cancel' first";
-        }
-
-        if (present.State == MigrationState.Following && FindServerWithoutId(present) is { } added)
-        {
-            return added;
+            return refusal;
         }
 
         // If some of the new servers are down, LeaveAsync cannot confirm that they have left, and ZooKeeper may still rely on their copies.
         var obstacle = present.HasJoined ? await LeaveAsync(present) : null;
-        if (obstacle == NoLeader)
+        if (obstacle == LeaveProcedure.NoLeader)
         {
-            return NoLeader;
+            return obstacle;
         }
 
-        var hasLeft = present.HasJoined && obstacle is null;
-        await AdoptAsync(r =>
-        {
-            var next = r is { IsActive: true } ? r with { State = MigrationState.Following, HasLeft = r.HasLeft || (hasLeft && r.State == MigrationState.Following) } : r;
-            next = hasCredentials ? next! with { UsesTls = request.UsesTls, User = request.User, Password = request.Password } : next;
-            return r is { IsActive: true } && next != r ? next! with { Number = r.Number + 1 } : null;
-        });
+        await AdoptAsync(r => r?.FollowAgain(
+            present.HasJoined && obstacle is null,
+            hasCredentials ? (request.UsesTls, request.User, request.Password) : null));
         return string.Empty;
     }
-
-    /// <summary>Finds a server that cannot follow, because it was added after the ids in ZooKeeper's ensemble had been assigned.</summary>
-    private string? FindServerWithoutId(MigrationRecord record) =>
-        ensemble.Quorum.Members.Where(m => !record.SourceIds.ContainsKey(m.Id.Value)).Select(m => m.Id).FirstOrDefault() is { IsServer: true } id
-            ? $"server {id} was added after 'gk migrate follow', and cannot follow ZooKeeper: use 'gk migrate cancel', then 'gk migrate follow' again"
-            : null;
 
     /// <summary>Returns why the root tree cannot be replaced, and the remedy; null if it can be replaced.</summary>
     private async Task<string?> FindObstacleAsync(bool replaces)
@@ -319,28 +271,13 @@ internal sealed class MigrationManager(
 
     private async Task<string> JoinAsync()
     {
-        if (store.Record is not { IsActive: true } record)
+        var phase = manager.FindOutsideLeader()?.Status.Phase;
+        if (MigrationRules.FindJoinObstacle(store.Record, phase, ensemble.Quorum) is { } obstacle)
         {
-            return "this ensemble does not follow ZooKeeper: run 'gk migrate follow' first";
+            return obstacle;
         }
 
-        // After an interrupted switch, ZooKeeper may have no leader until the new servers join again.
-        if (!record.HasJoined && manager.FindOutsideLeader()?.Status.Phase is not (LeaderProxyPhase.Following or LeaderProxyPhase.Joined))
-        {
-            return "the new servers do not follow ZooKeeper yet: wait until 'gk migrate follow' returns";
-        }
-
-        if (record.State == MigrationState.Following && FindServerWithoutId(record) is { } added)
-        {
-            return added;
-        }
-
-        if (ensemble.Quorum.Members.Any(m => m.Role == MemberRole.Participant && (m.Weight != 1 || m.Group is not null)))
-        {
-            return "ZooKeeper's reconfig counts each new server once, but this ensemble has weights or groups: remove them until the migration is over";
-        }
-
-        await AdoptAsync(r => r is { State: MigrationState.Following } ? r with { Number = r.Number + 1, State = MigrationState.Joined, HasJoined = true, HasLeft = false } : null);
+        await AdoptAsync(r => r?.Join());
         return string.Empty;
     }
 
@@ -348,7 +285,7 @@ internal sealed class MigrationManager(
     {
         // Exchange the records first, because another server may have cancelled the migration.
         await ExchangeWithVotersAsync();
-        if (store.Record is { State: MigrationState.Completed })
+        if (store.Record is { State: MigrationStage.Completed })
         {
             return string.Empty;
         }
@@ -364,23 +301,15 @@ internal sealed class MigrationManager(
         }
 
         var statuses = await Task.WhenAll(ensemble.Quorum.Participants.Select(GetStatusOfAsync));
-        var known = statuses.OfType<(ServerId Server, long Last, int Epoch)>().Where(s => s.Epoch > 0).ToList();
-        last = last == Zxid.Zero ? new Zxid(known.Select(s => s.Last).DefaultIfEmpty().Max()) : last;
-        var complete = known.Where(s => HasAll(last, s.Last, s.Epoch)).Select(s => s.Server).ToList();
-        if (!ensemble.Quorum.IsQuorum(complete))
+        var known = statuses.OfType<(ServerId Server, long Last, int Epoch)>();
+        if (MigrationRules.FindFinishObstacle(last, known, ensemble.Quorum) is { } obstacle)
         {
-            return $"{complete.Count} of {ensemble.Quorum.Participants.Count} servers have transaction {last}, which is not a majority: start ZooKeeper again until the others have it, too";
+            return obstacle;
         }
 
-        await AdoptAsync(r => r is { IsActive: true } ? r with { Number = r.Number + 1, State = MigrationState.Completed } : null);
+        await AdoptAsync(r => r?.Complete());
         return string.Empty;
     }
-
-    /// <summary>
-    /// Returns whether a server has all transactions up to a zxid. A server that has received a snapshot may report the start of an epoch (counter 0). Other servers with the
-    /// same history report their last transaction, which is from an earlier epoch. For such a zxid, the method therefore compares their current epoch.
-    /// </summary>
-    internal static bool HasAll(Zxid last, long own, int epoch) => own >= last.Value || (last.Counter == 0 && epoch >= last.Epoch.Value);
 
     private async Task<(ServerId Server, long Last, int Epoch)?> GetStatusOfAsync(ServerId server)
     {
@@ -397,7 +326,7 @@ internal sealed class MigrationManager(
 
     private async Task<string> CancelAsync()
     {
-        if (store.Record is { State: MigrationState.Completed })
+        if (store.Record is { State: MigrationStage.Completed })
         {
             return "the migration is complete: 'gk migrate back' returns to ZooKeeper";
         }
@@ -407,28 +336,32 @@ internal sealed class MigrationManager(
             return obstacle;
         }
 
-        await AdoptAsync(r => r is { State: MigrationState.Following } ? r with { Number = r.Number + 1, State = MigrationState.None } : null);
-        return store.Record is { State: not MigrationState.None } ? "another request has changed the state: see 'gk migrate status'" : string.Empty;
+        await AdoptAsync(r => r?.Cancel());
+        return store.Record is { State: not MigrationStage.None }
+            ? "another request has changed the state: see 'gk migrate status'"
+            : string.Empty;
     }
 
-    /// <summary>Turns servers that have joined ZooKeeper's ensemble into observers again. Then ZooKeeper can no longer commit the reconfiguration that ends its ensemble, so the copies may be deleted.</summary>
-    /// <returns>Null if the copies may be deleted; otherwise the reason why that is not certain.</returns>
+    /// <summary>Runs a <see cref="LeaveProcedure"/>, and returns its obstacle.</summary>
     private async Task<string?> LeaveAsync(MigrationRecord record)
     {
-        // This check comes first: a ZooKeeper leader that waits for the new servers would step down without them, and ZooKeeper could not elect another one.
-        if (!await IsCommittingAsync(record))
+        var procedure = new LeaveProcedure();
+        while (procedure.Step != LeaveStep.End)
         {
-            return NoLeader;
+            if (procedure.Step == LeaveStep.Observe)
+            {
+                await AdoptAsync(r => r?.Observe());
+            }
+
+            procedure.Next(procedure.Step switch
+            {
+                LeaveStep.CheckCommits => await IsCommittingAsync(record),
+                LeaveStep.InformQuorum => ensemble.Quorum.IsQuorum(await ExchangeWithVotersAsync()),
+                _ => true,
+            });
         }
 
-        await AdoptAsync(r => r is { State: MigrationState.Joined } ? r with { Number = r.Number + 1, State = MigrationState.Following } : null);
-        if (!ensemble.Quorum.IsQuorum(await ExchangeWithVotersAsync()))
-        {
-            return "a majority of the new servers must run: start them, and repeat the command";
-        }
-
-        // The transactions that the new servers acknowledged as followers are now either committed or lost.
-        return await IsCommittingAsync(record) ? null : NoLeader;
+        return procedure.Obstacle;
     }
 
     /// <summary>Whether ZooKeeper has committed all its proposals, and none of them was the reconfiguration that ends its ensemble.</summary>
@@ -451,15 +384,14 @@ internal sealed class MigrationManager(
     private async Task<IReadOnlyCollection<ServerId>> ExchangeWithVotersAsync()
     {
         var records = await Task.WhenAll(ensemble.Quorum.Participants.Where(p => p != options.Self).Select(async p => (Server: p, Record: store.Record is { } own ? await SendAsync(p, own.Encode()) : null)));
-        return [.. records.Append((Server: options.Self, store.Record)).Where(r => r.Record is { State: not MigrationState.Joined }).Select(r => r.Server)];
+        return [.. records.Append((Server: options.Self, store.Record))
+            .Where(r => r.Record is { State: not MigrationStage.Joined }).Select(r => r.Server)];
     }
 
     /// <summary>Adopts the record of another server if it is newer, and returns it.</summary>
     private async Task<MigrationRecord> AdoptFromPeerAsync(byte[] encoded)
     {
-        // HasEnded is local to each server, so ignore the peer's value. This server's replica may take part in
-        // elections only after it has raised its own epoch.
-        var record = MigrationRecord.Decode(encoded) with { HasEnded = false };
+        var record = MigrationRecord.Decode(encoded);
         await AdoptAsync(_ => record, isOwn: false);
         return record;
     }
@@ -472,14 +404,7 @@ internal sealed class MigrationManager(
         await _gate.WaitAsync(_stopping.Token);
         try
         {
-            var present = store.Record;
-            if (decide(present) is not { } record || (record.IsActive && !record.SourceIds.ContainsKey(local.Id.Value)))
-            {
-                // A server that will be added later has no id in ZooKeeper's ensemble. It gets the data when the migration is complete.
-                return;
-            }
-
-            if (!(record.Replaces(present) || (record.HasEnded && record.Number == present?.Number)))
+            if (decide(store.Record)?.AdoptAt(store.Record, local.Id, isOwn) is not { } record)
             {
                 return;
             }
@@ -487,7 +412,8 @@ internal sealed class MigrationManager(
             var isOther = record.Root != store.Root;
             if (!record.HasEnded)
             {
-                logger.LogWarning("Migration from ZooKeeper: {State}, decision {Number}", record.State == MigrationState.None ? "cancelled" : record.State, record.Number);
+                var state = record.State == MigrationStage.None ? "cancelled" : record.State.ToString();
+                logger.LogWarning("Migration from ZooKeeper: {State}, decision {Number}", state, record.Number);
             }
 
             store.Save(record);
@@ -596,7 +522,7 @@ internal sealed class MigrationManager(
             ClientPort = options.Servers.FirstOrDefault(s => s.Id == local.Id.Value)?.ClientPort ?? 0,
             MaxSessionTimeout = options.Replica.MaxSessionTimeout ?? options.Replica.TickTime * 20,
         };
-        if (store.Record is not { State: not MigrationState.None } record)
+        if (store.Record is not { State: not MigrationStage.None } record)
         {
             return status;
         }
@@ -605,7 +531,7 @@ internal sealed class MigrationManager(
         var core = tree?.Replica is { } replica ? await replica.InspectAsync(c => c.Status) : null;
         status = status with
         {
-            State = record.State == MigrationState.Completed ? MigrationState.Completed : MigrationState.Connecting,
+            State = record.State == MigrationStage.Completed ? MigrationState.Completed : MigrationState.Connecting,
             Source = record.Source,
             SourceId = record.SourceIds.GetValueOrDefault(local.Id.Value),
             Votes = ensemble.Quorum.IsParticipant(local.Id),
@@ -621,7 +547,7 @@ internal sealed class MigrationManager(
         var progress = proxy.Status;
         return status with
         {
-            State = record.State == MigrationState.Completed ? MigrationState.Completed : progress.Phase switch
+            State = record.State == MigrationStage.Completed ? MigrationState.Completed : progress.Phase switch
             {
                 LeaderProxyPhase.Copying => MigrationState.Copying,
                 LeaderProxyPhase.Following => MigrationState.Following,

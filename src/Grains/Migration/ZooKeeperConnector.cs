@@ -5,6 +5,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Grains.Migration;

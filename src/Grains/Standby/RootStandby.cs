@@ -31,6 +31,9 @@ internal sealed class RootStandby
     /// <summary>Whether this ensemble belongs to a pair.</summary>
     public bool IsPaired => _state.Record is not null;
 
+    /// <summary>The role of this ensemble, according to the record of its pair.</summary>
+    public PairRole Role => _state.Record?.Role ?? PairRole.Alone;
+
     /// <summary>The ensemble's trees other than the root tree.</summary>
     public IReadOnlyList<ListedTree> ListedTrees
     {

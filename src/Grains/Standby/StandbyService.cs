@@ -191,7 +191,9 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             Server = _options.Self.Value,
             Process = _process,
             IsActive = true,
-            Role = PairRole.Alone,
+            Role = _trees.Find(TreeName.Root)?.Context.OutsideLeader is { IsActive: true }
+                ? PairRole.Migrating
+                : PairRole.Alone,
             HighestEpoch = _trees.All.Max(t => t.Replica?.Latest?.Status.AcceptedEpoch.Value ?? 0),
             Lease = _options.StandbyLease,
             HasEqualVotes = _ensemble.Quorum.Members.All(m => m.Role == MemberRole.Observer || (m is { Role: MemberRole.Participant, Weight: 1, Group: null })),

@@ -2,9 +2,9 @@ using System.Net;
 using System.Net.Sockets;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Migration;
@@ -27,7 +27,13 @@ public sealed class LateDecisionTests
         source.Start();
         var record = new MigrationRecord
         {
-            Number = 1, State = MigrationState.Following, Copy = 0xabc, Source = [$"{source.LocalEndpoint}"], SourceIds = new Dictionary<int, int> { [1] = 254 }, EpochOffset = 1_000_000,
+            Number = 1,
+            State = MigrationStage.Following,
+            Copy = 0xabc,
+            Source = [$"{source.LocalEndpoint}"],
+            SourceIds = new Dictionary<int,
+            int> { [1] = 254 },
+            EpochOffset = 1_000_000,
         };
         await using var cluster = new MiniCluster(1, withGrains: true, configureSilo: silo => silo.Services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(s => new Peer(s, record)));
         await cluster.StartAsync(1);
@@ -44,13 +50,24 @@ public sealed class LateDecisionTests
         source.Start();
         var record = new MigrationRecord
         {
-            Number = 1, State = MigrationState.Following, Copy = 0xabc, Source = [$"{source.LocalEndpoint}"], SourceIds = new Dictionary<int, int> { [1] = 254 }, EpochOffset = 1_000_000,
+            Number = 1,
+            State = MigrationStage.Following,
+            Copy = 0xabc,
+            Source = [$"{source.LocalEndpoint}"],
+            SourceIds = new Dictionary<int,
+            int> { [1] = 254 },
+            EpochOffset = 1_000_000,
         };
         await using var cluster = new MiniCluster(1, withGrains: true);
         await cluster.StartAsync(1);
         var services = cluster[1].Services;
         await services.GetRequiredService<MigrationManager>().ExchangeAsync(record.Encode());
-        await services.GetRequiredService<MigrationManager>().ExchangeAsync((record with { Number = 2, State = MigrationState.Completed, HasEnded = true }).Encode());
+        await services.GetRequiredService<MigrationManager>().ExchangeAsync((record with
+        {
+            Number = 2,
+            State = MigrationStage.Completed,
+            HasEnded = true,
+        }).Encode());
         var replica = services.GetRequiredService<IGrainFactory>().GetGrain<IZNodeTreeGrain>(ServerGrainKey.Format(TreeName.Root, new ServerId(1)));
         await Eventually.Is(async () => await replica.GetStatus() is { Phase: ServerPhase.Broadcast, Leader: 1 }, () => cluster[1].Log.ToString());
     }

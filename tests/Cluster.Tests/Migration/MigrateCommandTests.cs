@@ -7,6 +7,7 @@ using GrainKeeper.Console.Migration;
 using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Silo.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -123,7 +124,17 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         using var zooKeeper = new FakeZooKeeper(new Dictionary<string, FakeNode>());
         await using var cluster = new MiniCluster(1, Servers.Configure, withGrains: true);
         await cluster.StartAsync(1);
-        var record = new MigrationRecord { Number = 2, State = MigrationState.Completed, HasEnded = true, Copy = 0xabc, Source = [zooKeeper.Address], SourceIds = new Dictionary<int, int> { [1] = 254 }, EpochOffset = 1_000_000 };
+        var record = new MigrationRecord
+        {
+            Number = 2,
+            State = MigrationStage.Completed,
+            HasEnded = true,
+            Copy = 0xabc,
+            Source = [zooKeeper.Address],
+            SourceIds = new Dictionary<int,
+            int> { [1] = 254 },
+            EpochOffset = 1_000_000,
+        };
         await cluster[1].Services.GetRequiredService<MigrationManager>().ExchangeAsync(record.Encode());
         string[] command = ["--auth", Servers.Administrator, "migrate", "switch", "--yes"];
         Assert.Equal(
@@ -153,21 +164,8 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
             () => $"{result}\n{leader.Followers} attempts to join\n{cluster[1].Log}");
         Assert.Equal((1, string.Empty), (result.Code, result.Output));
         Assert.Contains("gk: server 1 could not join ZooKeeper's ensemble: its log names the reason\n", result.Error, StringComparison.Ordinal);
-        Assert.Equal(MigrationState.Following, cluster[1].Services.GetRequiredService<MigrationStore>().Record?.State);
+        Assert.Equal(MigrationStage.Following, cluster[1].Services.GetRequiredService<MigrationStore>().Record?.State);
         await Eventually.Is(async () => (result = await GkAsync("status")).Code == 0, () => $"{result}");
-    }
-
-    [Fact]
-    public void ZooKeeper_without_a_leader_is_started_again_only_if_no_server_can_know_that_the_switch_is_complete()
-    {
-        var joined = new MigrationStatus { Server = 1, Votes = true, State = MigrationState.Joined };
-        Assert.Contains("delete zoo.cfg.dynamic.next", MigrateSwitchCommand.Remedy(Progress(joined)), StringComparison.Ordinal);
-        var remedy = MigrateSwitchCommand.Remedy(new([(new ServerDescription(1, false), joined, null), (new ServerDescription(2, false), null, "it is down")]));
-        Assert.Contains("start server 2, which may know that the switch is complete", remedy, StringComparison.Ordinal);
-        Assert.DoesNotContain("delete", remedy, StringComparison.Ordinal);
-        var completed = joined with { State = MigrationState.Completed };
-        remedy = MigrateSwitchCommand.Remedy(new([(new ServerDescription(1, false), joined, null), (new ServerDescription(2, false), completed, null)]));
-        Assert.Equal("ZooKeeper has ended: stop its servers, and never start them again. Server 1 has not stored this yet: start it, or see its log", remedy);
     }
 
     [Fact]
@@ -177,15 +175,6 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         await using var connection = await MigrationSource.Parse(zooKeeper.Address, null).ConnectAsync(default);
         Assert.Equal((1L, true), await TreeSurvey.RunAsync(connection, 1, (_, _) => { }, default) is var part ? (part.Nodes, part.IsSample) : default);
         Assert.Equal((3L, false), await TreeSurvey.RunAsync(connection, long.MaxValue, (_, _) => { }, default) is var all ? (all.Nodes, all.IsSample) : default);
-    }
-
-    [Fact]
-    public async Task ZooKeeper_that_serves_again_with_its_old_data_must_be_stopped()
-    {
-        using var zooKeeper = new FakeZooKeeper(new Dictionary<string, FakeNode>());
-        var completed = new MigrationStatus { Server = 1, Votes = true, State = MigrationState.Completed, Source = [zooKeeper.Address], LastZxid = 1_000_002L << 32 };
-        var error = await Assert.ThrowsAsync<IOException>(() => MigrateSwitchCommand.RequireStoppedAsync(Progress(completed), default));
-        Assert.Contains($"serves again with its old data at {zooKeeper.Address}: stop all its servers at once", error.Message, StringComparison.Ordinal);
     }
 
     [Theory]

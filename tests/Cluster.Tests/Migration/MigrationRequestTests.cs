@@ -1,9 +1,11 @@
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Migration;
 using Microsoft.Extensions.DependencyInjection;
+
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 
 namespace GrainKeeper.Cluster.Tests.Migration;
@@ -39,7 +41,13 @@ public sealed class MigrationRequestTests
         var cancel = new MigrationRequest { Action = MigrationAction.Cancel };
         await manager.ExchangeAsync(new MigrationRecord
         {
-            Number = 1, State = MigrationState.Joined, HasJoined = true, Copy = 0xabc, Source = [zooKeeper.Address], SourceIds = new() { [1] = 254, [2] = 253, [3] = 252 }, EpochOffset = 1_000_000,
+            Number = 1,
+            State = MigrationStage.Joined,
+            HasJoined = true,
+            Copy = 0xabc,
+            Source = [zooKeeper.Address],
+            SourceIds = new() { [1] = 254, [2] = 253, [3] = 252 },
+            EpochOffset = 1_000_000,
         }.Encode());
         zooKeeper.IsCommitting = false;
         Assert.Contains("ZooKeeper commits no transactions", await AskAsync(cancel), StringComparison.Ordinal);
@@ -48,20 +56,27 @@ public sealed class MigrationRequestTests
         // A ZooKeeper server without a leader can still answer reads, so a successful read does not prove that ZooKeeper commits.
         (zooKeeper.IsCommitting, zooKeeper.SyncError) = (true, ErrorCode.NotReadOnly);
         Assert.Contains("ZooKeeper commits no transactions", await AskAsync(cancel), StringComparison.Ordinal);
-        Assert.Equal(MigrationState.Joined, store.Record?.State);
+        Assert.Equal(MigrationStage.Joined, store.Record?.State);
 
         zooKeeper.SyncError = ErrorCode.Ok;
         await AcceptAsync(follow with { User = "zk", Password = "correct" });
-        Assert.Equal((MigrationState.Following, "zk", "correct"), (store.Record!.State, store.Record.User, store.Record.Password));
+        Assert.Equal(
+            (MigrationStage.Following, "zk", "correct"),
+            (store.Record!.State, store.Record.User, store.Record.Password));
         await AcceptAsync(follow);
         Assert.Equal("correct", store.Record.Password);
 
         // The other two servers may still be members of ZooKeeper's ensemble, and may commit the transaction that ends it.
         Assert.Contains("a majority of the new servers must run", await AskAsync(cancel), StringComparison.Ordinal);
-        Assert.Equal(MigrationState.Following, store.Record.State);
+        Assert.Equal(MigrationStage.Following, store.Record.State);
 
         // A second migration from the same ZooKeeper would replace everything that was written since the first one completed.
-        await manager.ExchangeAsync((store.Record with { Number = 9, State = MigrationState.Completed, ElectionAddresses = ["127.0.0.1:2"] }).Encode());
+        await manager.ExchangeAsync((store.Record with
+        {
+            Number = 9,
+            State = MigrationStage.Completed,
+            ElectionAddresses = ["127.0.0.1:2"],
+        }).Encode());
         var renamed = follow with { Source = [zooKeeper.Address.Replace("127.0.0.1", "localhost", StringComparison.Ordinal)] };
         Assert.Contains("this ensemble has replaced ZooKeeper, whose servers run again with their old data", await AskAsync(renamed), StringComparison.Ordinal);
     }
@@ -76,12 +91,18 @@ public sealed class MigrationRequestTests
         var (manager, store) = (services.GetRequiredService<MigrationManager>(), services.GetRequiredService<MigrationStore>());
         await manager.ExchangeAsync(new MigrationRecord
         {
-            Number = 1, State = MigrationState.Joined, HasJoined = true, Copy = 0xabc, Source = [zooKeeper.Address], SourceIds = new() { [1] = 254 }, EpochOffset = 1_000_000,
+            Number = 1,
+            State = MigrationStage.Joined,
+            HasJoined = true,
+            Copy = 0xabc,
+            Source = [zooKeeper.Address],
+            SourceIds = new() { [1] = 254 },
+            EpochOffset = 1_000_000,
         }.Encode());
 
         var follow = new MigrationRequest { Action = MigrationAction.Follow, Source = [zooKeeper.Address] };
         await Eventually.Is(async () => (await manager.HandleAsync(follow)).Refusal.Length == 0, "the request to be accepted");
-        Assert.Equal((MigrationState.Following, true), (store.Record!.State, store.Record.HasLeft));
+        Assert.Equal((MigrationStage.Following, true), (store.Record!.State, store.Record.HasLeft));
 
         const string Added = "server 2 was added after 'gk migrate follow', and cannot follow ZooKeeper: use 'gk migrate cancel'";
         Assert.StartsWith(Added, (await manager.HandleAsync(follow)).Refusal, StringComparison.Ordinal);
@@ -92,9 +113,9 @@ public sealed class MigrationRequestTests
     public void Server_has_everything_that_ZooKeeper_had_at_the_start_of_an_epoch_if_it_has_entered_it()
     {
         var (start, own) = (Zxid.Of(new Epoch(6), 0), Zxid.Of(new Epoch(5), 7).Value);
-        Assert.True(MigrationManager.HasAll(start, own, epoch: 6));
-        Assert.False(MigrationManager.HasAll(start, own, epoch: 5));
-        Assert.False(MigrationManager.HasAll(Zxid.Of(new Epoch(6), 1), own, epoch: 6));
+        Assert.True(MigrationRules.HasAll(start, own, epoch: 6));
+        Assert.False(MigrationRules.HasAll(start, own, epoch: 5));
+        Assert.False(MigrationRules.HasAll(Zxid.Of(new Epoch(6), 1), own, epoch: 6));
     }
 
     [Fact]
@@ -106,12 +127,24 @@ public sealed class MigrationRequestTests
             Servers = c.Self.Value == 4 ? [.. c.Servers.Select(s => s.Id == c.Self ? s with { Role = MemberRole.Observer } : s)] : [.. c.Servers.Take(3)],
         }, withGrains: true);
         await cluster.StartAsync(1, 2);
-        var record = new MigrationRecord { Number = 1, State = MigrationState.Completed, Copy = 0xabc, EpochOffset = 1_000_000 };
+        var record = new MigrationRecord
+        {
+            Number = 1,
+            State = MigrationStage.Completed,
+            Copy = 0xabc,
+            EpochOffset = 1_000_000,
+        };
         await Task.WhenAll(cluster.Running.Select(s => s.Services.GetRequiredService<MigrationManager>().ExchangeAsync(record.Encode())));
         await cluster.StartAsync(4);
 
         // Server 4 must not accept this record, because it has no id in ZooKeeper's ensemble.
-        var following = record with { Number = 2, Copy = 0xdef, State = MigrationState.Following, SourceIds = new() { [1] = 254, [2] = 253, [3] = 252 } };
+        var following = record with
+        {
+            Number = 2,
+            Copy = 0xdef,
+            State = MigrationStage.Following,
+            SourceIds = new() { [1] = 254, [2] = 253, [3] = 252 },
+        };
         Assert.NotEqual(following.Encode(), await cluster[4].Services.GetRequiredService<MigrationManager>().ExchangeAsync(following.Encode()));
         await Eventually.Is(async () => (await cluster[4].StatusAsync()).Phase == ServerPhase.Broadcast, () => $"{cluster[1].Log}\n--- 4\n{cluster[4].Log}");
     }

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Trees;
@@ -9,7 +9,15 @@ namespace GrainKeeper.Cluster.Tests.Migration;
 /// <summary>The state of a migration on disk, and the root tree's directories, after each decision and a crash.</summary>
 public sealed class MigrationStoreTests : IDisposable
 {
-    private static readonly MigrationRecord Following = new() { Number = 1, State = MigrationState.Following, Copy = 0xabc, Source = ["zk1:2181"], User = "zk", Password = "secret" };
+    private static readonly MigrationRecord Following = new()
+    {
+        Number = 1,
+        State = MigrationStage.Following,
+        Copy = 0xabc,
+        Source = ["zk1:2181"],
+        User = "zk",
+        Password = "secret",
+    };
     private readonly TemporaryDirectory _directory = new();
 
     public MigrationStoreTests() => Write("root", "own");
@@ -26,7 +34,7 @@ public sealed class MigrationStoreTests : IDisposable
         Assert.Equal("copy", Read(new MigrationStore(Data)));
 
         // The server is killed before it can delete the copy.
-        new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationState.None });
+        new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationStage.None });
         Assert.Equal("own", Read(new MigrationStore(Data)));
         Assert.Equal(["migration", "root"], Names());
     }
@@ -36,11 +44,11 @@ public sealed class MigrationStoreTests : IDisposable
     {
         new MigrationStore(Data).Save(Following);
         Write("root@abc", "copy");
-        new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationState.Completed });
+        new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationStage.Completed });
         Assert.Equal("copy", Read(new MigrationStore(Data)));
         Assert.Equal(["migration", "root", "root@abc"], Names());
 
-        new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationState.Completed, HasEnded = true });
+        new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationStage.Completed, HasEnded = true });
         Assert.Equal("copy", Read(new MigrationStore(Data)));
         Assert.Equal([".deleted", "migration", "root"], Names());
         Assert.Equal("copy", Read(new MigrationStore(Data)));
@@ -50,7 +58,7 @@ public sealed class MigrationStoreTests : IDisposable
     [Fact]
     public void Copy_stays_the_root_tree_when_another_server_has_numbered_the_end_of_the_migration_differently()
     {
-        var completed = Following with { Number = 2, State = MigrationState.Completed };
+        var completed = Following with { Number = 2, State = MigrationStage.Completed };
         new MigrationStore(Data).Save(Following);
         Write("root@abc", "copy");
         new MigrationStore(Data).Save(completed with { HasEnded = true });
@@ -69,7 +77,7 @@ public sealed class MigrationStoreTests : IDisposable
     {
         new MigrationStore(Data).Save(Following);
         Write("root@abc", "copy");
-        new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationState.Completed, HasEnded = true });
+        new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationStage.Completed, HasEnded = true });
         var store = new MigrationStore(Data);
         Assert.Equal("copy", Read(store));
 
@@ -77,7 +85,7 @@ public sealed class MigrationStoreTests : IDisposable
         store.Save(second);
         Write("root@def", "second");
         Assert.Equal("second", Read(new MigrationStore(Data)));
-        new MigrationStore(Data).Save(second with { Number = 4, State = MigrationState.None });
+        new MigrationStore(Data).Save(second with { Number = 4, State = MigrationStage.None });
         Assert.Equal("copy", Read(new MigrationStore(Data)));
     }
 
@@ -94,7 +102,12 @@ public sealed class MigrationStoreTests : IDisposable
     public void Copy_is_discarded_only_before_the_servers_have_joined()
     {
         var store = new MigrationStore(Data);
-        foreach (var (record, expected) in new[] { (Following, false), (Following with { State = MigrationState.Joined, HasJoined = true }, true), (Following with { HasJoined = true }, true), (Following with { HasJoined = true, HasLeft = true }, false) })
+        (MigrationRecord, bool)[] cases =
+        [
+            (Following, false), (Following with { State = MigrationStage.Joined, HasJoined = true }, true),
+            (Following with { HasJoined = true }, true), (Following with { HasJoined = true, HasLeft = true }, false),
+        ];
+        foreach (var (record, expected) in cases)
         {
             store.Save(record);
             Write("root@abc", "copy");
@@ -106,11 +119,12 @@ public sealed class MigrationStoreTests : IDisposable
     [Fact]
     public void Servers_that_decide_at_the_same_time_agree_and_the_end_of_ZooKeeper_always_counts()
     {
-        var completed = Following with { Number = 5, State = MigrationState.Completed };
+        var completed = Following with { Number = 5, State = MigrationStage.Completed };
         MigrationRecord[] records =
         [
-            Following, Following with { Number = 5 }, Following with { Number = 5, State = MigrationState.Joined }, Following with { Number = 5, State = MigrationState.None }, completed,
-            Following with { Number = 6, State = MigrationState.None }, Following with { Number = 6, Copy = 0xdef },
+            Following, Following with { Number = 5 }, Following with { Number = 5, State = MigrationStage.Joined },
+            Following with { Number = 5, State = MigrationStage.None }, completed,
+            Following with { Number = 6, State = MigrationStage.None }, Following with { Number = 6, Copy = 0xdef },
         ];
         Assert.All(records, r => Assert.False(r.Replaces(r)));
         Assert.All(records, a => Assert.All(records.Where(b => b != a), b => Assert.NotEqual(a.Replaces(b), b.Replaces(a))));
@@ -125,7 +139,7 @@ public sealed class MigrationStoreTests : IDisposable
         store.Save(Following);
         Assert.True(OperatingSystem.IsWindows() || File.GetUnixFileMode(file) == (UnixFileMode.UserRead | UnixFileMode.UserWrite));
         Assert.Equal("secret", new MigrationStore(Data).Record?.Password);
-        foreach (var state in new[] { MigrationState.Completed, MigrationState.None })
+        foreach (var state in new[] { MigrationStage.Completed, MigrationStage.None })
         {
             store.Save(Following with { Number = 2, State = state });
             Assert.Equal((string.Empty, string.Empty), (store.Record?.User, store.Record?.Password));

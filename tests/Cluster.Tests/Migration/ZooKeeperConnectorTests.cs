@@ -1,6 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Cryptography;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Grains.Migration;
 
 namespace GrainKeeper.Cluster.Tests.Migration;

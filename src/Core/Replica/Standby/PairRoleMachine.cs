@@ -21,7 +21,8 @@ internal sealed class PairRoleMachine(
     public string Join(long ticket, StandbyRecord record)
     {
         var to = record.IsActive ? PairRole.Active : PairRole.Standby;
-        if ((FindProblem(pair.Role, to) ?? record.FindServerListProblem(peer.Configuration)) is { } problem)
+        var problem = EnsembleRoles.FindProblem(pair.Role, to) ?? record.FindServerListProblem(peer.Configuration);
+        if (problem is not null)
         {
             return problem;
         }
@@ -96,12 +97,4 @@ internal sealed class PairRoleMachine(
         commands.Complete(_leaving?.Ticket ?? 0, problem);
         _leaving = null;
     }
-
-    /// <summary>Returns why an ensemble cannot take a role in a new pair; null if it can.</summary>
-    public static string? FindProblem(PairRole from, PairRole to) => (from, to) switch
-    {
-        (PairRole.Alone, _) or (PairRole.Detached, PairRole.Standby) => null,
-        (PairRole.Detached, _) => "its ensemble is a detached standby: 'gk standby detach' there lets it serve",
-        _ => "its ensemble belongs to a pair already: end that with 'gk standby detach --closed' first",
-    };
 }

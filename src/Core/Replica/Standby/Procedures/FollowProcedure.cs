@@ -80,6 +80,13 @@ public sealed class FollowProcedure(
 
     private string? FindObstacle()
     {
+        // The leader of an ensemble that follows ZooKeeper is none of its servers.
+        if (Own.Servers.Concat(Other.Servers).FirstOrDefault(s => s.Role == PairRole.Migrating) is { } migrating)
+        {
+            var problem = EnsembleRoles.FindProblem(migrating.Role, PairRole.Standby);
+            return $"server {migrating.Id} ({migrating.Host}): {problem}";
+        }
+
         if (Own.Leader is null || Other.Leader is null)
         {
             return $"{(Own.Leader is null ? standby : active).Name} has no leader: check 'gk status'";
@@ -105,7 +112,7 @@ public sealed class FollowProcedure(
                 return $"{name} must run this version before the ensembles become a pair: {server.Problem}";
             }
 
-            if (PairRoleMachine.FindProblem(server.Role, role) is { } problem)
+            if (EnsembleRoles.FindProblem(server.Role, role) is { } problem)
             {
                 return $"{name}: {problem}";
             }

@@ -64,7 +64,7 @@ public abstract class PairProcedure
     private protected string? FindMissingPair() => Own.Leader switch
     {
         null => Problem ?? "this ensemble has no leader: check 'gk status'",
-        { Role: PairRole.Alone } => "this ensemble belongs to no pair",
+        { Role: PairRole.Alone or PairRole.Migrating } => "this ensemble belongs to no pair",
         _ => null,
     };
 }
