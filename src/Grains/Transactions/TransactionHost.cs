@@ -237,16 +237,15 @@ internal sealed class TransactionHost : IAsyncDisposable
         }
 
         // A new transaction may create a role while the host has fewer than MaxParties. For a running transaction the limit is twice as high. Phase1a gets the higher limit, because it recovers a running transaction.
-        var startsRole = message is TransactionMessage.Prepare or TransactionMessage.CanCommit or TransactionMessage.Phase1A or TransactionMessage.Phase2A;
+        var startsRole = TransactionRoleInfo.StartsRole(message);
         if (incarnation.Roles.Count >= (startsRole && message is not TransactionMessage.Phase1A ? Context.Options.MaxParties : (long)Context.Options.MaxParties * 2))
         {
             return;
         }
 
         var role = incarnation.Add(new HostedTransactionRole(this, incarnation, key, delivery.Protocol));
-        if (key.Role.Kind is TransactionRoleKind.Participant or TransactionRoleKind.Coordinator && !startsRole)
+        if (TransactionRoleInfo.NeedsBarrier(key.Role.Kind, message))
         {
-            // Read the log first. Without its records, a participant could wrongly acknowledge a commit, and a coordinator could wrongly answer that the transaction is aborted.
             role.Read();
         }
         else

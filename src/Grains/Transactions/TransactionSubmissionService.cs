@@ -2,6 +2,7 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.TwoPhase;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.EventLoops;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -106,11 +107,9 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         }
 
         var role = incarnation.Find(new TransactionRoleKey(id, TransactionRole.Coordinator));
-        if (host.Context.NeedsTwoPhase?.Invoke() == true && (role is null
-            ? ids.MayStart(id) || incarnation.Pair?.UsedOnlyTwoPhase(id.Incarnation) == true
-            : role.Protocol == CommitProtocol.TwoPhase))
+        if (host.Context.NeedsTwoPhase?.Invoke() == true)
         {
-            request = new TransactionRequest(CommitProtocol.TwoPhase, request.Descriptor.Participants.Zip(request.Payloads).ToDictionary(p => p.First, p => p.Second)) { LockWait = request.LockWait, VoteTimeout = request.VoteTimeout };
+            request = SubmissionRules.AdaptToPair(id, request, role?.Protocol, ids.MayStart(id), incarnation.Pair);
         }
 
         if (role is null)
@@ -120,8 +119,7 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
                 return refusal;
             }
 
-            if (request.Descriptor.Protocol != CommitProtocol.TwoPhase
-                && incarnation.Lineage.MayLackVotes(id.Incarnation))
+            if (SubmissionRules.MayLackVotes(id, request, incarnation.Lineage))
             {
                 return TransactionAnswer.Of(TransactionStatus.InDoubt, id.ToString(), TwoPhaseCoordinator.LostDecision);
             }

@@ -1,10 +1,9 @@
-using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 
-namespace GrainKeeper.Grains.Transactions;
+namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>Extracts information from records, messages and state machines.</summary>
-internal static class TransactionRoleInfo
+public static class TransactionRoleInfo
 {
     /// <summary>Returns the protocol that the records identify; 0 if they do not.</summary>
     public static CommitProtocol ProtocolOf(TransactionRoleKey key, IReadOnlyList<TransactionRecord> records)
@@ -51,6 +50,17 @@ internal static class TransactionRoleInfo
         TransactionRoleKind.Leader => message is TransactionMessage.Inquiry or TransactionMessage.Done,
         _ => false,
     };
+
+    /// <summary>Whether a message may be the first one that its receiver gets in a transaction.</summary>
+    public static bool StartsRole(TransactionMessage message) => message is TransactionMessage.Prepare
+        or TransactionMessage.CanCommit or TransactionMessage.Phase1A or TransactionMessage.Phase2A;
+
+    /// <summary>
+    /// Whether a role that a message creates must first read the log behind a barrier. Without its records, a
+    /// participant could wrongly acknowledge a commit, and a coordinator could wrongly answer with an abort.
+    /// </summary>
+    public static bool NeedsBarrier(TransactionRoleKind kind, TransactionMessage message) =>
+        kind is TransactionRoleKind.Participant or TransactionRoleKind.Coordinator && !StartsRole(message);
 
     /// <summary>Returns the state of a state machine, for people.</summary>
     public static string StateOf(TransactionStateMachine? machine) => machine switch

@@ -1,0 +1,40 @@
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Replica.Transactions;
+
+/// <summary>How a pair of ensembles affects a submitted transaction. The server and the simulator use it.</summary>
+public static class SubmissionRules
+{
+    /// <summary>
+    /// In a pair: returns the request that the coordinator runs. New transactions use 2PC, because acceptors are not
+    /// copied. A repeated submission must use the protocol of the first one, which has the decision.
+    /// </summary>
+    /// <param name="id">The transaction.</param>
+    /// <param name="request">What the caller has submitted.</param>
+    /// <param name="running">The protocol of the existing coordinator; null if there is none.</param>
+    /// <param name="isNew">Whether this leader has allocated the id, and the transaction has not started.</param>
+    /// <param name="pair">The pair at the start of this leadership, or null.</param>
+    public static TransactionRequest AdaptToPair(
+        TransactionId id, TransactionRequest request, CommitProtocol? running, bool isNew, StandbyRecord? pair)
+    {
+        var usesTwoPhase = running is null
+            ? isNew || pair?.UsedOnlyTwoPhase(id.Incarnation) == true
+            : running == CommitProtocol.TwoPhase;
+        if (!usesTwoPhase)
+        {
+            return request;
+        }
+
+        var operations = request.Descriptor.Participants.Zip(request.Payloads).ToDictionary();
+        return new TransactionRequest(CommitProtocol.TwoPhase, operations)
+        {
+            LockWait = request.LockWait,
+            VoteTimeout = request.VoteTimeout,
+        };
+    }
+
+    /// <summary>Whether a new coordinator would decide from votes that only the other ensemble may have.</summary>
+    public static bool MayLackVotes(TransactionId id, TransactionRequest request, Lineage lineage) =>
+        request.Descriptor.Protocol != CommitProtocol.TwoPhase && lineage.MayLackVotes(id.Incarnation);
+}
