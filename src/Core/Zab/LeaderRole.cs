@@ -110,6 +110,7 @@ internal sealed class LeaderRole : PeerRole
             if (envelope is { Sequence: 0, Message: ZabMessage.FollowerInfo } && Peer.AdmitChannel(from, envelope.Channel))
             {
                 Learners.Remove(from, isBack: true, now, effects);
+                Learners.NoteStopped(from, now);
                 Join(from, envelope, now, effects);
             }
 
@@ -279,6 +280,7 @@ internal sealed class LeaderRole : PeerRole
                 break;
             case ZabMessage.Leaving m:
                 Learners.Drop(link, $"server {link.Id} leaves: {m.Reason}", now, effects);
+                Learners.NoteStopped(link.Id, now);
                 break;
             case ZabMessage.AckEpoch or ZabMessage.SnapshotChunkReceived or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Application
                 or ZabMessage.FollowerInfo or ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot

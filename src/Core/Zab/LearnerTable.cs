@@ -10,7 +10,7 @@ internal sealed class LearnerTable(ZabPeer peer)
     private readonly List<ServerId> _connected = [];
     private readonly HashSet<ServerId> _lost = [];
     private readonly Dictionary<ServerId, Zxid> _lastOfRemoved = [];
-    private readonly Dictionary<ServerId, long> _lastMessageOfLost = [];
+    private readonly Dictionary<ServerId, long> _servesUntil = [];
 
     public int Count => _links.Count;
 
@@ -63,6 +63,9 @@ internal sealed class LearnerTable(ZabPeer peer)
         }
     }
 
+    /// <summary>The longest time in ms that a server needs to detect that its peer is silent.</summary>
+    private long DetectionTime => (long)peer.Options.SyncTimeout + peer.Options.HeartbeatInterval;
+
     private ActiveConfigurations Configurations => peer.History.Configurations;
 
     public LearnerProgress this[int index] => _links.GetValueAtIndex(index);
@@ -111,17 +114,29 @@ internal sealed class LearnerTable(ZabPeer peer)
     /// <param name="now">Monotonic ms.</param>
     public long? CutOffServesUntil(ServerId learner, long minSilence, long now)
     {
-        long? last = _links.TryGetValue(learner, out var link) && IsCutOff(link, minSilence, now) ? link.LastMessageAt
-            : _lastMessageOfLost.TryGetValue(learner, out var lost) ? lost
-            : null;
-        return last + peer.Options.SyncTimeout + peer.Options.HeartbeatInterval;
+        if (_links.TryGetValue(learner, out var link) && IsCutOff(link, minSilence, now))
+        {
+            // The learner may still receive this leader's messages until it is dropped, and miss the last of them.
+            return link.LastMessageAt + (2 * DetectionTime);
+        }
+
+        return _servesUntil.TryGetValue(learner, out var until) ? until : null;
     }
 
     /// <summary>
     /// Records that a dropped learner receives this leader's messages late. The learner continues to serve its clients until it notices the drop, at about
     /// the monotonic time <paramref name="noticedAt"/>.
     /// </summary>
-    public void NoteLateDrop(ServerId learner, long noticedAt) => _lastMessageOfLost[learner] = noticedAt;
+    public void NoteLateDrop(ServerId learner, long noticedAt) => _servesUntil[learner] = noticedAt + DetectionTime;
+
+    /// <summary>Records that a removed learner serves no clients: it has left, or has opened another channel.</summary>
+    public void NoteStopped(ServerId learner, Now now)
+    {
+        if (_servesUntil.TryGetValue(learner, out var until) && until > now.Monotonic)
+        {
+            _servesUntil[learner] = now.Monotonic;
+        }
+    }
 
     public void Drop(LearnerProgress link, string reason, Now now, List<Effect> effects)
     {
@@ -148,15 +163,10 @@ internal sealed class LearnerTable(ZabPeer peer)
         }
 
         _lastOfRemoved[learner] = LastKnown(link);
-        if (IsCutOff(link, 0, now.Monotonic))
-        {
-            // The learner was silent before its channel ended, so it may be cut off and still serve its clients. A learner that has left or was killed needs
-            // no entry: it is not silent beforehand, and its clients notice immediately.
-            _lastMessageOfLost[learner] = link.LastMessageAt;
-        }
-
         if (link.State == LearnerProgress.Stage.UpToDate)
         {
+            // A broken connection does not prove that the learner has stopped serving: perhaps only this end was reset.
+            _servesUntil[learner] = now.Monotonic + DetectionTime;
             peer.Application.LearnerLost(learner, now, effects);
         }
 

@@ -11,18 +11,30 @@ public sealed class CutOffLearnerTests
 
     private readonly TestEnsemble _ensemble = new(3, new ReplicaOptions { Zab = new ZabOptions { SyncTimeout = 10_000 } });
 
-    [Fact]
-    public void Session_outlives_the_lease_that_a_silent_follower_has_renewed()
+    [Theory]
+    [InlineData(0, false)]
+    [InlineData(0, true)]
+    [InlineData(9_500, false)]
+    [InlineData(9_500, true)]
+    public void Session_outlives_the_lease_that_a_cut_off_follower_has_renewed(int oneWayLoss, bool leaderSeesReset)
     {
         var (leader, follower) = (_ensemble.Leader, _ensemble.Follower);
         var holder = new TestClient(follower).Connect(timeout: Timeout);
         holder.Create("/lock", flags: 1);
-        _ensemble.Hold(leader, follower);
         _ensemble.Hold(follower, leader);
-        var (start, answeredAt) = (_ensemble.Now.Monotonic, 0L);
+        var (cutAt, answeredAt) = (_ensemble.Now.Monotonic + oneWayLoss, 0L);
 
         var expiredAt = AdvanceUntilExpiry(leader, () =>
         {
+            if (_ensemble.Now.Monotonic == cutAt)
+            {
+                _ensemble.Hold(leader, follower);
+                if (leaderSeesReset)
+                {
+                    leader.Step(new ReplicaInput.Zab(new ZabInput.PeerLost(follower.Id)));
+                }
+            }
+
             if (holder.CloseReason is null)
             {
                 holder.TakeReceived();
@@ -32,20 +44,33 @@ public sealed class CutOffLearnerTests
             }
         });
 
-        Assert.InRange(answeredAt - start, 9_500, 10_250);
-        Assert.InRange(expiredAt - answeredAt, 2 * Timeout / 3, Timeout);
+        Assert.Equal(0, leader.Core.Status.Ephemerals);
+        Assert.InRange(answeredAt - cutAt, 9_500, 10_250);
+        Assert.InRange(expiredAt - answeredAt, 2 * Timeout / 3, Timeout + (leaderSeesReset ? 0 : 10_250));
     }
 
-    [Fact]
-    public void Session_of_a_follower_with_a_broken_connection_expires_after_its_timeout()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Session_of_a_follower_that_is_known_to_have_stopped_serving_expires_after_its_timeout(bool rejoins)
     {
         var (leader, follower) = (_ensemble.Leader, _ensemble.Follower);
         new TestClient(follower).Connect(timeout: Timeout).Create("/lock", flags: 1);
         var start = _ensemble.Now.Monotonic;
 
-        _ensemble.Cut(leader, follower);
+        if (rejoins)
+        {
+            _ensemble.Cut(leader, follower);
+            _ensemble.Heal(leader, follower);
+            _ensemble.Elect(leader.Id.Value);
+        }
+        else
+        {
+            follower.Step(new ReplicaInput.ShutDown());
+        }
 
-        Assert.InRange(AdvanceUntilExpiry(leader, () => { }) - start, Timeout, Timeout + _ensemble.Options.TickTime + 100);
+        var waited = AdvanceUntilExpiry(leader, () => { }) - start;
+        Assert.InRange(waited, Timeout, Timeout + _ensemble.Options.TickTime + 100);
     }
 
     [Fact]

@@ -31,6 +31,9 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 {
     private const int HeaderSize = 8;
 
+    /// <summary>Marks the pending request of <see cref="AwaitEarlierWrites"/>, which gets no reply.</summary>
+    private const OpCode Barrier = OpCode.CreateSession;
+
     private readonly ReplicaOptions _options;
     private readonly ReplicaState _state;
     private readonly ConnectedClients _connections;
@@ -210,7 +213,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     {
         if (_opener.OnAttached(connection, sessionId, timeout, renews ? Leader : null) is { } client)
         {
-            Leader?.Touch(sessionId);
+            AwaitEarlierWrites(client);
             ProcessEarlyFrames(client);
         }
     }
@@ -274,6 +277,11 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         if (waiting is { Phase: ClientPhase.Establishing })
         {
             _opener.Open(waiting);
+            if (header.Cxid == WriteRequest.Renewal)
+            {
+                AwaitEarlierWrites(waiting);
+            }
+
             ProcessEarlyFrames(waiting);
         }
         else if (waiting is not null)
@@ -297,6 +305,17 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         {
             Leader?.Touch(client.SessionId);
         }
+    }
+
+    /// <summary>
+    /// Makes the requests of a reconnected client wait behind a sync. Writes of its earlier connections may be queued
+    /// at the leader, or not yet applied here. After the sync, each of them is applied or can no longer take effect.
+    /// </summary>
+    private void AwaitEarlierWrites(ConnectedClient client)
+    {
+        Invariant.That(Leader is not null, "a session was attached without a leader");
+        _connections.Enqueue(client, new PendingReply(PendingReplyKind.Leader, 0, Barrier), 0);
+        Leader.Submit(client, new WriteRequest(client.SessionId, 0, OpCode.Sync, client.Credentials, default));
     }
 
     private void OpenSession(ConnectedClient client, ReadOnlyMemory<byte> connectRequest, Now now)
@@ -637,7 +656,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         {
             SendCachedReply(client, pending);
         }
-        else
+        else if (pending.Type != Barrier)
         {
             Reply(client, pending.Xid, error);
         }
