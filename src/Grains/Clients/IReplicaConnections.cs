@@ -42,14 +42,6 @@ public interface IConnectionSink
     /// <returns>False when too much output is queued for the client: the replica then closes the connection.</returns>
     bool TryWrite(ReadOnlySpan<byte> frames);
 
-    /// <summary>
-    /// Announces that other sinks are about to be flushed too, so that this sink's output can be sent together with
-    /// theirs. The same thread calls <see cref="Flush"/> immediately afterwards.
-    /// </summary>
-    void AddToBatch()
-    {
-    }
-
     /// <summary>Sends the frames that were added. The replica calls this once after any number of writes, when it has nothing more to do.</summary>
     void Flush();
 

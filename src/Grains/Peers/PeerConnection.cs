@@ -42,9 +42,6 @@ internal sealed class PeerConnection : IDisposable
 
     private const string Replaced = "another connection has replaced the previous one";
 
-    [ThreadStatic]
-    private static List<PeerSocket>? _batch;
-
     private readonly Lock _lock = new();
     private readonly StreamMultiplexer _streams;
     private readonly Timer _expiry;
@@ -257,37 +254,14 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
-    /// <summary>
-    /// Flushes several connections, with a single system call where possible. With separate calls, the first message
-    /// could wake a thread that preempts this one, which would delay the remaining messages.
-    /// </summary>
+    /// <summary>Flushes several connections.</summary>
     public static void Flush(List<PeerConnection> peers)
     {
-        if (peers.Count == 1)
+        // Not an enumerator: a socket that breaks can make this thread change the list, and flush it again.
+        for (var i = 0; i < peers.Count; i++)
         {
-            peers[0].Flush();
-            return;
+            peers[i].Flush();
         }
-
-        // The list is removed from _batch while it is in use, because a socket that breaks can make this thread flush other connections.
-        var batch = _batch ?? [];
-        _batch = null;
-        foreach (var peer in peers)
-        {
-            if (peer.BeginSending() is { } socket)
-            {
-                (socket.Output as IBatchableOutput)?.AddToBatch();
-                batch.Add(socket);
-            }
-        }
-
-        foreach (var socket in batch)
-        {
-            socket.Peer.SendAll(socket);
-        }
-
-        batch.Clear();
-        _batch = batch;
     }
 
     /// <summary>Receives frames until the socket ends. Passes the messages of the streams to the replicas, and all other frames to the host.</summary>
@@ -634,11 +608,4 @@ internal interface IReplicaStreamHandler
 
     /// <summary>A stream is lost: messages in both directions may not have arrived. Later ones use a new stream.</summary>
     void OnStreamLost(ServerId peer, string reason);
-}
-
-/// <summary>An output that can be sent together with others by one system call.</summary>
-public interface IBatchableOutput
-{
-    /// <summary>Adds the written bytes to this thread's batch. The first flush of any output in the batch sends the whole batch. The same thread must flush this output immediately afterwards.</summary>
-    void AddToBatch();
 }

@@ -14,9 +14,6 @@ namespace GrainKeeper.Grains.Replicas;
 /// </summary>
 internal sealed class ClientConnections(GrainKeeperServerOptions options, ClientMemoryLimiter memory, InputQueue<object> queue, ILogger logger)
 {
-    /// <summary>The maximum number of connections that send their output together.</summary>
-    private const int FlushBatchSize = 64;
-
     private readonly InputBudget _budget = new(options.MaxQueuedClientBatches);
     private readonly Dictionary<ConnectionId, ReplicaConnection> _connections = [];
     private readonly List<ReplicaConnection> _written = [];
@@ -111,25 +108,13 @@ internal sealed class ClientConnections(GrainKeeperServerOptions options, Client
     public void Flush()
     {
         // Skips connections that were closed after the write, which are already flushed, and removed clients, which no longer read.
-        for (var first = 0; first < _written.Count; first += FlushBatchSize)
+        for (var i = 0; i < _written.Count; i++)
         {
-            var end = Math.Min(first + FlushBatchSize, _written.Count);
-            for (var i = first; i < end && _written.Count > 1; i++)
+            if (_written[i].NeedsFlush)
             {
-                if (_written[i].NeedsFlush)
-                {
-                    _written[i].Sink.AddToBatch();
-                }
-            }
-
-            for (var i = first; i < end; i++)
-            {
-                if (_written[i].NeedsFlush)
-                {
-                    _written[i].NeedsFlush = false;
-                    _written[i].Sink.Flush();
-                    _written[i].Answered();
-                }
+                _written[i].NeedsFlush = false;
+                _written[i].Sink.Flush();
+                _written[i].Answered();
             }
         }
 

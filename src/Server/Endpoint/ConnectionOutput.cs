@@ -2,7 +2,6 @@ using System.Buffers;
 using System.IO.Pipelines;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Limits;
-using GrainKeeper.Silo.Transport;
 
 namespace GrainKeeper.Silo.Endpoint;
 
@@ -20,7 +19,6 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
     private TaskCompletionSource? _resumed;
     private bool _flushing;
     private bool _dirty;
-    private bool _isGathered;
     private long _unflushed;
     private long _sending;
     private long _counted;
@@ -72,23 +70,13 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
         return true;
     }
 
-    public void AddToBatch()
-    {
-        if (writer is SocketOutput socket && TryBeginFlush())
-        {
-            _isGathered = true;
-            socket.AddToBatch();
-        }
-    }
-
     public void Flush()
     {
-        if (!_isGathered && !TryBeginFlush())
+        if (!TryBeginFlush())
         {
             return;
         }
 
-        _isGathered = false;
         ValueTask<FlushResult> flushing;
         try
         {

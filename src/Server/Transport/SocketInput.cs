@@ -337,39 +337,6 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
         EndRead(count, error == SocketError.Success ? null : ToException(error), runsInline: _runsInline || _poller is null);
     }
 
-    /// <summary>Locks the input until <see cref="StoreReceived"/> is called, so that a batch can receive for the waiting read.</summary>
-    /// <param name="max">The maximum buffer size of the batch.</param>
-    /// <returns>The socket's descriptor and the number of free bytes. Null, without locking the input, when no read is waiting or the free
-    /// part is larger than the batch's buffer.</returns>
-    public (nint Descriptor, int Length)? TryLockForBatch(int max)
-    {
-        _gate.Enter();
-        if (_isWaiting && _received is null && _buffer.Length - _end is var length && length <= max)
-        {
-            return (_descriptor, length);
-        }
-
-        _gate.Exit();
-        return null;
-    }
-
-    /// <summary>
-    /// Stores the data that a batch has received until <see cref="OnReady"/> is called, and unlocks the input. Must be called by the thread
-    /// that locked it.
-    /// </summary>
-    /// <param name="result">The number of bytes, or a negative error number.</param>
-    /// <param name="bytes">The bytes.</param>
-    public void StoreReceived(int result, ReadOnlySpan<byte> bytes)
-    {
-        if (result != ReceiveBatch.Nothing)
-        {
-            bytes.CopyTo(_buffer.AsSpan(_end));
-            _received = result >= 0 ? (result, SocketError.Success) : (0, ErrorOf(-result));
-        }
-
-        _gate.Exit();
-    }
-
     ReadResult IValueTaskSource<ReadResult>.GetResult(short token)
     {
         try
@@ -418,16 +385,6 @@ internal sealed class SocketInput : PipeReader, IPollHandler, IValueTaskSource<R
             _ => new IOException(cause.Message, cause),
         };
     }
-
-    // Converts Linux' error numbers like the framework.
-    private static SocketError ErrorOf(int number) => number switch
-    {
-        101 => SocketError.NetworkUnreachable,
-        104 => SocketError.ConnectionReset,
-        110 => SocketError.TimedOut,
-        113 => SocketError.HostUnreachable,
-        _ => SocketError.SocketError,
-    };
 
     private (int Count, SocketError Error) Receive()
     {

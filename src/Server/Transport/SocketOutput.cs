@@ -2,7 +2,6 @@ using System.Buffers;
 using System.IO.Pipelines;
 using System.Net.Sockets;
 using System.Numerics;
-using GrainKeeper.Grains.Peers;
 
 namespace GrainKeeper.Silo.Transport;
 
@@ -12,7 +11,7 @@ namespace GrainKeeper.Silo.Transport;
 /// </summary>
 /// <param name="socket">A connected socket.</param>
 /// <param name="sender">Waits until the socket is writable; null to use the framework's asynchronous send.</param>
-internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = null) : PipeWriter, IBatchableOutput
+internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = null) : PipeWriter
 {
     private const int MinBufferSize = 256;
     private const int MaxBufferSize = 256 * 1024;
@@ -31,7 +30,6 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
     private int _usual = MinBufferSize;
     private long _unflushed;
     private long _sent;
-    private (SendBatch Batch, int Place)? _gathered;
     private int _isSending;
     private TaskCompletionSource? _sentAll;
     private bool _completed;
@@ -68,35 +66,8 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
         _unflushed += bytes;
     }
 
-    /// <inheritdoc/>
-    public void AddToBatch()
-    {
-        if (sender is null || _broken || _unflushed == 0 || SendBatch.ForCurrentThread is not { } batch || batch.TryAdd(socket, _unflushed, out var destination) is not (var place and >= 0))
-        {
-            return;
-        }
-
-        _gathered = (batch, place);
-        if (_full is not null)
-        {
-            foreach (var bytes in _full)
-            {
-                bytes.AsSpan().CopyTo(destination);
-                destination = destination[bytes.Count..];
-            }
-        }
-
-        _buffer.AsSpan(0, _used).CopyTo(destination);
-    }
-
     public override ValueTask<FlushResult> FlushAsync(CancellationToken cancellationToken = default)
     {
-        if (_gathered is var (batch, place))
-        {
-            _gathered = null;
-            Leave(batch.EnsureSent(place));
-        }
-
         if (cancellationToken.IsCancellationRequested)
         {
             return ValueTask.FromCanceled<FlushResult>(cancellationToken);
@@ -311,34 +282,6 @@ internal sealed class SocketOutput(Socket socket, SocketWriteWaiter? sender = nu
             var sent = await Send(bytes[..Math.Min(bytes.Count, MaxSegmentSize)]).ConfigureAwait(false);
             Interlocked.Add(ref _sent, sent);
             bytes = bytes[sent..];
-        }
-    }
-
-    /// <summary>Removes the bytes that the socket has accepted, so that only the rest remains to be sent.</summary>
-    private void Leave(int sent)
-    {
-        if (sent == _unflushed)
-        {
-            Drop();
-        }
-        else if (sent > 0)
-        {
-            Interlocked.Add(ref _sent, sent);
-            PutAside();
-            for (var i = _full!.Count; i > 0; i--)
-            {
-                var bytes = _full.Dequeue();
-                var gone = Math.Min(sent, bytes.Count);
-                sent -= gone;
-                if (gone < bytes.Count)
-                {
-                    _full.Enqueue(bytes[gone..]);
-                }
-                else
-                {
-                    ArrayPool<byte>.Shared.Return(bytes.Array!);
-                }
-            }
         }
     }
 

@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
-using System.Runtime.InteropServices;
 using GrainKeeper.Grains.EventLoops;
 
 namespace GrainKeeper.Silo.Transport;
@@ -15,7 +14,6 @@ namespace GrainKeeper.Silo.Transport;
 internal sealed class SocketPoller
 {
     private const int MaxEvents = 256;
-    private const int ReceiveBatchSize = AioContext.MaxBatchSize;
 
     // These threads answer read requests inline. Their number is small, because more threads would hinder each other.
     private static readonly Lazy<SocketPoller[]> All = new(() => [.. Enumerable.Range(0, Math.Clamp(Environment.ProcessorCount / 4, 1, 4)).Select(static _ => new SocketPoller("GK Sockets"))]);
@@ -36,15 +34,12 @@ internal sealed class SocketPoller
     private readonly bool _isForPeers;
     private readonly bool _forWriting;
     private readonly StandbyThreadLoop _standbyThreadLoop;
-    private readonly ReceiveBatch? _batch;
-    private readonly IPollHandler?[] _ready = new IPollHandler?[ReceiveBatchSize];
     private long _lastKey;
 
     private SocketPoller(string name, bool isForPeers = false, bool forWriting = false)
     {
         _isForPeers = isForPeers;
         _forWriting = forWriting;
-        _batch = forWriting ? null : ReceiveBatch.TryMake();
         _standbyThreadLoop = new StandbyThreadLoop(name, Run);
         _standbyThreadLoop.Start(hasStandby: !forWriting);
     }
@@ -100,9 +95,9 @@ internal sealed class SocketPoller
             busyPollingPolicy?.OnWaitEnded(keys.AsSpan(0, count), ended - begun);
             batchSchedulingPolicy?.Update(Environment.TickCount64);
             DeferredWork.Begin(isBehind, mayWrite: _standbyThreadLoop.HasStandby);
-            for (var i = 0; i < count; i += ReceiveBatchSize)
+            foreach (var key in keys.AsSpan(0, count))
             {
-                Serve(keys.AsSpan(i, Math.Min(count - i, ReceiveBatchSize)));
+                _polled.GetValueOrDefault(key)?.OnReady();
             }
 
             DeferredWork.End();
@@ -134,26 +129,6 @@ internal sealed class SocketPoller
 
         return _epoll.Wait(keys);
     }
-
-    private void Serve(ReadOnlySpan<long> keys)
-    {
-        var batch = keys.Length > 1 ? _batch : null;
-        for (var i = 0; i < keys.Length; i++)
-        {
-            _ready[i] = _polled.GetValueOrDefault(keys[i]);
-            if (_ready[i] is SocketInput input)
-            {
-                batch?.Add(input);
-            }
-        }
-
-        batch?.Receive();
-        for (var i = 0; i < keys.Length; i++)
-        {
-            _ready[i]?.OnReady();
-            _ready[i] = null;
-        }
-    }
 }
 
 /// <summary>A handler for events of a <see cref="SocketPoller"/>.</summary>
@@ -161,53 +136,4 @@ internal interface IPollHandler
 {
     /// <summary>Called by the poller when the socket is ready or has ended.</summary>
     void OnReady();
-}
-
-/// <summary>
-/// Receives from many sockets with a single system call, because the call itself is the main cost of a small request. Supports one thread
-/// at a time.
-/// </summary>
-internal sealed class ReceiveBatch
-{
-    /// <summary>EAGAIN: no data is available, or the kernel did not accept the request.</summary>
-    public const int Nothing = -11;
-
-    // The buffer size per socket. For larger amounts of data, the cost of the call is insignificant.
-    private const int BufferSize = 4 * 1024;
-
-    private readonly AioContext _requests;
-    private readonly byte[] _bytes = GC.AllocateUninitializedArray<byte>(AioContext.MaxBatchSize * BufferSize, pinned: true);
-    private readonly SocketInput?[] _inputs = new SocketInput?[AioContext.MaxBatchSize];
-    private int _count;
-
-    private ReceiveBatch(AioContext requests) => _requests = requests;
-
-    /// <summary>Creates a batch; returns null if the system does not support it.</summary>
-    public static ReceiveBatch? TryMake() => AioContext.TryMake() is { } requests ? new ReceiveBatch(requests) : null;
-
-    /// <summary>
-    /// Adds an input to the next <see cref="Receive"/>, which must follow soon, because the input is locked until then. A batch has at most
-    /// <see cref="AioContext.MaxBatchSize"/> inputs.
-    /// </summary>
-    public void Add(SocketInput input)
-    {
-        if (input.TryLockForBatch(BufferSize) is var (descriptor, length))
-        {
-            _requests.Set(_count, AioContext.Receive, descriptor, Marshal.UnsafeAddrOfPinnedArrayElement(_bytes, _count * BufferSize), length);
-            _inputs[_count++] = input;
-        }
-    }
-
-    /// <summary>Receives for all inputs, and unlocks them.</summary>
-    public void Receive()
-    {
-        var results = _requests.Submit(_count, untaken: Nothing);
-        for (var i = 0; i < _count; i++)
-        {
-            _inputs[i]!.StoreReceived(results[i], _bytes.AsSpan(i * BufferSize, Math.Max(0, results[i])));
-            _inputs[i] = null;
-        }
-
-        _count = 0;
-    }
 }

@@ -95,12 +95,12 @@ public sealed class PollerTests
     public async Task Poller_delivers_data_of_many_sockets_after_being_blocked()
     {
         var sockets = new List<ConnectedSockets>();
-        for (var i = 0; i < AioContext.MaxBatchSize + 10; i++)
+        for (var i = 0; i < 74; i++)
         {
             sockets.Add(await ConnectedSockets.OpenAsync());
         }
 
-        // One input first receives so much data that its buffer grows too large for a batch.
+        // One input first receives so much data that its buffer grows.
         var inputs = sockets.Select(s => new SocketInput(s.Own, polled: true)).ToArray();
         var growing = ReadAsync(inputs[5], 30_000);
         await sockets[5].Peer.SendAsync(new byte[30_000]);
@@ -143,25 +143,6 @@ public sealed class PollerTests
             isBusy.Set();
             mayContinue.Wait();
         }
-    }
-
-    [Fact]
-    public async Task Received_batch_data_is_dropped_when_input_closes_before_delivery()
-    {
-        using var sockets = await ConnectedSockets.OpenAsync();
-        var input = new SocketInput(sockets.Own, polled: true);
-        Assert.Null(input.TryLockForBatch(4096));
-        var waiting = input.ReadAsync().AsTask();
-        var (_, capacity) = Assert.NotNull(input.TryLockForBatch(4096));
-        input.StoreReceived(ReceiveBatch.Nothing, default);
-        Assert.Null(input.TryLockForBatch(capacity - 1));
-        Assert.Equal(capacity, input.TryLockForBatch(capacity)?.Length);
-        input.StoreReceived(3, Message);
-        input.CancelPendingRead();
-        Assert.False(waiting.IsCompleted);
-        input.Close();
-        await Assert.ThrowsAsync<ConnectionAbortedException>(() => waiting);
-        input.OnReady();
     }
 
     private static Task UntouchedAsync(SocketInput input) => Eventually.Is(() => !input.IsWatched, () => "the poller still comes");
