@@ -57,6 +57,8 @@ public sealed class ZooKeeperLeaderProxy
     private byte[] _lastServers = [];
     private bool _votes;
     private bool _isFollower;
+    private bool _isLeaderAcknowledged;
+    private Zxid _durable;
     private bool _needsCopy;
     private bool _isCopying;
     private bool _isSwitched;
@@ -401,7 +403,11 @@ public sealed class ZooKeeperLeaderProxy
                     LastPing = _lastReceivedAt,
                     PingInterval = Status.LastPing > 0 ? _lastReceivedAt - Status.LastPing : 0,
                 };
-                SendToSource(QuorumPacketType.Ping, packet.Zxid, default, effects);
+                if (_isLeaderAcknowledged)
+                {
+                    SendToSource(QuorumPacketType.Ping, packet.Zxid, default, effects);
+                }
+
                 break;
             case QuorumPacketType.LeaderInfo or QuorumPacketType.Diff or QuorumPacketType.Trunc or QuorumPacketType.Snap or QuorumPacketType.Proposal or QuorumPacketType.Inform
                 or QuorumPacketType.InformAndActivate or QuorumPacketType.Commit or QuorumPacketType.CommitAndActivate or QuorumPacketType.NewLeader or QuorumPacketType.UpToDate:
@@ -522,7 +528,12 @@ public sealed class ZooKeeperLeaderProxy
         }
     }
 
-    private void AcknowledgeLeader(List<Effect> effects) => SendToSource(QuorumPacketType.Ack, Zxid.Of(_epoch, 0).Value, default, effects);
+    /// <summary>Acknowledges NEWLEADER. The leader disconnects a learner that sends any other packet first.</summary>
+    private void AcknowledgeLeader(List<Effect> effects)
+    {
+        _isLeaderAcknowledged = true;
+        SendToSource(QuorumPacketType.Ack, Zxid.Of(_epoch, 0).Value, default, effects);
+    }
 
     private void OnActivated(Zxid zxid, List<Effect> effects)
     {
@@ -748,7 +759,13 @@ public sealed class ZooKeeperLeaderProxy
 
     private void Acknowledge(Zxid upTo, List<Effect> effects)
     {
-        while (_unacknowledged.TryPeek(out var first) && first.Zxid <= upTo)
+        _durable = Later(_durable, upTo);
+        if (_source >= Connection.AwaitingUpToDate && !_isLeaderAcknowledged)
+        {
+            return;
+        }
+
+        while (_unacknowledged.TryPeek(out var first) && first.Zxid <= _durable)
         {
             _unacknowledged.Dequeue();
             _bytesInTransit -= first.Bytes;
@@ -828,6 +845,7 @@ public sealed class ZooKeeperLeaderProxy
         _hashes.Clear();
         _reconfiguration = null;
         _isCopying = false;
+        (_isLeaderAcknowledged, _durable) = (false, Zxid.Zero);
         Status = Status with { LastPing = 0, PingInterval = 0 };
         (_bytesInTransit, _chunks, _chunksReceived) = (0, 0, 0);
         (_committed, _commitSent) = (Zxid.Zero, Zxid.Zero);

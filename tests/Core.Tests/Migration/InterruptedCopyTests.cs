@@ -38,6 +38,29 @@ public sealed class InterruptedCopyTests
     }
 
     [Fact]
+    public void Follower_with_a_slow_disk_sends_nothing_before_it_acknowledges_the_new_leader()
+    {
+        const int Ack = 3, Ping = 5;
+        Step(new LeaderProxyInput.RoleChanged(true));
+        Answer(new ZabMessage.AckNewLeader(new Zxid(Epoch + 3)));
+        Connect(5, new Zxid(Epoch + 3));
+        Receive(13, Epoch + 3, []);
+        Receive(10, Epoch, "server.1=a:1:2:participant;3\nversion=0"u8.ToArray());
+        Receive(2, Epoch + 4, Change(Epoch + 4, 1));
+
+        Assert.Empty(Packets(Receive(Ping, Epoch + 4, [])));
+        Assert.Empty(Packets(Answer(new ZabMessage.Ack(new Zxid(Epoch + 4)))));
+        Assert.Equal(
+            [(Ack, Epoch), (Ack, Epoch + 4)], Packets(Answer(new ZabMessage.AckNewLeader(new Zxid(Epoch + 3)))));
+        Assert.Equal([(Ping, Epoch + 4)], Packets(Receive(Ping, Epoch + 4, [])));
+
+        static IEnumerable<(int, long)> Packets(List<Effect> effects) =>
+            from send in effects.OfType<LeaderProxyEffect.Send>()
+            select (BinaryPrimitives.ReadInt32BigEndian(send.Bytes.Span),
+                BinaryPrimitives.ReadInt64BigEndian(send.Bytes.Span[sizeof(int)..]));
+    }
+
+    [Fact]
     public void Epoch_without_a_transaction_leaves_nobody_behind()
     {
         Answer(new ZabMessage.AckNewLeader(new Zxid(Epoch + 3)));
