@@ -320,7 +320,9 @@ public sealed class ReplicaCore : IZabApplication
             _audit?.NoteCommitted(txn.Payload.Span, _state.TransactionRecordTable);
         }
 
-        _changes.Begin(request, header.Type, _leader is null ? 0 : closedSession, _leader is null ? null : now.Monotonic);
+        var isTrim = _leader is not null && header.Type == OpCode.Multi && _state.Sessions.IsEnding(header.SessionId);
+        var endingSession = isTrim ? header.SessionId : _leader is null ? 0 : closedSession;
+        _changes.Begin(request, header.Type, endingSession, _leader is null ? null : now.Monotonic);
         _state.Apply(txn, _changes, _changes.Reply);
         _changes.End();
         _clients.CloseFlooded(waiting, _changes);

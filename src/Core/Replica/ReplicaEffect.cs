@@ -22,7 +22,11 @@ public abstract record ReplicaEffect : Effect
     /// <summary>Close a client's connection after what was sent to it before.</summary>
     /// <param name="Connection">The connection.</param>
     /// <param name="Reason">For the log.</param>
-    public sealed record CloseConnection(ConnectionId Connection, string Reason) : ReplicaEffect;
+    public sealed record CloseConnection(ConnectionId Connection, string Reason) : ReplicaEffect
+    {
+        /// <summary>The kind of the reason, which decides whether it is logged.</summary>
+        public CloseCause Cause { get; init; }
+    }
 
     /// <summary>
     /// The next part of a snapshot. Write it, then answer with <see cref="ReplicaInput.ContinueSnapshot"/>. After the final part, answer only when the

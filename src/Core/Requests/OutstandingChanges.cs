@@ -14,6 +14,11 @@ namespace GrainKeeper.Core.Requests;
 /// <param name="seed">Seeds the hash function.</param>
 internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
 {
+    /// <summary>The number of a session's nodes that one transaction deletes. Each server needs some 10 ms.</summary>
+    public const int MaxEphemeralsPerTxn = 10_000;
+
+    private const int BytesAroundPath = 8;
+
     /// <summary>
     /// An enumeration of <see cref="_views"/> also visits its free entries. So a dictionary that has held more entries than this is trimmed when most
     /// of them are removed.
@@ -40,6 +45,9 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
 
     /// <summary>The number of nodes and changes that <see cref="VisitDescendants"/> has examined so far.</summary>
     public long Visited { get; private set; }
+
+    /// <summary>The number of changes recorded and nodes examined so far: a measure of processor time.</summary>
+    public long Work => _lastNumber + Visited;
 
     /// <summary>Finds a node as it will be after all outstanding proposals.</summary>
     /// <returns>False when it will not exist.</returns>
@@ -240,26 +248,29 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
         }
     }
 
-    /// <summary>Collects the paths of the ephemeral nodes that a session will own after all outstanding proposals, sorted by their bytes.</summary>
-    public void CollectEphemerals(long sessionId, List<ReadOnlyMemory<byte>> paths)
+    /// <summary>
+    /// Collects the paths of ephemeral nodes that a session will own after all outstanding proposals, sorted by their
+    /// bytes: at most <see cref="MaxEphemeralsPerTxn"/>. Without a change in between, each call finds the same ones.
+    /// </summary>
+    /// <param name="sessionId">The session.</param>
+    /// <param name="maxTxnBytes">The largest transaction. The paths take up to a quarter of it, or are one.</param>
+    /// <param name="paths">Receives the paths.</param>
+    /// <returns>False if the session may have further nodes.</returns>
+    public bool CollectEphemerals(long sessionId, int maxTxnBytes, List<ReadOnlyMemory<byte>> paths)
     {
         paths.Clear();
-        foreach (var node in tree().EphemeralsOf(sessionId))
+        long bytesLeft = maxTxnBytes / 4;
+        var isAll = true;
+        for (var nodes = tree().EphemeralsOf(sessionId).GetEnumerator(); isAll && nodes.MoveNext();)
         {
-            if (IsOwned(node.Path, sessionId))
-            {
-                paths.Add(node.Path.ToArray());
-            }
+            isAll = TryCollect(nodes.Current.Path);
         }
 
         if (_createdBy.TryGetValue(sessionId, out var created))
         {
-            for (var i = 0; i < created.Count; i++)
+            for (var i = 0; isAll && i < created.Count; i++)
             {
-                if (IsOwned(created[i].Span, sessionId))
-                {
-                    paths.Add(created[i]);
-                }
+                isAll = TryCollect(created[i].Span);
             }
         }
 
@@ -276,6 +287,24 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
         }
 
         paths.RemoveRange(kept, paths.Count - kept);
+        return isAll;
+
+        bool TryCollect(ReadOnlySpan<byte> path)
+        {
+            if (!IsOwned(path, sessionId))
+            {
+                return true;
+            }
+
+            bytesLeft -= path.Length + BytesAroundPath;
+            if (paths.Count == MaxEphemeralsPerTxn || (bytesLeft < 0 && paths.Count > 0))
+            {
+                return false;
+            }
+
+            paths.Add(path.ToArray());
+            return true;
+        }
     }
 
     /// <summary>Removes all changes, because the leadership is lost.</summary>

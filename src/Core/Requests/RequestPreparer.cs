@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 
@@ -21,7 +22,6 @@ namespace GrainKeeper.Core.Requests;
 internal sealed partial class RequestPreparer(OutstandingChanges changes, RequestPreparerOptions rules, IReconfigurationContext ensemble, DataCapacityTracker dataCapacityTracker, ulong seed)
 {
     private const long MaxTtl = (1L << 40) - 1;
-    private const int BytesAroundPath = 8;
     private readonly AclResolver _acls = new(seed);
     private readonly ByteBuffer _scratch = new();
     private readonly SlabAllocator _slabAllocator = new();
@@ -66,32 +66,30 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
     }
 
     /// <summary>
-    /// Creates a transaction that deletes some ephemeral nodes of a closing session, if the session has too many for one closeSession transaction of
-    /// a reasonable size.
+    /// Creates a transaction for a closing session that has too many nodes for one closeSession transaction. It sets
+    /// the <see cref="SessionTable.EndingTimeout"/>, or deletes some of the nodes if the session has that mark.
     /// </summary>
     /// <returns>False when the remaining nodes fit into the closeSession transaction. No transaction is created then.</returns>
-    public bool TryTrimSession(long sessionId, Zxid zxid, long wall, out ReadOnlyMemory<byte> payload)
+    public bool TryTrimSession(long sessionId, bool isMarked, Zxid zxid, long wall, out ReadOnlyMemory<byte> payload)
     {
-        var limit = rules.MaxTxnBytes / 4;
-        changes.CollectEphemerals(sessionId, _paths);
-        long bytes = 0;
-        foreach (var path in _paths)
-        {
-            bytes += path.Length + BytesAroundPath;
-        }
-
         payload = default;
-        if (bytes > limit)
+        if (!changes.CollectEphemerals(sessionId, rules.MaxTxnBytes, _paths))
         {
             _scratch.Clear();
             var writer = new TxnWriter(_scratch);
-            writer.Begin(new TxnHeader(sessionId, 0, wall, OpCode.Multi));
-
-            // The size computed above is an upper bound, so the loop may reach the last path before it reaches the limit.
-            for (var i = 0; i < _paths.Count && _scratch.Length < limit; i++)
+            if (isMarked)
             {
-                writer.Delete(OpCode.Delete, _paths[i].Span);
-                PutDeleted(_paths[i], zxid);
+                writer.Begin(new TxnHeader(sessionId, 0, wall, OpCode.Multi));
+                foreach (var path in _paths)
+                {
+                    writer.Delete(OpCode.Delete, path.Span);
+                    PutDeleted(path, zxid);
+                }
+            }
+            else
+            {
+                writer.Begin(new TxnHeader(sessionId, WriteRequest.Renewal, wall, OpCode.CreateSession));
+                writer.CreateSession(SessionTable.EndingTimeout);
             }
 
             writer.End();
@@ -228,7 +226,8 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
 
     private void CloseSession(long sessionId, TxnWriter writer, Zxid zxid)
     {
-        changes.CollectEphemerals(sessionId, _paths);
+        var isAll = changes.CollectEphemerals(sessionId, rules.MaxTxnBytes, _paths);
+        Invariant.That(isAll, $"session 0x{sessionId:x} is closed with too many nodes for one transaction");
         writer.CloseSession(_paths.Count);
         foreach (var path in _paths)
         {

@@ -8,6 +8,12 @@ namespace GrainKeeper.Core.Sessions;
 /// </summary>
 public sealed class SessionTable
 {
+    /// <summary>
+    /// The timeout that marks a session whose nodes are being deleted by several transactions. A client must never
+    /// continue such a session, because some of its locks are gone. Clients take this timeout to mean expiry.
+    /// </summary>
+    internal const int EndingTimeout = 0;
+
     private readonly Dictionary<long, int> _timeouts = [];
     private readonly HashSet<long> _imported = [];
 
@@ -39,6 +45,9 @@ public sealed class SessionTable
     /// <summary>Whether the session exists.</summary>
     /// <param name="sessionId">The session.</param>
     public bool Contains(long sessionId) => _timeouts.ContainsKey(sessionId);
+
+    /// <summary>Whether the session exists, and has the <see cref="EndingTimeout"/>.</summary>
+    internal bool IsEnding(long sessionId) => TryGetTimeout(sessionId, out var timeout) && timeout == EndingTimeout;
 
     /// <summary>The timeout of a session, in ms.</summary>
     /// <param name="sessionId">The session.</param>

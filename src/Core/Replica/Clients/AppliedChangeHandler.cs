@@ -35,7 +35,7 @@ internal sealed class AppliedChangeHandler(WatchManager watches, bool listsTrees
     /// <summary>Begins a transaction.</summary>
     /// <param name="request">The type of the client's request, or <see cref="OpCode.Notification"/> when no client of this server waits for the reply and it is not cached.</param>
     /// <param name="transaction">The transaction's type. A multi that could not be parsed is a single error, not a list.</param>
-    /// <param name="closing">The session that the transaction closes, when this server leads; else 0.</param>
+    /// <param name="closing">The ending session whose nodes it deletes, when this server leads; else 0.</param>
     /// <param name="leaderNow">Monotonic ms, when this server leads; else null.</param>
     public void Begin(OpCode request, OpCode transaction, long closing, long? leaderNow)
     {
@@ -68,7 +68,7 @@ internal sealed class AppliedChangeHandler(WatchManager watches, bool listsTrees
     {
         watches.NodeDeleted(zxid, type, path, acl, parent);
         TreesChanged |= listsTrees && SystemPaths.IsTree(path);
-        if (type == OpCode.CloseSession && _closing != 0)
+        if (_closing != 0)
         {
             audit?.NoteEphemeral(_closing, path);
         }

@@ -289,9 +289,12 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             CompleteWrite(waiting, changes);
         }
 
-        if (header.Type == OpCode.CloseSession && _connections.FindSession(header.SessionId) is { } ended)
+        // The client of an ending session is disconnected before its first node is deleted, unless it awaits the end.
+        var isEnding = header.Type == OpCode.CreateSession && _state.Sessions.IsEnding(header.SessionId);
+        if ((isEnding || header.Type == OpCode.CloseSession) && _connections.FindSession(header.SessionId) is { } ended
+            && !(isEnding && ended.Phase == ClientPhase.Draining))
         {
-            _connections.Close(ended, "the session has expired");
+            _connections.Close(ended, "the session has expired", CloseCause.Unavailable);
         }
 
         CompleteWithoutTxn();
@@ -337,7 +340,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         switch (client.Phase)
         {
             case ClientPhase.Connecting when Refusal is not null:
-                _connections.Close(client, Refusal);
+                _connections.Close(client, Refusal, CloseCause.Unavailable);
                 break;
             case ClientPhase.Connecting:
                 OpenSession(client, frame, now);
@@ -517,7 +520,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         Invariant.That(TrySendWriteReply(client, pending, _state.LastApplied, applied.Error, applied.Body.Written), "the results of a transaction are not those of its request");
         if (pending.Type == OpCode.CloseSession)
         {
-            _connections.Close(client, "the client closed its session");
+            _connections.Close(client, "the client closed its session", CloseCause.Routine);
             return;
         }
 
@@ -664,10 +667,10 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         switch (error)
         {
             case ErrorCode.SessionMoved:
-                _connections.Close(client, "the session has moved to another server");
+                _connections.Close(client, "the session has moved to another server", CloseCause.Unavailable);
                 return;
             case ErrorCode.SessionExpired:
-                _connections.Close(client, "the session has expired");
+                _connections.Close(client, "the session has expired", CloseCause.Unavailable);
                 return;
             default:
                 return;
@@ -722,13 +725,15 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         ConnectedClients.EndFrame(output, start);
         if (kind == PendingReplyKind.ReadyThenClose)
         {
-            _connections.Close(client, type switch
+            var reason = type switch
             {
                 OpCode.Auth or OpCode.Sasl => "authentication failed",
                 _ when isRefused => "the client is not authenticated by a scheme that enforce.auth.schemes requires",
                 OpCode.CloseSession => "the client closed its session",
                 _ => $"operation {(int)type} is not known",
-            });
+            };
+            var isRoutine = type == OpCode.CloseSession && !isRefused;
+            _connections.Close(client, reason, isRoutine ? CloseCause.Routine : CloseCause.Refused);
         }
     }
 

@@ -83,6 +83,8 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Why it is closed at the end of this step, or null.</summary>
     public string? CloseReason { get; set; }
 
+    public CloseCause CloseCause { get; set; }
+
     /// <summary>Monotonic ms by which the ConnectRequest must have arrived, or a leader must be found.</summary>
     public long HandshakeDeadline { get; set; }
 

@@ -184,12 +184,12 @@ internal sealed class ConnectedClients : IWatchSink
     }
 
     /// <summary>Closes a connection after the frames that were written to it.</summary>
-    public void Close(ConnectedClient client, string reason)
+    public void Close(ConnectedClient client, string reason, CloseCause cause = CloseCause.Refused)
     {
         if (client.Phase != ClientPhase.Closed)
         {
             Remove(client);
-            client.CloseReason = reason;
+            (client.CloseReason, client.CloseCause) = (reason, cause);
             _closing.Add(client);
         }
     }
@@ -229,7 +229,7 @@ internal sealed class ConnectedClients : IWatchSink
     {
         foreach (var client in SortedById())
         {
-            Close(client, reason);
+            Close(client, reason, CloseCause.Routine);
         }
     }
 
@@ -238,7 +238,7 @@ internal sealed class ConnectedClients : IWatchSink
     {
         foreach (var client in SortedById().Where(static c => c.Phase == ClientPhase.Open))
         {
-            Close(client, reason);
+            Close(client, reason, CloseCause.Routine);
         }
     }
 
@@ -311,7 +311,7 @@ internal sealed class ConnectedClients : IWatchSink
             }
             else if (client.Phase is ClientPhase.Open or ClientPhase.Draining)
             {
-                Close(client, reason);
+                Close(client, reason, CloseCause.Routine);
             }
         }
     }
@@ -324,7 +324,7 @@ internal sealed class ConnectedClients : IWatchSink
             var client = _awaitingLeader.RemoveFirst();
             if (client.Phase == ClientPhase.AwaitingLeader)
             {
-                Close(client, "this server has no leader; try another server");
+                Close(client, "this server has no leader; try another server", CloseCause.Unavailable);
             }
         }
 
@@ -342,7 +342,8 @@ internal sealed class ConnectedClients : IWatchSink
             var client = _connecting.RemoveFirst();
             if (client.Phase == ClientPhase.Connecting)
             {
-                Close(client, $"no ConnectRequest arrived within {_limits.HandshakeTimeout} ms");
+                var reason = $"no ConnectRequest arrived within {_limits.HandshakeTimeout} ms";
+                Close(client, reason, CloseCause.Unavailable);
             }
         }
     }
@@ -441,7 +442,8 @@ internal sealed class ConnectedClients : IWatchSink
         effects.AddRange(_pauses);
         foreach (var client in _closing)
         {
-            effects.Add(new ReplicaEffect.CloseConnection(client.Id, client.CloseReason!));
+            var close = new ReplicaEffect.CloseConnection(client.Id, client.CloseReason!) { Cause = client.CloseCause };
+            effects.Add(close);
         }
 
         _eventBytes = 0;

@@ -46,7 +46,10 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
         if (isStandby && !(request.ReadOnly == true && request.SessionId == 0 && (request.Password.SequenceEqual(StandbySession.Password) || ((OffersCopy || offersReads) && ClickHouse.Admit(client)))))
         {
             // The client gets no answer, so it keeps its session and tries another server.
-            connections.Close(client, "this server follows another ensemble, and serves no clients yet; try another server");
+            connections.Close(
+                client,
+                "this server follows another ensemble, and serves no clients yet; try another server",
+                CloseCause.Unavailable);
             return false;
         }
 
@@ -93,7 +96,7 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 
         if (!state.Sessions.TryGetTimeout(client.SessionId, out var timeout))
         {
-            Refuse(client, "the session has expired");
+            Refuse(client, "the session has expired", CloseCause.Unavailable);
             return false;
         }
 
@@ -116,7 +119,7 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 
         if (timeout == 0)
         {
-            Refuse(client, "the session has expired");
+            Refuse(client, "the session has expired", CloseCause.Unavailable);
             return null;
         }
 
@@ -147,7 +150,7 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
     {
         if (connections.FindSession(client.SessionId) is { } old)
         {
-            connections.Close(old, "its client has connected again");
+            connections.Close(old, "its client has connected again", CloseCause.Routine);
         }
 
         client.Phase = ClientPhase.Open;
@@ -191,12 +194,12 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
         Open(client);
     }
 
-    private void Refuse(ConnectedClient client, string reason)
+    private void Refuse(ConnectedClient client, string reason, CloseCause cause = CloseCause.Refused)
     {
         Span<byte> nothing = stackalloc byte[SessionPassword.Length];
         nothing.Clear();
         Respond(client, 0, 0, nothing);
-        connections.Close(client, reason);
+        connections.Close(client, reason, cause);
     }
 
     private void Respond(ConnectedClient client, int timeout, long sessionId, ReadOnlySpan<byte> password)

@@ -20,6 +20,7 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// <item>While nothing can be proposed (<see cref="ProposalFlowControl"/>), it waits in <see cref="LeaderRequestQueue"/>.</item>
 /// <item><see cref="SessionRequestValidator"/> checks that its session is alive and attached to the client's server.</item>
 /// <item><see cref="LockWaitQueue"/> keeps it while an atomic commit has locked one of its paths. Requests of other sessions pass it.</item>
+/// <item>It waits there too while the log is short of space (<see cref="LogSpaceWait"/>).</item>
 /// <item><see cref="RequestPreparer"/> checks it against the tree and <see cref="OutstandingChanges"/>, and creates the transaction.</item>
 /// <item><see cref="ProposalFlowControl"/> sends the transaction in a batch. Before that, <see cref="ForwardedRequestHandler"/> reports its zxid to the client's server.</item>
 /// </list>
@@ -40,6 +41,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private readonly SessionRequestValidator _guard;
     private readonly TreeResourceManager _resourceManager;
     private readonly LockWaitQueue _waiters;
+    private readonly LogSpaceWait _logSpace;
     private readonly SessionExpiry _expiry;
     private readonly ExpiredNodeCollector _collector;
     private readonly LeaderRequestQueue _queue;
@@ -47,8 +49,8 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private readonly long _since;
     private long _revalidations;
 
-    // A closeSession request whose ephemeral nodes do not fit into one transaction. It continues when the leader can propose again.
-    private QueuedRequest? _unfinished;
+    // The last proposal that deletes a part of a closing session's nodes.
+    private Zxid _lastTrim;
 
     public LeaderRequestProcessor(
         ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ILeaderResponseHandler clients, ReplicaHostInfo host, int servers, ulong seed, Now now)
@@ -79,6 +81,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         var sure = new RequestPreparer(_changes, new RequestPreparerOptions(true, true, false, false, false, int.MaxValue), _membership, new DataCapacityTracker(), seed);
         _resourceManager = new TreeResourceManager(options.Tree, state, _proposals, _preparer, sure, effects, seed);
         _waiters = new LockWaitQueue(options, state, _resourceManager, _changes, ForwardedRequests, _proposals);
+        _logSpace = new LogSpaceWait(host.DataCapacity, state);
         _expiry = new SessionExpiry(_sessions, options.TickTime, this, _since);
         _collector = new ExpiredNodeCollector(options, state, this, now.Monotonic);
         TransactionLogWriter = new TransactionLogWriter(options, state, _proposals, _resourceManager, effects);
@@ -87,6 +90,13 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         foreach (var (session, timeout) in state.Sessions.ToSortedArray())
         {
             _sessions.Track(session, timeout, null, now.Monotonic, state.ReplyCache.LastWriteOf(session));
+            if (timeout == SessionTable.EndingTimeout)
+            {
+                // An earlier leader has deleted a part of the session's nodes.
+                _sessions.SetClosing(session);
+                var close = new WriteRequest(session, 0, OpCode.CloseSession, Credentials.Server, default);
+                _queue.Add(new QueuedRequest(null, close));
+            }
         }
     }
 
@@ -102,7 +112,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         Math.Min(_proposals.NextDeadline, Math.Min(_waiters.NextDeadline, _resourceManager.NextDeadline)));
 
     /// <summary>Whether a request becomes a proposal at once, because none waits before it.</summary>
-    public bool HasCapacity => _queue.Count == 0 && _unfinished is null && _proposals.CanPrepare;
+    public bool HasCapacity => _queue.Count == 0 && _proposals.CanPrepare;
 
     /// <summary>The leader's part of a report for administrators.</summary>
     public LeaderReport Report()
@@ -182,12 +192,6 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     public void LearnerLost(ServerId learner)
     {
         ForwardedRequests.Remove(learner);
-        if (_unfinished is { } unfinished && unfinished.Origin == learner)
-        {
-            // The session still ends, but the outcome must not be sent: after reconnecting, the learner would match it to the wrong request.
-            _unfinished = unfinished with { Origin = null };
-        }
-
         _confirmations.Remove(learner);
         _waiters.Drop(learner);
         _queue.Drop(learner);
@@ -265,6 +269,12 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     public void Applied(Zxid zxid, long closedSession)
     {
         _changes.Applied(zxid);
+        _proposals.Applied(zxid);
+        if (zxid == _lastTrim)
+        {
+            _waiters.RetryAll();
+        }
+
         TransactionLogWriter.Applied(zxid);
         if (closedSession != 0)
         {
@@ -299,20 +309,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         }
 
         RetryWaiters();
-        if (_unfinished is { } unfinished && _proposals.CanPropose)
-        {
-            _unfinished = null;
-            if (!MustWait(unfinished))
-            {
-                EndSession(unfinished);
-                if (_unfinished is not null)
-                {
-                    return;
-                }
-            }
-        }
-
-        while (_unfinished is null && _queue.Count > 0 && _proposals.CanPropose)
+        while (_queue.Count > 0 && _proposals.CanPrepare)
         {
             Process(_queue.Take());
         }
@@ -350,13 +347,18 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             _resourceManager.Retry();
         }
 
-        if (!_waiters.MustRetry || !_proposals.CanPropose || _unfinished is not null)
+        if (_logSpace.TakeEnded())
+        {
+            _waiters.RetryAll();
+        }
+
+        if (!_waiters.MustRetry || !_proposals.CanPrepare)
         {
             return;
         }
 
         _waiters.BeginRetry();
-        while (_waiters.TryResume(_proposals.CanPropose && _unfinished is null, out var held))
+        while (_waiters.TryResume(_proposals.CanPrepare, out var held))
         {
             Process(held);
         }
@@ -421,14 +423,20 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             return;
         }
 
-        if (request.Type == OpCode.CloseSession)
+        var work = _changes.Work;
+        var mustWait = request.Type == OpCode.CloseSession
+            ? TryTrimSession(request.SessionId)
+            : held.Origin is not null && _logSpace.MustWait(request, _waiters.IsOutOfTime(held));
+        if (mustWait)
         {
-            EndSession(held);
+            _waiters.Postpone(held);
         }
         else
         {
             Prepare(held);
         }
+
+        _proposals.AddWork(_changes.Work - work);
     }
 
     /// <summary>Whether a request needs a locked path. If so, the request is queued, or refused if it has waited for too long.</summary>
@@ -448,22 +456,22 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         return true;
     }
 
-    /// <summary>Ends a session. If its nodes do not fit into one transaction, preceding transactions delete some of the nodes. The request remains unfinished when nothing more can be proposed.</summary>
-    private void EndSession(in QueuedRequest held)
+    /// <summary>
+    /// Proposes a step towards the end of a session with too many nodes for one transaction: first the mark that the
+    /// session is ending, then deletions. The next step follows when this one is applied, so other requests continue.
+    /// </summary>
+    /// <returns>False when a closeSession transaction can delete the remaining nodes.</returns>
+    private bool TryTrimSession(long session)
     {
-        while (_proposals.CanPropose && _preparer.TryTrimSession(held.Request.SessionId, _peer.NextZxid, _proposals.Now.Wall, out var payload))
+        var isMarked = _state.Sessions.IsEnding(session);
+        if (!_preparer.TryTrimSession(session, isMarked, _peer.NextZxid, _proposals.Now.Wall, out var payload))
         {
-            _proposals.Propose(payload);
+            return false;
         }
 
-        if (_proposals.CanPropose)
-        {
-            Prepare(held);
-        }
-        else
-        {
-            _unfinished = held;
-        }
+        _proposals.Propose(payload);
+        _lastTrim = _proposals.LastProposed;
+        return true;
     }
 
     private void Prepare(in QueuedRequest held)

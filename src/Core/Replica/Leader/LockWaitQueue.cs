@@ -12,6 +12,7 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// <summary>
 /// Holds requests that wait for paths which atomic commit transactions have locked. Requests of other sessions may overtake a waiting request, but
 /// requests of the same session wait behind it. A closeSession request waits until the locks are released; every other request waits for a limited time.
+/// Requests also wait here for space in the log, and between the transactions that end a large session.
 /// </summary>
 internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, TreeResourceManager part, OutstandingChanges changes, ForwardedRequestHandler servers, ProposalFlowControl proposals)
 {
@@ -57,11 +58,23 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
             return true;
         }
 
-        if (!ends && (held.Until is { } until ? proposals.Now.Monotonic >= until : _waiting.Count >= MaxWaiting))
+        if (!ends && IsOutOfTime(held))
         {
             refused = conflict.Part;
         }
-        else if (held.Until is null)
+        else
+        {
+            Postpone(held);
+        }
+
+        return true;
+    }
+
+    /// <summary>Lets a request wait, or continue to wait, until <see cref="RetryAll"/> or its time limit.</summary>
+    public void Postpone(in QueuedRequest held)
+    {
+        var ends = held.Request.Type == OpCode.CloseSession;
+        if (held.Until is null)
         {
             Enqueue(held, isEnding: ends);
         }
@@ -69,9 +82,11 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
         {
             Keep(held with { IsEnding = ends });
         }
-
-        return true;
     }
+
+    /// <summary>Whether a request has waited long enough, or cannot begin to wait because the queue is full.</summary>
+    public bool IsOutOfTime(in QueuedRequest held) =>
+        held.Until is { } until ? proposals.Now.Monotonic >= until : _waiting.Count >= MaxWaiting;
 
     /// <summary>Lets a request wait while those of other sessions pass it.</summary>
     public void Enqueue(QueuedRequest held, bool isEnding)
@@ -155,7 +170,7 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
         _needs.Clear();
         if (request.Type == OpCode.CloseSession)
         {
-            changes.CollectEphemerals(request.SessionId, _ephemerals);
+            changes.CollectEphemerals(request.SessionId, options.MaxTxnBytes, _ephemerals);
             foreach (var path in _ephemerals)
             {
                 LockRequestCollector.Delete(path, 0, _needs);

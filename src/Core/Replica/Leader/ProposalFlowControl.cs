@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// <remarks>
 /// <para>
 /// Nothing is proposed while ZAB has too many proposals without a commit, while a reconfiguration waits for its commit, and while a server that is far behind catches up. Requests of clients also wait while writes are
-/// paused.
+/// paused, and while the outstanding proposals change so many nodes that more would block the servers' event loops.
 /// </para>
 /// <para>
 /// Proposals are prepared when their requests arrive, but sent in <i>rounds</i>: a round costs one write of each log, and one message and one acknowledgement
@@ -49,6 +49,15 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// <summary>The maximum time in ms for which a round waits for a group. Measured: with 5 ms, clients that mostly read are 8 % slower; with 2 ms, 16 clients that write are 6 % slower.</summary>
     public const int MaxGroupWait = 3;
 
+    /// <summary>
+    /// No request is prepared while the outstanding large proposals have this much
+    /// <see cref="OutstandingChanges.Work"/>. A server may apply all of them in one step.
+    /// </summary>
+    public const int MaxOutstandingWork = 50_000;
+
+    /// <summary>Proposals with less work are limited only by their number.</summary>
+    private const int MinCountedWork = 8;
+
     /// <summary>The maximum number of rounds in progress while few proposals wait. Measured: with two, 64 sessions that write one request at a time are 10 % slower.</summary>
     private const int MaxRounds = 1;
 
@@ -65,6 +74,8 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
 
     private readonly ThinkTimeEstimator _thinkTime = new();
     private readonly Deque<(Zxid Last, int Count, bool WasQueueEmpty)> _rounds = new();
+    private readonly Deque<(Zxid Zxid, long Work)> _large = new();
+    private long _outstandingWork;
     private bool _moreFollows;
     private bool _isCatchUpPeriod;
     private bool _isUrgent;
@@ -88,7 +99,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     public bool CanPropose => !IsHeld && peer.CanPropose && !peer.IsReconfiguring && !IsWaitingForSlowest;
 
     /// <summary>Whether a client's request may become a proposal.</summary>
-    public bool CanPrepare => CanPropose && !Pause.IsOn;
+    public bool CanPrepare => CanPropose && !Pause.IsOn && _outstandingWork < MaxOutstandingWork;
 
     /// <summary>Whether some proposals are prepared, but not sent yet.</summary>
     public bool IsGathering => Gathered > 0;
@@ -179,6 +190,25 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         LastBytes = payload.Length;
         MinBytes = MinBytes < 0 ? payload.Length : Math.Min(MinBytes, payload.Length);
         MaxBytes = Math.Max(MaxBytes, payload.Length);
+    }
+
+    /// <summary>Records the <see cref="OutstandingChanges.Work"/> of the last proposal.</summary>
+    public void AddWork(long work)
+    {
+        if (work >= MinCountedWork)
+        {
+            _large.Add((LastProposed, work));
+            _outstandingWork += work;
+        }
+    }
+
+    /// <summary>Records that a transaction is applied.</summary>
+    public void Applied(Zxid zxid)
+    {
+        while (_large.Count > 0 && _large[0].Zxid <= zxid)
+        {
+            _outstandingWork -= _large.RemoveFirst().Work;
+        }
     }
 
     /// <summary>Ends a step: begins a round with all prepared proposals, or lets them gather.</summary>
