@@ -117,10 +117,15 @@ public sealed class MembershipTableTests(GrainKeeperFixture grainKeeperFixture) 
     }
 
     [Fact]
-    public async Task Cleanup_removes_old_rows_of_inactive_silos()
+    public async Task Cleanup_removes_old_rows_of_dead_silos_only()
     {
-        MembershipEntry[] staying = [Silo(SiloStatus.Active), Silo(SiloStatus.Dead, 9), Silo(SiloStatus.Joining, 9), Suspected(Silo(SiloStatus.Dead))];
-        foreach (var silo in staying.Concat(Enum.GetValues<SiloStatus>().Where(s => s != SiloStatus.Active).Select(s => Silo(s))))
+        MembershipEntry[] staying =
+        [
+            .. Enum.GetValues<SiloStatus>().Where(s => s != SiloStatus.Dead).Select(s => Silo(s)),
+            Silo(SiloStatus.Dead, 9),
+            Suspected(Silo(SiloStatus.Dead)),
+        ];
+        foreach (var silo in staying.Append(Silo(SiloStatus.Dead)))
         {
             Assert.True(await _table.InsertRowAsync(silo, (await _table.ReadAllAsync()).Version.Next()));
         }

@@ -74,7 +74,9 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
             return;
         }
 
-        var defunct = view.Rows.Values.Where(r => r.Silo.Status != SiloStatus.Active && LastSign(view.EntryOf(r.Silo)) < beforeDate.UtcTicks).ToList();
+        var defunct = view.Rows.Values
+            .Where(r => r.Silo.Status == SiloStatus.Dead && LastSign(view.EntryOf(r.Silo)) < beforeDate.UtcTicks)
+            .ToList();
         foreach (var some in defunct.Chunk(DeleteBatchSize))
         {
             // Separate requests: a row that is replaced or deleted concurrently must not prevent the deletion of the others.

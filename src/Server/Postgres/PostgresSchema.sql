@@ -85,8 +85,8 @@ $$),
 ('GatewaysQueryKey', $$
 SELECT Address, ProxyPort, Generation FROM OrleansMembershipTable WHERE DeploymentId = @DeploymentId AND Status = @Status AND ProxyPort > 0
 $$),
--- 3 is Active.
+-- 6 is Dead.
 ('CleanupDefunctSiloEntriesKey', $$
-DELETE FROM OrleansMembershipTable WHERE DeploymentId = @DeploymentId AND IAmAliveTime < @IAmAliveTime AND Status <> 3
+DELETE FROM OrleansMembershipTable WHERE DeploymentId = @DeploymentId AND IAmAliveTime < @IAmAliveTime AND Status = 6
 $$)
 ON CONFLICT (QueryKey) DO NOTHING;
