@@ -32,6 +32,26 @@ internal sealed class ProcessStatistics(Func<(TimeSpan Used, long Now)> time, in
     {
     }
 
+    /// <summary>
+    /// Registers this provider. Orleans' own one remains if the version of Orleans lacks the internal constructor that
+    /// this one needs.
+    /// </summary>
+    /// <param name="services">The silo's services.</param>
+    /// <param name="probe">Calls that constructor; null for the real one.</param>
+    public static void Register(IServiceCollection services, Action? probe = null)
+    {
+        try
+        {
+            (probe ?? (static () => Make(0, 0, 0, 0, 1, 1, 1)))();
+        }
+        catch (MissingMemberException)
+        {
+            return;
+        }
+
+        services.AddSingleton<IEnvironmentStatisticsProvider, ProcessStatistics>();
+    }
+
     /// <inheritdoc/>
     public EnvironmentStatistics GetEnvironmentStatistics()
     {

@@ -6,7 +6,6 @@ using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Endpoint;
 using GrainKeeper.Silo.Transport;
 using Orleans.Configuration;
-using Orleans.Statistics;
 
 namespace GrainKeeper.Silo.Hosting;
 
@@ -102,7 +101,7 @@ public static class ServerHost
                 GrainKeeperServer.AddGrainKeeperMember(silo, configuration);
             }
 
-            silo.Services.AddSingleton<IEnvironmentStatisticsProvider, ProcessStatistics>();
+            ProcessStatistics.Register(silo.Services);
             options.ConfigureSilo?.Invoke(silo);
         });
         options.ConfigureServices?.Invoke(builder.Services);

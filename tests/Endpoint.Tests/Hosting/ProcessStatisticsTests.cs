@@ -1,4 +1,5 @@
 using GrainKeeper.Silo.Hosting;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Endpoint.Tests.Hosting;
 
@@ -24,6 +25,16 @@ public sealed class ProcessStatisticsTests
             var now = statistics.GetEnvironmentStatistics();
             return (now.FilteredCpuUsagePercentage, now.RawCpuUsagePercentage);
         }
+    }
+
+    [Fact]
+    public void Provider_is_registered_only_if_Orleans_has_the_internal_constructor()
+    {
+        var services = new ServiceCollection();
+        ProcessStatistics.Register(services, () => throw new MissingMethodException());
+        Assert.Empty(services);
+        ProcessStatistics.Register(services);
+        Assert.Equal(typeof(ProcessStatistics), Assert.Single(services).ImplementationType);
     }
 
     [Fact]
