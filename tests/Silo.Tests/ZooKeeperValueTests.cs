@@ -29,6 +29,16 @@ public sealed class ZooKeeperValueTests
     [InlineData("jute.maxbuffer=52428800", "33488896 is used: larger requests are refused, answers may be larger")]
     [InlineData("jute.maxbuffer=0x6400000", "33488896 is used: larger requests are refused, answers may be larger")]
     [InlineData("admin.serverPort=0", null)]
+    [InlineData("secureClientPort=0", null)]
+    [InlineData("initLimit=30000", "3600000 ms is used: initLimit × tickTime is 90000000 ms")]
+    [InlineData("syncLimit=2147483647", "3600000 ms is used: syncLimit × tickTime is 6442450941000 ms")]
+    [InlineData("initLimit=-1", "0 is used: the default applies")]
+    [InlineData("tickTime=9", "10 is used: it is the nearest permitted number")]
+    [InlineData("nio.sessionlessCnxnTimeout=99", "100 is used: it is the nearest permitted number")]
+    [InlineData("znode.container.maxPerMinute=2147483647", "1000000 is used: it is the nearest permitted number")]
+    [InlineData("autopurge.snapRetainCount=5000", "1000 is used: it is the maximum")]
+    [InlineData("commitLogCount=5000000", "1000000 is used: it is the maximum")]
+    [InlineData("fastleader.maxNotificationInterval=9", "the largest interval, 9 ms, is below the smallest, 200 ms")]
     public void Out_of_range_ZooKeeper_values_are_accepted_with_at_most_one_warning(string line, string? warning)
     {
         using var without = TemporaryConfiguration.With("clientPort=2181\nsecret=0123456789abcdef\n");
@@ -45,6 +55,40 @@ public sealed class ZooKeeperValueTests
         var replica = configuration.Replica;
         Assert.Equal((0, 0), (configuration.Clients.MaxConnectionsPerAddress, configuration.Clients.MaxConnections));
         Assert.Equal((2, 500, 1_000_000, 1, null, 33_488_896), (replica.SnapshotEvery, replica.Zab.RecentTxns, replica.MaxOutstandingRequests, replica.MinSessionTimeout, replica.MaxSessionTimeout, replica.MaxFrame));
+    }
+
+    [Fact]
+    public void Every_positive_int_is_accepted_for_the_times_and_sizes_of_ZooKeeper()
+    {
+        string[] keys =
+        [
+            "tickTime", "initLimit", "syncLimit", "maxSessionTimeout", "snapCount", "commitLogCount", "maxCnxns",
+            "maxClientCnxns", "jute.maxbuffer", "globalOutstandingLimit", "requestThrottleLimit", "throttledOpWaitTime",
+            "autopurge.snapRetainCount", "nio.sessionlessCnxnTimeout", "admin.idleTimeout",
+            "fastleader.minNotificationInterval", "fastleader.maxNotificationInterval",
+            "znode.container.checkIntervalMs", "znode.container.maxPerMinute",
+        ];
+        using var file = TemporaryConfiguration.With("initLimit=10\nsyncLimit=5\n");
+        foreach (var number in new[] { 1, 30_000, int.MaxValue })
+        {
+            Assert.All(keys, key =>
+            {
+                var configuration = file.Load([$"{key}={number}"]);
+                configuration.Replica.Zab.Validate();
+                configuration.Election.Validate();
+                configuration.StorageOf("root").Validate();
+            });
+        }
+    }
+
+    [Theory]
+    [InlineData("tickTime=1\nsyncLimit=5000\ninitLimit=8000", 5_000, 8_000, 250)]
+    [InlineData("tickTime=100\ninitLimit=1", 2_000, 100, 50)]
+    public void Limits_count_ticks_of_the_configured_length(string lines, int sync, int init, int heartbeat)
+    {
+        using var file = TemporaryConfiguration.With(lines + "\n");
+        var zab = file.Load().Replica.Zab;
+        Assert.Equal((sync, init, heartbeat), (zab.SyncTimeout, zab.InitTimeout, zab.HeartbeatInterval));
     }
 
     [Fact]

@@ -9,13 +9,14 @@ namespace GrainKeeper.Silo.Configuration;
 /// <summary>Keys of the client ports, of limits for clients, and of optional features.</summary>
 internal static class ClientKeys
 {
-    public static readonly NumberKey Port = NumberKey.Port("clientPort", "port for ZooKeeper clients; disabled if the server line has none either");
+    public static readonly NumberKey Port = NumberKey.Port(
+        "clientPort", "port for ZooKeeper clients; disabled if the server line has none either") with { Absent = 0 };
 
     private static readonly TextKey Address = new("clientPortAddress", "host", "its address; `0.0.0.0` and `::` mean all, IPv4 and IPv6") { Default = "all" };
 
     public static readonly NumberKey SecurePort = NumberKey.Port(
         "secureClientPort", "the same with TLS. Requires `ssl.keyStore.location`, and `ssl.trustStore.location` unless `ssl.clientAuth=none`",
-        (c, v) => c with { Clients = c.Clients with { SecureClientPort = (int)v } });
+        (c, v) => c with { Clients = c.Clients with { SecureClientPort = (int)v } }) with { Absent = 0 };
 
     public static readonly TextKey SecureAddress =
         KeyFactories.Clients.Text("secureClientPortAddress", "host", "its address", (o, text) => o with { SecureClientAddress = text }) with { Default = "all" };
@@ -30,7 +31,7 @@ internal static class ClientKeys
         [
             KeyFactories.Clients.Number(
                 "nio.sessionlessCnxnTimeout", "ms", 100, 600_000, o => o.HandshakeTimeout, "limit for a TLS handshake, and then for the first frame or four-letter word",
-                (o, v) => o with { HandshakeTimeout = (int)v }),
+                (o, v) => o with { HandshakeTimeout = (int)v }).Clamped(),
             KeyFactories.Clients.Number(
                 "maxClientCnxns", "connections", 0, 1_000_000, o => o.MaxConnectionsPerAddress, "connections from one address; 0 = no limit",
                 (o, v) => o with { MaxConnectionsPerAddress = (int)v }) with { Below = 0, Above = 0 },
@@ -43,7 +44,10 @@ internal static class ClientKeys
                 (c, v) => c with { Clients = c.Clients with { Memory = v } }) { Default = "a quarter of the memory not used by trees, at most 1 GiB" },
             KeyFactories.Replica.Number(
                 "jute.maxbuffer", "bytes", nameof(ReplicaOptions.MaxFrame), "size of a request, and of a node's path and data. Ensemble-wide",
-                (o, v) => o with { MaxFrame = (int)v }) with { Above = NumberKey.Nearest, Consequence = "larger requests are refused, answers may be larger" },
+                (o, v) => o with { MaxFrame = (int)v }).Clamped() with
+            {
+                Consequence = "larger requests are refused, answers may be larger",
+            },
             KeyFactories.Replica.Number(
                 "globalOutstandingLimit", "requests", nameof(ReplicaOptions.MaxOutstandingRequests),
                 "requests in progress on this server; at the limit it stops reading from clients",
@@ -66,10 +70,10 @@ internal static class ClientKeys
             KeyFactories.Replica.Switch("extendedTypesEnabled", o => o.TtlNodes, "clients can create nodes with a time to live", (o, on) => o with { TtlNodes = on }),
             KeyFactories.Replica.Number(
                 "znode.container.checkIntervalMs", "ms", nameof(ReplicaOptions.ContainerCheckInterval), "interval for deleting empty containers and expired nodes",
-                (o, v) => o with { ContainerCheckInterval = (int)v }),
+                (o, v) => o with { ContainerCheckInterval = (int)v }).Clamped(),
             KeyFactories.Replica.Number(
                 "znode.container.maxPerMinute", "nodes", nameof(ReplicaOptions.ContainerMaxPerCheck), "nodes deleted per interval",
-                (o, v) => o with { ContainerMaxPerCheck = (int)v }),
+                (o, v) => o with { ContainerMaxPerCheck = (int)v }).Clamped(),
             KeyFactories.Replica.Switch(
                 "enforceQuota", o => o.EnforceQuota, "rejects writes above a hard quota. Ensemble-wide", (o, on) => o with { EnforceQuota = on }),
             KeyFactories.Replica.Switch("audit.enable", o => o.Audit, "logs clients' changes in the category `GrainKeeper.Audit`", (o, on) => o with { Audit = on }),
@@ -88,7 +92,8 @@ internal static class ClientKeys
         var address = values.Text(Address);
         port ??= line?.ClientPort;
         WarnOfAddress(values, line, address, port);
-        if (!values.Has(Port) && !values.Has(SecurePort) && line is { ClientPort: null, Role: not MemberRole.Witness })
+        var hasPort = new[] { Port, SecurePort }.Any(key => values.Has(key) && !key.IsSetTo(values, 0));
+        if (!hasPort && line is { ClientPort: null, Role: not MemberRole.Witness })
         {
             values.Warn(Port, "no port for ZooKeeper clients is configured: only gk and .NET clients can connect, to the gateway port", "set clientPort=2181, or secureClientPort for TLS");
         }

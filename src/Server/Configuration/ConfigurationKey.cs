@@ -60,7 +60,8 @@ internal sealed record NumberKey(
     /// <summary>The value that replaces numbers above <see cref="Max"/>; null if they are an error.</summary>
     public long? Above { get; init; }
 
-    /// <summary>The consequence of this replacement, which is logged as a warning; null for no warning.</summary>
+    /// <summary>The consequence of this replacement, which is logged as a warning. If null, only a reduction to
+    /// <see cref="Max"/> is logged.</summary>
     public string? Consequence { get; init; }
 
     /// <summary>A number that means that the key is not set.</summary>
@@ -69,20 +70,29 @@ internal sealed record NumberKey(
     /// <summary>A description of the number for error messages; null to use the unit.</summary>
     public string? Hint { get; init; }
 
+    private bool IsClamped => Below == Nearest && Above == Nearest;
+
     public override string Range
     {
         get
         {
             var (less, more) = (InsteadOf(Min - 1), InsteadOf(Max + 1));
-            var others = less == more && less is not null ? $"; others become {Text(less.Value)}"
+            var others = IsClamped ? "; others become the nearest"
+                : less == more && less is not null ? $"; others become {Text(less.Value)}"
                 : (less is null ? string.Empty : $"; smaller become {Text(less.Value)}") + (more is null ? string.Empty : $"; larger become {Text(more.Value)}");
             var absent = Absent is { } none ? $"; {none} = not set" : string.Empty;
-            return $"{Text(Min)}–{Text(Max)}{(Unit is "ms" or "ticks" or "bytes" ? " " + Unit : string.Empty)}{others}{(Consequence is null && !IsLenient ? string.Empty : "*")}{absent}";
+            var unit = Unit is "ms" or "ticks" or "bytes" ? " " + Unit : string.Empty;
+            var warns = Consequence is not null || IsLenient || Above == Nearest;
+            return $"{Text(Min)}–{Text(Max)}{unit}{others}{(warns ? "*" : string.Empty)}{absent}";
         }
     }
 
     public static NumberKey Port(string name, string meaning, Func<ServerConfiguration, long, ServerConfiguration>? set = null, long min = 1, long? usual = null) =>
         new(name, string.Empty, min, 65_535, usual, meaning, set) { Hint = "(a TCP port)" };
+
+    /// <summary>Returns a key that reduces or raises other numbers with a warning, as ZooKeeper accepts them.</summary>
+    public NumberKey Clamped() =>
+        this with { Below = Nearest, Above = Nearest, Consequence = "it is the nearest permitted number" };
 
     public override ServerConfiguration Apply(ServerConfiguration configuration, ValueReader values) =>
         Set is not null && Read(values) is { } value ? Set(configuration, value) : configuration;
@@ -105,12 +115,15 @@ internal sealed record NumberKey(
             return Refuse(values);
         }
 
-        if (Consequence is not null)
+        if ((Consequence ?? (instead == Max ? "it is the maximum" : null)) is { } consequence)
         {
-            values.Warn(Name, string.Create(CultureInfo.InvariantCulture, $"{instead} is used: {Consequence}"), string.Create(CultureInfo.InvariantCulture, $"set a number from {Min} to {Max}"));
+            values.Warn(
+                Name,
+                string.Create(CultureInfo.InvariantCulture, $"{instead} is used: {consequence}"),
+                string.Create(CultureInfo.InvariantCulture, $"set a number from {Min} to {Max}"));
         }
 
-        return instead;
+        return instead == Absent ? null : instead;
     }
 
     /// <summary>Whether the key is explicitly set to this number, as opposed to a default or a replaced value.</summary>
@@ -125,7 +138,7 @@ internal sealed record NumberKey(
 
     private static string Text(long number) => number.ToString("N0", CultureInfo.InvariantCulture);
 
-    private static bool TryParse(string text, out long value) =>
+    internal static bool TryParse(string text, out long value) =>
         text.StartsWith("0x", StringComparison.OrdinalIgnoreCase)
             ? long.TryParse(text.AsSpan(2), NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out value)
             : long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out value);

@@ -15,10 +15,13 @@ internal static class ElectionKeys
         "wait for a better vote after a quorum agrees; at most `fastleader.minNotificationInterval`", (o, v) => o with { FinalizeWait = (int)v });
 
     private static readonly NumberKey ResendMin = KeyFactories.Election.Number(
-        "fastleader.minNotificationInterval", "ms", nameof(ElectionOptions.ResendMin), "first interval for resending an unanswered vote", (o, v) => o with { ResendMin = (int)v });
+        "fastleader.minNotificationInterval", "ms", nameof(ElectionOptions.ResendMin),
+        "first interval for resending an unanswered vote",
+        (o, v) => o with { ResendMin = (int)v }).Clamped();
 
     private static readonly NumberKey ResendMax = KeyFactories.Election.Number(
-        "fastleader.maxNotificationInterval", "ms", nameof(ElectionOptions.ResendMax), "its maximum", (o, v) => o with { ResendMax = (int)v });
+        "fastleader.maxNotificationInterval", "ms", nameof(ElectionOptions.ResendMax), "its maximum",
+        (o, v) => o with { ResendMax = (int)v }).Clamped();
 
     public static readonly KeyTable Table = new("Elections", [ElectionAlg, FinalizeWait, ResendMin, ResendMax], Read);
 
@@ -32,10 +35,11 @@ internal static class ElectionKeys
         var election = configuration.Election;
         if (election.ResendMax < election.ResendMin)
         {
-            values.Error(
+            values.Warn(
                 values.Has(ResendMax) ? ResendMax : ResendMin,
                 string.Create(CultureInfo.InvariantCulture, $"the largest interval, {election.ResendMax} ms, is below the smallest, {election.ResendMin} ms"),
-                $"set {ResendMax} above {ResendMin}");
+                $"set {ResendMax} above {ResendMin}; until then the smallest is used for both");
+            election = election with { ResendMax = election.ResendMin };
         }
 
         if (election.FinalizeWait > election.ResendMin && FinalizeWait.IsSetTo(values, election.FinalizeWait))

@@ -11,7 +11,11 @@ internal static class StorageKeys
 
     private static readonly NumberKey SnapshotsToRetain = KeyFactories.Storage.Number(
         "autopurge.snapRetainCount", "snapshots", nameof(StorageOptions.SnapshotsToRetain),
-        "snapshots to keep, with the logs since the oldest; at least 3") with { Below = NumberKey.Nearest };
+        "snapshots to keep, with the logs since the oldest; at least 3") with
+    {
+        Below = NumberKey.Nearest,
+        Above = NumberKey.Nearest,
+    };
 
     public static readonly KeyTable Table = new(
         "Storage",

@@ -8,7 +8,11 @@ namespace GrainKeeper.Silo.Configuration;
 internal static class TimingKeys
 {
     private static readonly NumberKey TickTime = KeyFactories.Replica.Number(
-        "tickTime", "ms", nameof(ReplicaOptions.TickTime), "unit of `initLimit`, `syncLimit` and the default session timeouts", (o, v) => o with { TickTime = (int)v });
+        "tickTime",
+        "ms",
+        nameof(ReplicaOptions.TickTime),
+        "unit of `initLimit`, `syncLimit` and the default session timeouts",
+        (o, v) => o with { TickTime = (int)v }).Clamped();
 
     private static readonly NumberKey SyncTimeout = KeyFactories.Zab.Number(
         "syncTimeout", "ms", nameof(ZabOptions.SyncTimeout),
@@ -44,14 +48,26 @@ internal static class TimingKeys
         "Times", [TickTime, SyncTimeout, SyncLimit, InitTimeout, InitLimit, HeartbeatInterval, ThriftyDelay, MinSessionTimeout, MaxSessionTimeout], Read);
 
     // 0 is ZooKeeper's default and means that the key is not set.
-    private static NumberKey Ticks(string name, string meaning) => new(name, "ticks", 1, 1_000_000, null, meaning) { Absent = 0 };
+    private static NumberKey Ticks(string name, string meaning) => new(name, "ticks", 1, int.MaxValue, null, meaning)
+    {
+        Absent = 0,
+        Below = 0,
+        Consequence = "the default applies",
+    };
 
     private static ServerConfiguration Read(ServerConfiguration configuration, ValueReader values)
     {
         var replica = configuration.Replica;
-        var sync = Period(values, SyncTimeout, SyncLimit, replica.TickTime);
-        var init = Period(values, InitTimeout, InitLimit, replica.TickTime);
-        var heartbeat = (int)(HeartbeatInterval.Read(values) ?? Math.Clamp(sync / 4, HeartbeatInterval.Min, HeartbeatInterval.DefaultValue!.Value));
+
+        // Limits count ticks of the configured length, even if that was raised or reduced.
+        var tick = NumberKey.TryParse(values.Text(TickTime) ?? string.Empty, out var given) && given > 0
+            ? Math.Min(given, int.MaxValue)
+            : replica.TickTime;
+        var sync = Period(values, SyncTimeout, SyncLimit, tick);
+        var init = Period(values, InitTimeout, InitLimit, tick);
+        var longest = values.Has(InitTimeout) ? sync / 4 : Math.Min(sync / 4, init / 2);
+        var usual = Math.Clamp(longest, HeartbeatInterval.Min, HeartbeatInterval.DefaultValue!.Value);
+        var heartbeat = (int)(HeartbeatInterval.Read(values) ?? usual);
         CheckHeartbeat(values, heartbeat, sync, "sync", SyncTimeout, SyncLimit);
         CheckHeartbeat(values, heartbeat, init, "init", InitTimeout, InitLimit);
         var (min, max) = ReadSessionTimeouts(values, replica.TickTime);
@@ -99,7 +115,7 @@ internal static class TimingKeys
     }
 
     // Reads a period that is configured either in milliseconds or, as in ZooKeeper, in ticks. The defaults are shorter than those of ZooKeeper.
-    private static int Period(ValueReader values, NumberKey direct, NumberKey limit, int tick)
+    private static int Period(ValueReader values, NumberKey direct, NumberKey limit, long tick)
     {
         var ms = direct.Read(values);
         var ticks = limit.Read(values);
@@ -109,19 +125,16 @@ internal static class TimingKeys
         }
 
         var period = ms ?? ticks * tick ?? direct.DefaultValue!.Value;
-        if (period > direct.Max && !values.Has(TickTime) && ticks * 2_000L <= direct.Max)
+        var used = Math.Clamp(period, direct.Min, direct.Max);
+        if (used != period)
         {
-            // This number of ticks was valid with the default tickTime of earlier versions (2,000 ms), so it is capped instead of rejected.
-            return (int)direct.Max;
+            values.Warn(
+                limit,
+                Text($"{used} ms is used: {limit} × {TickTime} is {period} ms"),
+                Text($"make it {direct.Min} to {direct.Max} ms"));
         }
 
-        if (period < direct.Min || period > direct.Max)
-        {
-            values.Error(limit, Text($"{limit} × {TickTime} is {period} ms; the valid range is {direct.Min} to {direct.Max} ms"), $"correct {limit} or {TickTime}");
-            return (int)direct.DefaultValue!.Value;
-        }
-
-        return (int)period;
+        return (int)used;
     }
 
     private static string Text(FormattableString text) => text.ToString(CultureInfo.InvariantCulture);

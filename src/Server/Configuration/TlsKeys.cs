@@ -67,7 +67,7 @@ internal static class TlsKeys
     private static ServerConfiguration ReadClientTls(ServerConfiguration configuration, ValueReader values)
     {
         var rule = ClientAuth.Read(values) ?? ClientCertificateRule.Need;
-        if (!values.Has(ClientKeys.SecurePort))
+        if (!values.Has(ClientKeys.SecurePort) || ClientKeys.SecurePort.IsSetTo(values, 0))
         {
             // Warn, because these keys suggest that client connections are encrypted.
             WarnOf(values, [ClientKeys.SecureAddress, .. OfClients.Keys.Except([SuperCertificate, GatewayPortUnification])], "secureClientPort", "set secureClientPort, or remove the line");
