@@ -27,6 +27,14 @@ internal sealed class RevocationList
 
     public DateTime IssuedAt => _list.ThisUpdate;
 
+    /// <summary>The time in UTC after which the list proves nothing; null if it has none.</summary>
+    public DateTime? ExpiresAt => _list.NextUpdate;
+
+    public string Issuer => _list.IssuerDN.ToString();
+
+    /// <summary>Equal for a list and the later ones that replace it.</summary>
+    public string Series => $"{Issuer} {_scope}";
+
     /// <summary>Reads one list in DER or PEM format.</summary>
     /// <exception cref="CryptographicException">The content is not a list.</exception>
     public static RevocationList Read(Stream content) => Parse(

@@ -45,6 +45,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
     private long _lastQueued;
 
     private long _reported;
+    private int _isPurging;
     private Exception? _failure;
     private Task? _closing;
 
@@ -83,6 +84,12 @@ public sealed class ReplicaStorage : IAsyncDisposable
 
     /// <summary>Whether so much data is queued that <see cref="Execute"/> may block.</summary>
     public bool IsBusy => _queue.Bytes > _options.MaxQueuedBytes / 8;
+
+    /// <summary>The bytes that were passed to the log since it was opened, and are durable or queued.</summary>
+    internal long LoggedBytes => _engine.Log.Statistics.Bytes + _queue.Bytes;
+
+    /// <summary>The number of snapshots completed since the storage was opened.</summary>
+    internal long SnapshotsWritten => _engine.Snapshots.Written;
 
     /// <summary>The current counters. Thread-safe.</summary>
     public StorageMetrics Metrics
@@ -279,7 +286,29 @@ public sealed class ReplicaStorage : IAsyncDisposable
     /// free space when the disk is nearly full.
     /// </summary>
     /// <param name="committed">A committed zxid. No truncation of the log can remove this transaction or an earlier one.</param>
-    public void PurgeSuperseded(Zxid committed) => _snapshotWorker.TryPost(() => Try(() => _engine.Snapshots.PurgeSuperseded(committed)));
+    /// <param name="purged">Called afterwards, on the snapshot thread.</param>
+    /// <returns>False if an earlier purge has not begun yet, or the snapshot thread is too busy.</returns>
+    public bool PurgeSuperseded(Zxid committed, Action purged)
+    {
+        // Purges must not fill the queue, which would make a snapshot fail.
+        if (Interlocked.Exchange(ref _isPurging, 1) == 1)
+        {
+            return false;
+        }
+
+        var isPosted = _snapshotWorker.TryPost(() => Try(() =>
+        {
+            Volatile.Write(ref _isPurging, 0);
+            _engine.Snapshots.PurgeSuperseded(committed);
+            purged();
+        }));
+        if (!isPosted)
+        {
+            Volatile.Write(ref _isPurging, 0);
+        }
+
+        return isPosted;
+    }
 
     /// <summary>Executes the queued effects, marks the log as cleanly closed, and releases the directory. Waits at most 30 seconds for a hanging disk.</summary>
     public ValueTask DisposeAsync()

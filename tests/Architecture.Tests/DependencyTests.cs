@@ -18,7 +18,7 @@ public sealed partial class DependencyTests
         ["Messages"] = ["Core"],
         ["Contracts"] = ["Core", "Messages"],
         ["KeyStores"] = ["Messages"],
-        ["Storage"] = ["Core"],
+        ["Storage"] = ["Core", "Messages"],
         ["Grains"] = ["Contracts", "Core", "Messages", "Storage"],
         ["Server"] = ["Grains", "Contracts", "Core", "KeyStores", "Messages", "Storage"],
         ["Server.Postgres"] = ["Server"],

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Client.Tests;
 
@@ -50,7 +51,7 @@ public sealed class MachineSuspendTests
         var own = new SuspendableTimeProvider();
         Assert.Same(own, BootTimeProvider.For(own));
         var time = BootTimeProvider.For(TimeProvider.System);
-        Assert.Equal(OperatingSystem.IsLinux(), time is BootTimeProvider);
+        Assert.Equal(Platform.IsUnix, time is BootTimeProvider);
         var (watch, span) = (Stopwatch.StartNew(), TimeSpan.FromMilliseconds(20));
         var begun = time.GetTimestamp();
         Assert.True(SpinWait.SpinUntil(() => time.GetElapsedTime(begun) >= span, 30_000), "the clock does not advance");

@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 
@@ -30,6 +31,16 @@ public sealed class DiskFileTests
         Assert.Contains("cannot open /nowhere/log", Assert.Throws<StorageException>(() => DiskFileSystem.Instance.OpenRead("/nowhere/log")).Message, StringComparison.Ordinal);
         Assert.Contains("cannot list /nowhere", Assert.Throws<StorageException>(() => DiskFileSystem.Instance.List("/nowhere")).Message, StringComparison.Ordinal);
         Assert.Contains("cannot open the directory /nowhere", Assert.Throws<StorageException>(() => DiskFileSystem.Instance.FlushDirectory("/nowhere")).Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void File_system_without_a_size_has_unknown_space_and_needs_no_flush_of_directories()
+    {
+        // Like ramfs and many FUSE file systems, /proc reports a size of 0. It answers fsync with EINVAL.
+        Assert.Null(DiskFileSystem.Instance.FreeSpace("/proc"));
+        DiskFileSystem.Instance.FlushDirectory("/proc");
+        Assert.Null(Platform.Plausible(-4096, -4096));
+        Assert.Equal((1L << 56, 1L << 56), Platform.Plausible(long.MaxValue, long.MaxValue));
     }
 
     [Theory]

@@ -74,6 +74,15 @@ groups:
           summary: "{{ $labels.instance }} restarts repeatedly"
           description: "a process stops repeatedly"
           remedy: "follow the `FATAL` lines of its log"
+      - alert: GrainKeeperCertificateExpires
+        expr: grainkeeper_certificate_expiring == 1
+        for: 1m
+        labels: { severity: warn }
+        annotations:
+          summary: "A certificate or revocation list of {{ $labels.instance }} expires soon, or is unusable"
+          description: "a certificate, authority or revocation list expires soon, or is unusable"
+          remedy: "replace the file that `/readyz` names"
+          manual: "docs/use/security.md#renew"
       - alert: GrainKeeperDiskLow
         expr: grainkeeper_disk_low == 1
         for: 1m

@@ -1,9 +1,9 @@
 using System.Buffers;
 using System.CommandLine;
 using System.IO.Pipelines;
-using System.Runtime.InteropServices;
 using System.Text;
 using GrainKeeper.Console.Shell;
+using GrainKeeper.Contracts.Platforms;
 using Spectre.Console;
 using Spectre.Console.Rendering;
 
@@ -173,7 +173,7 @@ internal static class TextTranscoder
 }
 
 /// <summary>The file descriptor of the process's standard output.</summary>
-internal static partial class StandardOutput
+internal static class StandardOutput
 {
     private const int Descriptor = 1;
     private const short ErrorOrHangUp = 0x8 | 0x10;
@@ -181,19 +181,7 @@ internal static partial class StandardOutput
     /// <summary>Returns whether its reader has closed it. Always false on systems other than Linux.</summary>
     internal static bool IsClosed()
     {
-        var request = new PollRequest { Descriptor = Descriptor };
-        return OperatingSystem.IsLinux() && Poll(ref request, 1, 0) == 1 && (request.Returned & ErrorOrHangUp) != 0;
-    }
-
-    [LibraryImport("libc", EntryPoint = "poll")]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial int Poll(ref PollRequest requests, nuint count, int timeout);
-
-    [StructLayout(LayoutKind.Sequential)]
-    private struct PollRequest
-    {
-        public int Descriptor;
-        public short Requested;
-        public short Returned;
+        var request = new Libc.PollRequest { Descriptor = Descriptor };
+        return Platform.IsLinux && Libc.Poll(ref request, 1, 0) == 1 && (request.Returned & ErrorOrHangUp) != 0;
     }
 }

@@ -29,6 +29,7 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
     private const int ReportedPart = 4;
 
     private readonly ConcurrentDictionary<ServerId, PeerCapacity> _peers = new();
+    private int _updates;
 
     /// <summary>Whether this server is a witness. A witness does not limit the data, because it has no tree and drops its log when disk space is low.</summary>
     private bool IsWitness { get; init; }
@@ -42,6 +43,12 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
     internal bool IsDiskShort => disk.IsShort;
 
     private DiskCapacity Disk => disk;
+
+    /// <summary>Measures the disk and reports to the other servers, on the calling thread.</summary>
+    private Action? MeasureNow { get; set; }
+
+    /// <summary>The number of measurements, and of other servers' reports, so far.</summary>
+    private int Updates => Volatile.Read(ref _updates);
 
     private long SignificantChange => memory.SignificantChange;
 
@@ -58,8 +65,12 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         !IsWitness && GetMemory(now) is var own && (own.PersistentData < memory.Limit / ReportedPart || disk.IsLow) ? AvailableCapacity.Min(own, disk.Available) : null;
 
     /// <summary>Records the capacity that another server has reported.</summary>
-    public void SetPeerCapacity(ServerId server, AvailableCapacity capacity, long now) =>
-        _peers[server] = new PeerCapacity(AvailableCapacity.Min(capacity, AvailableCapacity.Unlimited), memory.TreeBytes, disk.LoggedBytes, now + ReportLifetime);
+    public void SetPeerCapacity(ServerId server, AvailableCapacity capacity, long now)
+    {
+        var limited = AvailableCapacity.Min(capacity, AvailableCapacity.Unlimited);
+        _peers[server] = new PeerCapacity(limited, memory.TreeBytes, disk.LoggedBytes, now + ReportLifetime);
+        Interlocked.Increment(ref _updates);
+    }
 
     /// <summary>Returns the bytes by which the data may still grow; negative if the trees are already too large.</summary>
     /// <param name="self">This server.</param>
@@ -133,13 +144,25 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         /// <summary>Changes of up to this many bytes are not reported to the replica.</summary>
         private const long MinReportedChange = 1 << 20;
 
-        /// <summary>The minimum time in milliseconds between two snapshots that are taken early because disk space is low.</summary>
+        /// <summary>Milliseconds after which an early snapshot is repeated, even without a longer log.</summary>
         private const int SnapshotInterval = 10_000;
 
         private long _bytes;
         private long _significantChange = long.MaxValue;
         private long _logged;
+        private long _queued;
+        private long _nextCheck;
         private long _nextSnapshot;
+        private long _loggedAtSnapshot;
+        private long _purgedSnapshots;
+        private int _updates;
+
+        /// <summary>Whether <see cref="UpdateReplica"/> is due, because a measurement or report has arrived.</summary>
+        public bool IsOutdated => _updates != all.Updates;
+
+        /// <summary>Whether <see cref="ReduceDiskUsage"/> is due: the log has grown much, or has a snapshot.</summary>
+        public bool MustCheckFiles(ReplicaStorage storage) =>
+            storage.LoggedBytes >= _nextCheck || storage.SnapshotsWritten != _purgedSnapshots;
 
         /// <summary>Whether the tree has grown or shrunk by so much that it must be counted at once.</summary>
         /// <param name="bytes">Its size in memory.</param>
@@ -168,7 +191,10 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         /// </summary>
         public void UpdateReplica(ReplicaCore core, long now)
         {
-            var (known, current) = (core.DataCapacity, AvailableCapacity.Min(all.GetAvailable(self, quorum(), now), AvailableCapacity.Unlimited));
+            // No measurement of the disk includes the transactions that are still queued.
+            _updates = all.Updates;
+            var available = all.GetAvailable(self, quorum(), now).After(growth: 0, _queued);
+            var (known, current) = (core.DataCapacity, AvailableCapacity.Min(available, AvailableCapacity.Unlimited));
             if (Differs(known.PersistentData, current.PersistentData) || Differs(known.EphemeralData, current.EphemeralData) || Differs(known.Log, current.Log))
             {
                 post(new ReplicaInput.DataCapacityChanged(current));
@@ -193,18 +219,29 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         {
             var logged = files.BytesAppended + files.QueuedBytes;
             all.Disk.AddLoggedBytes(Math.Max(0, logged - _logged), files.PreallocatedBytes, now);
-            _logged = logged;
+            _loggedAtSnapshot = Math.Min(_loggedAtSnapshot, logged);
+            (_logged, _queued, _nextCheck) = (logged, files.QueuedBytes, logged + all.Disk.CheckInterval);
             if (!all.Disk.IsShort)
             {
+                _purgedSnapshots = files.SnapshotsWritten;
                 return;
             }
 
-            storage.PurgeSuperseded(committed);
-            if (now >= _nextSnapshot && all.Disk.ShouldSnapshot(_bytes, files.LogBytes))
+            _purgedSnapshots = storage.PurgeSuperseded(committed, OnPurged) ? files.SnapshotsWritten : _purgedSnapshots;
+
+            // The active segment remains after a snapshot, so at first only the log since that snapshot counts.
+            if (all.Disk.ShouldSnapshot(_bytes, now >= _nextSnapshot ? files.LogBytes : logged - _loggedAtSnapshot))
             {
-                _nextSnapshot = now + SnapshotInterval;
+                (_nextSnapshot, _loggedAtSnapshot) = (now + SnapshotInterval, logged);
                 post(new ReplicaInput.BeginSnapshot());
             }
+        }
+
+        /// <summary>Makes freed space known at once, because writes may wait for it. On the snapshot thread.</summary>
+        private void OnPurged()
+        {
+            all.MeasureNow?.Invoke();
+            post(new ReplicaInput.Tick());
         }
 
         private static bool Differs(long known, long current) => Math.Abs(known - current) > Math.Max(MinReportedChange, Math.Abs(current) / 16);
@@ -227,10 +264,15 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         public void Participate(ISiloLifecycle observer) => observer.Subscribe(nameof(DataCapacity), ServiceLifecycleStage.Active + 2, StartAsync, StopAsync);
 
         /// <inheritdoc/>
-        public void Dispose() => _timer?.Dispose();
+        public void Dispose()
+        {
+            capacity.MeasureNow = null;
+            _timer?.Dispose();
+        }
 
         private Task StartAsync(CancellationToken cancellationToken)
         {
+            capacity.MeasureNow = Measure;
             _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Measure(), null, TimeSpan.Zero, _interval);
             return Task.CompletedTask;
         }
@@ -251,6 +293,7 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
 
             var disk = capacity.Disk;
             disk.Update(options.ReadDisk(options.DataDirectory, disk.AmpleFreeBytes));
+            Interlocked.Increment(ref capacity._updates);
             var shortage = capacity.FindShortage(Environment.TickCount64);
             var isUrgent = disk.IsLow || shortage is { PersistentData: <= 0 };
             if (isUrgent != _isUrgent)

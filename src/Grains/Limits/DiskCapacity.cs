@@ -10,6 +10,11 @@ internal sealed class DiskCapacity(ServerLimits limits)
     /// <summary>Milliseconds for which the smallest preallocated log space that any tree has reported is remembered.</summary>
     private const int Lifetime = 3_000;
 
+    private const int ChecksUntilFull = 64;
+
+    /// <summary>No early snapshot is taken for a log of this many bytes or fewer.</summary>
+    private const long MinLogOfSnapshot = 256 * 1024;
+
     private readonly Lock _gate = new();
     private long _trees;
     private long _written;
@@ -50,7 +55,8 @@ internal sealed class DiskCapacity(ServerLimits limits)
         {
             lock (_gate)
             {
-                return _last is { } disk && disk.Free < (2 * _trees) + (2 * limits.GetDiskReserve(SizeOf(disk)));
+                return _last is { } disk
+                    && FreeNow(disk) < (2 * _trees) + (2 * limits.GetDiskReserve(SizeOf(disk)));
             }
         }
     }
@@ -70,6 +76,21 @@ internal sealed class DiskCapacity(ServerLimits limits)
                 // Ephemeral nodes are deleted again, so they may use the space that is left for the log even if the trees are already too large.
                 var log = _logSpace - (_written - _writtenThen);
                 return new AvailableCapacity((SizeOf(disk) - limits.GetDiskReserve(SizeOf(disk))) / ServerLimits.DiskCopies - _trees, log / ServerLimits.DiskCopies, log);
+            }
+        }
+    }
+
+    /// <summary>
+    /// The growth of a log in bytes after which its files must be checked. A second is too long for that, because
+    /// clients can fill a small disk within it.
+    /// </summary>
+    public long CheckInterval
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _last is { } disk ? Math.Max(MinLogOfSnapshot, disk.Free / ChecksUntilFull) : MinLogOfSnapshot;
             }
         }
     }
@@ -130,11 +151,21 @@ internal sealed class DiskCapacity(ServerLimits limits)
     {
         lock (_gate)
         {
-            return _last is { } disk && log > Math.Max(tree / 2, limits.GetDiskReserve(SizeOf(disk)) / 4) && disk.Free > tree + (tree / 4);
+            if (_last is not { } disk)
+            {
+                return false;
+            }
+
+            // The logs of many trees can fill the disk although none of them is large.
+            var reserve = limits.GetDiskReserve(SizeOf(disk));
+            var large = FreeNow(disk) < reserve ? MinLogOfSnapshot : reserve / 4;
+            return log > Math.Max(tree / 2, large) && disk.Free > tree + (tree / 4);
         }
     }
 
     private static long SizeOf(DiskUsage disk) => disk.Free + disk.UsedByTrees;
+
+    private long FreeNow(DiskUsage disk) => disk.Free - (_written - _writtenThen);
 }
 
 /// <summary>The space on a disk.</summary>
@@ -146,8 +177,22 @@ internal readonly record struct DiskUsage(long Free, long UsedByTrees)
     /// <param name="directory">The directory of the trees.</param>
     /// <param name="ample">If at least this many bytes are free, the files are not measured.</param>
     /// <returns>Null if the system does not report the free space.</returns>
-    public static DiskUsage? Measure(string directory, long ample) =>
-        DiskFileSystem.Instance.FreeSpace(directory) is { } free ? new DiskUsage(free, free >= ample ? 0 : Sum(directory)) : null;
+    public static DiskUsage? Measure(string directory, long ample)
+    {
+        if (DiskFileSystem.Instance.FreeSpace(directory) is not { } free)
+        {
+            return null;
+        }
+
+        if (free >= ample)
+        {
+            return new DiskUsage(free, 0);
+        }
+
+        // The free space is read again: files that are purged in between would be missing from both numbers.
+        var used = Sum(directory);
+        return new DiskUsage(DiskFileSystem.Instance.FreeSpace(directory) ?? free, used);
+    }
 
     private static long Sum(string directory)
     {

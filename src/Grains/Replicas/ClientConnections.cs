@@ -17,6 +17,7 @@ internal sealed class ClientConnections(GrainKeeperServerOptions options, Client
     private readonly InputBudget _budget = new(options.MaxQueuedClientBatches);
     private readonly Dictionary<ConnectionId, ReplicaConnection> _connections = [];
     private readonly List<ReplicaConnection> _written = [];
+    private readonly RefusalLog _refusals = new(logger);
 
     /// <summary>Whether frames are likely to be admitted. From any thread.</summary>
     /// <param name="bytes">Their size.</param>
@@ -94,7 +95,7 @@ internal sealed class ClientConnections(GrainKeeperServerOptions options, Client
 
         if (!connection.Sink.TryWrite(send.Bytes.Span))
         {
-            Close(send.Connection, "the client reads its answers too slowly");
+            Close(send.Connection, "the client reads its answers too slowly", CloseCause.Refused);
             queue.Add(new ReplicaInput.ConnectionClosed(send.Connection));
         }
         else if (!connection.NeedsFlush)
@@ -150,10 +151,11 @@ internal sealed class ClientConnections(GrainKeeperServerOptions options, Client
     }
 
     /// <summary>Closes a connection after its pending output is sent.</summary>
-    public void Close(ConnectionId id, string reason)
+    public void Close(ConnectionId id, string reason, CloseCause cause = CloseCause.Routine)
     {
         if (_connections.Remove(id, out var connection))
         {
+            _refusals.Add(connection.Address, reason, cause);
             connection.NeedsFlush = false;
             connection.End();
             connection.Sink.Flush();

@@ -368,7 +368,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
                 Clients.NotifyWhenDrained(drained.Connection);
                 break;
             case ReplicaEffect.CloseConnection close:
-                Clients.Close(close.Connection, close.Reason);
+                Clients.Close(close.Connection, close.Reason, close.Cause);
                 break;
             default:
                 _effects!.Execute(effect);

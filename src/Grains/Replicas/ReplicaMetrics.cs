@@ -105,7 +105,13 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
         var bytes = core.TreeBytes;
         if (now < _nextSample)
         {
-            if (capacity.HasChangedSignificantly(bytes))
+            var checksFiles = storage is not null && capacity.MustCheckFiles(storage);
+            if (checksFiles)
+            {
+                capacity.ReduceDiskUsage(storage!, storage!.Metrics, core.Status.LastCommitted, now);
+            }
+
+            if (checksFiles || capacity.IsOutdated || capacity.HasChangedSignificantly(bytes))
             {
                 capacity.SetBytes(bytes);
                 capacity.UpdateReplica(core, now);

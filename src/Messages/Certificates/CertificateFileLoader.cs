@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using System.Text.RegularExpressions;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Contracts.Certificates;
 
@@ -21,6 +22,12 @@ public static partial class CertificateFileLoader
         var owned = pem is null ? certificates.Where(c => c.HasPrivateKey).ToList() : JoinKeys(certificates, pem, path, password);
         var own = owned.Find(c => CertificateValidator.DescribeExpiry(c) is null) ?? owned.FirstOrDefault()
             ?? throw new CryptographicException($"{path} has no private key: a PEM file must contain the certificate and its key");
+        if (pem is not null && !Platform.IsUnix)
+        {
+            // TLS on Windows cannot use a key that exists only in this process's memory. Importing PKCS#12 stores it.
+            own = X509CertificateLoader.LoadPkcs12(own.Export(X509ContentType.Pkcs12), password: null);
+        }
+
         return new CertificateWithChain(own, CertificateValidator.WithoutNamesakes(own, [.. certificates.Where(c => !c.RawDataMemory.Span.SequenceEqual(own.RawDataMemory.Span))]));
     }
 

@@ -1,4 +1,5 @@
 using System.Net.Sockets;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Contracts.Network;
 
@@ -53,7 +54,7 @@ internal static class TcpMssClamp
     {
         lock (_lock)
         {
-            if (!_isOn && OperatingSystem.IsLinux())
+            if (!_isOn && Platform.IsLinux)
             {
                 Volatile.Write(ref _isOn, true);
                 foreach (var socket in _listening)

@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts.Platforms;
+
 namespace GrainKeeper.Contracts.Threads;
 
 /// <summary>
@@ -124,8 +126,6 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
 /// <param name="CpuTime">The processor time of the process since the start, in ms.</param>
 internal readonly record struct ThreadPoolStatistics(int Threads, int MinThreads, long PendingWorkItems, long CompletedWorkItems, long CpuTime)
 {
-    private const string Tasks = "/proc/self/task";
-
     /// <summary>The number of threads to inspect: each takes some microseconds.</summary>
     private const int Sample = 64;
 
@@ -144,14 +144,15 @@ internal readonly record struct ThreadPoolStatistics(int Threads, int MinThreads
     /// <summary>Whether most of the pool's threads sleep, rather than run or wait for a processor. True if the system does not report it.</summary>
     public static bool AreAsleep()
     {
-        if (!OperatingSystem.IsLinux())
+        if (!Platform.IsLinux)
         {
             return true;
         }
 
         try
         {
-            var states = Directory.EnumerateDirectories(Tasks).Select(StateOf).Where(static s => s != default).Take(Sample).ToArray();
+            var states = Directory.EnumerateDirectories(LinuxFiles.Threads)
+                .Select(StateOf).Where(static s => s != default).Take(Sample).ToArray();
             return states.Count(static s => s is 'S' or 'D') * 2 > states.Length;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

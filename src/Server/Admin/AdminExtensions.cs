@@ -31,6 +31,8 @@ internal static class AdminExtensions
         services.AddSingleton(ThreadPoolStarvationGuard.OfProcess);
         services.AddSingleton<BlockedThreadMonitor>();
         services.AddHostedService(s => s.GetRequiredService<BlockedThreadMonitor>());
+        services.AddSingleton<CertificateMonitor>();
+        services.AddHostedService(s => s.GetRequiredService<CertificateMonitor>());
         services.AddSingleton<IMachineMonitor, MachineMonitor>();
         services.AddSingleton<AdminServer>();
         return services.AddHostedService(s => s.GetRequiredService<AdminServer>());

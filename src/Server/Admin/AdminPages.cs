@@ -30,7 +30,7 @@ internal sealed class AdminPages : IAdminRoutes
     {
         foreach (var (path, name) in Names)
         {
-            routes.MapMethods(path, [HttpMethods.Get, HttpMethods.Head], context => SendAsync(context, name));
+            routes.MapMethods(path, AdminResponse.ProbeMethods, context => SendAsync(context, name));
         }
     }
 

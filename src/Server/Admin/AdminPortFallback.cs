@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Admin;
 
@@ -10,7 +11,7 @@ namespace GrainKeeper.Silo.Admin;
 /// over a Unix socket in Linux' abstract namespace, which exists per network namespace, like ports. Other systems have no such sockets:
 /// there the port stays with the server that opened it first.
 /// </summary>
-internal sealed partial class AdminPortFallback : IAsyncDisposable
+internal sealed class AdminPortFallback : IAsyncDisposable
 {
     private const int Timeout = 5_000;
     private const int LevelOfSocket = 1;
@@ -30,7 +31,7 @@ internal sealed partial class AdminPortFallback : IAsyncDisposable
     /// <param name="release">Closes the port. Called when another server of the same user requests it.</param>
     public static AdminPortFallback? Offer(int port, Func<Task> release)
     {
-        if (!OperatingSystem.IsLinux())
+        if (!Platform.IsLinux)
         {
             return null;
         }
@@ -53,7 +54,7 @@ internal sealed partial class AdminPortFallback : IAsyncDisposable
     /// <returns>Whether the port was used for administration and has been closed.</returns>
     public static bool RequestRelease(int port)
     {
-        if (!OperatingSystem.IsLinux())
+        if (!Platform.IsLinux)
         {
             return false;
         }
@@ -84,12 +85,9 @@ internal sealed partial class AdminPortFallback : IAsyncDisposable
     {
         // pid, uid, gid
         var credentials = new byte[3 * sizeof(int)];
-        return requester.GetRawSocketOption(LevelOfSocket, CredentialsOfPeer, credentials) == credentials.Length && MemoryMarshal.Cast<byte, uint>(credentials)[1] is var user && (user == 0 || user == GetUser());
+        return requester.GetRawSocketOption(LevelOfSocket, CredentialsOfPeer, credentials) == credentials.Length
+            && MemoryMarshal.Cast<byte, uint>(credentials)[1] is var user && (user == 0 || user == Libc.GetUser());
     }
-
-    [LibraryImport("libc", EntryPoint = "geteuid")]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial uint GetUser();
 
     private async Task WaitAsync(Func<Task> release)
     {

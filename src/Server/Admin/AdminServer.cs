@@ -10,6 +10,7 @@ using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.AspNetCore.Server.Kestrel.Https;
 using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 
 namespace GrainKeeper.Silo.Admin;
 
@@ -141,6 +142,9 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
         builder.Services.AddRoutingCore();
         builder.Services.Configure<SocketTransportOptions>(o => o.CreateBoundListenSocket = end => ends[(IPEndPoint)end].Socket);
         builder.WebHost.UseKestrelCore();
+        builder.Services.AddSingleton<SocketTransportFactory>();
+        builder.Services.Replace(
+            ServiceDescriptor.Singleton<IConnectionListenerFactory, ReserveKeepingListenerFactory>());
         if (configuration.Admin.Tls is not null)
         {
             builder.WebHost.UseKestrelHttpsConfiguration();
@@ -225,6 +229,9 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
 /// <summary>Writes responses of the administration port.</summary>
 internal static class AdminResponse
 {
+    /// <summary>The methods of paths that a load balancer may probe. HAProxy uses OPTIONS by default.</summary>
+    public static readonly string[] ProbeMethods = [HttpMethods.Get, HttpMethods.Head, HttpMethods.Options];
+
     /// <summary>Sends plain text, followed by a line break.</summary>
     public static Task TextAsync(HttpContext context, int status, string text)
     {

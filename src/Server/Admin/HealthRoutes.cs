@@ -10,8 +10,8 @@ internal sealed class HealthRoutes(HealthProbe probe, IMachineMonitor machine) :
 
     public void Map(IEndpointRouteBuilder routes)
     {
-        routes.MapMethods("/livez", [HttpMethods.Get, HttpMethods.Head], LiveAsync);
-        routes.MapMethods("/readyz", [HttpMethods.Get, HttpMethods.Head], ReadyAsync);
+        routes.MapMethods("/livez", AdminResponse.ProbeMethods, LiveAsync);
+        routes.MapMethods("/readyz", AdminResponse.ProbeMethods, ReadyAsync);
     }
 
     private async Task LiveAsync(HttpContext context) => await (await probe.DetectHangAsync() is { } reason

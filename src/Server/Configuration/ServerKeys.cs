@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Membership;
 
@@ -68,7 +69,7 @@ internal static class ServerKeys
     {
         try
         {
-            return OperatingSystem.IsLinux() && File.ReadLines("/proc/self/mountinfo").Any(l =>
+            return Platform.IsLinux && File.ReadLines(LinuxFiles.Mounts).Any(l =>
                 l.Split(' ') is [_, _, _, var source, var target, ..] && source.Contains("/systemd-private-", StringComparison.Ordinal) && $"{directory}/".StartsWith($"{target}/", StringComparison.Ordinal));
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

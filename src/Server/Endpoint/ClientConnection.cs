@@ -3,6 +3,7 @@ using System.Buffers.Binary;
 using System.IO.Pipelines;
 using System.Net;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Limits;
@@ -29,9 +30,18 @@ internal sealed class ClientConnection(
     /// <summary>The interval at which the session of a client is kept alive while the server does not read from it.</summary>
     private static readonly TimeSpan _keepAliveInterval = TimeSpan.FromMilliseconds(500);
 
+    /// <summary>
+    /// The time in which the header must follow a length above jute.maxbuffer. The header shows whether the frame is a
+    /// multiRead, which may be so long. Clients send both together, but TCP may split them and repeat a packet.
+    /// </summary>
+    private static readonly TimeSpan _headerTimeout = TimeSpan.FromMilliseconds(300);
+
     // Created only when the connection has to wait for something other than the client. It has no timer, so it need not be disposed.
     private CancellationTokenSource? _ended;
     private string? _closeReason;
+
+    // The error in the length of a frame whose header has not arrived, unless the frame is a multiRead.
+    private string? _faultWithoutHeader;
     private ClientMemoryLimiter.Client? _use;
     private ConnectionOutput? _output;
     private long _received;
@@ -70,6 +80,7 @@ internal sealed class ClientConnection(
 
         if (connection is null)
         {
+            Refusals?.Add(address, reason, refusal is null ? CloseCause.Unavailable : CloseCause.Refused);
             return reason;
         }
 
@@ -98,6 +109,9 @@ internal sealed class ClientConnection(
     /// <summary>The writer of the socket below any TLS; null with another transport.</summary>
     public SocketOutput? Socket { private get; init; }
 
+    /// <summary>Logs why the client is refused; null for no log.</summary>
+    public RefusalLog? Refusals { private get; init; }
+
     /// <summary>A value that changes whenever the client has read data.</summary>
     private long Progress => Socket?.Sent ?? _output!.Progress;
 
@@ -122,9 +136,19 @@ internal sealed class ClientConnection(
             {
                 await WaitAsync(output.ReadyToReadAsync(), connection, cancellationToken).ConfigureAwait(false);
 
-                // No token is needed: when the server closes the connection, its pending read ends.
+                // When the server closes the connection, its pending read ends.
                 _reads = true;
-                var read = await transport.Input.ReadAsync(CancellationToken.None).ConfigureAwait(false);
+                using var limit = _faultWithoutHeader is null ? null : new CancellationTokenSource(_headerTimeout);
+                ReadResult read;
+                try
+                {
+                    read = await transport.Input.ReadAsync(limit?.Token ?? default).ConfigureAwait(false);
+                }
+                catch (OperationCanceledException) when (limit is { IsCancellationRequested: true })
+                {
+                    return Refuse(_faultWithoutHeader!);
+                }
+
                 _reads = false;
                 if (_closeReason is { } closed)
                 {
@@ -153,7 +177,7 @@ internal sealed class ClientConnection(
 
                 if (fault is not null)
                 {
-                    return fault;
+                    return Refuse(fault);
                 }
 
                 if (read.IsCompleted || read.IsCanceled)
@@ -173,11 +197,18 @@ internal sealed class ClientConnection(
         }
     }
 
+    private string Refuse(string fault)
+    {
+        Refusals?.Add(address, fault, CloseCause.Refused);
+        return fault;
+    }
+
     /// <summary>Takes all complete frames from the received data.</summary>
     /// <returns>Null, or the error in the length of the next frame.</returns>
     private string? Take(ReadOnlySequence<byte> buffer, out IReadOnlyList<ReadOnlyMemory<byte>> frames, out long left, out long next)
     {
         _posted = buffer.Length;
+        _faultWithoutHeader = null;
         if ((transport.Input as SocketInput)?.TryTakeMessage() is { } large)
         {
             frames = [large[sizeof(int)..]];
@@ -191,6 +222,7 @@ internal sealed class ClientConnection(
         var fault = FrameSplitter.Split(ref buffer, options.MaxFrame, maxMultiRead, out frames);
         _posted -= buffer.Length;
         (left, next) = (buffer.Length, fault is null ? FrameSplitter.SizeOfFirst(buffer) : 0);
+        _faultWithoutHeader = left > 0 && next == 0 ? FrameSplitter.CheckLength(buffer, options.MaxFrame) : null;
         transport.Input.AdvanceTo(buffer.Start, buffer.End);
         return fault;
     }
@@ -344,6 +376,12 @@ internal static class FrameSplitter
         buffer.Slice(0, sizeof(int)).CopyTo(prefix);
         return sizeof(int) + (long)BinaryPrimitives.ReadInt32BigEndian(prefix);
     }
+
+    /// <summary>Returns the error in the length of the first frame if it is not a multiRead; else null.</summary>
+    public static string? CheckLength(ReadOnlySequence<byte> buffer, int maxFrame) =>
+        new SequenceReader<byte>(buffer) is var reader && reader.TryReadBigEndian(out int length) && length > maxFrame
+            ? FindFault(length, [], maxFrame, maxMultiRead: 0)
+            : null;
 
     /// <summary>
     /// Removes all complete frames from the front of <paramref name="buffer"/>. They are copied into one array, because they outlive the

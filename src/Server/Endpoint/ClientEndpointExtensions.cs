@@ -3,6 +3,7 @@ using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Limits;
@@ -22,6 +23,8 @@ public static class ClientEndpointExtensions
 {
     // A client may request several nodes of the maximum size before it reads the first response.
     private const int MinPendingOutput = 16 * 1024 * 1024;
+
+    private static readonly object Secured = new();
 
     /// <summary>Registers the services that the ports need. <see cref="ListenForZooKeeperClients"/> opens the ports.</summary>
     public static IServiceCollection AddZooKeeperEndpoint(this IServiceCollection services, ClientEndpointOptions options, ServerConfiguration server) =>
@@ -98,16 +101,37 @@ public static class ClientEndpointExtensions
             kestrel.Listen(options.SecureAddress, secure, listen =>
             {
                 listen.Protocols = HttpProtocols.None;
+                var refusals = kestrel.ApplicationServices.GetRequiredService<ZooKeeperConnectionHandler>().Refusals;
+                listen.Use(next => connection => ReportFailedHandshakeAsync(connection, next, refusals));
                 listen.UseHttps(new TlsHandshakeCallbackOptions
                 {
                     HandshakeTimeout = TimeSpan.FromMilliseconds(options.HandshakeTimeout),
                     OnConnection = c => ValueTask.FromResult(certificates.Current.Handshake(tls.ClientCertificate, c.Connection.RemoteEndPoint)),
+                });
+                listen.Use(next => connection =>
+                {
+                    connection.Items[Secured] = Secured;
+                    return next(connection);
                 });
                 listen.UseConnectionHandler<ZooKeeperConnectionHandler>();
             });
         }
 
         return kestrel;
+    }
+
+    // Kestrel reports failed handshakes only in its debug log.
+    private static async Task ReportFailedHandshakeAsync(
+        ConnectionContext connection, ConnectionDelegate next, RefusalLog refusals)
+    {
+        await next(connection);
+        if (!connection.Items.ContainsKey(Secured))
+        {
+            refusals.Add(
+                ZooKeeperConnectionHandler.AddressOf(connection),
+                "no TLS handshake on secureClientPort: check the client's use of TLS, cipher suites and certificates",
+                CloseCause.Unavailable);
+        }
     }
 }
 
@@ -208,11 +232,11 @@ internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooK
 /// <summary>The certificate that this server presents to clients, and the authorities that it trusts for their certificates.</summary>
 internal sealed partial class ClientCertificates
 {
-    private readonly TrustStore _trust;
     private readonly CipherSuitesPolicy? _cipherSuites;
     private readonly string? _trustFile;
     private readonly WarningRateLimiter _warnings;
     private readonly ILogger _logger;
+    private TrustStore _trust;
 
     private ClientCertificates(ClientTlsOptions options, WarningRateLimiter warnings, ILogger logger)
     {
@@ -223,7 +247,7 @@ internal sealed partial class ClientCertificates
     }
 
     /// <summary>The server's certificate with its private key.</summary>
-    public CertificateWithChain Own { get; }
+    public CertificateWithChain Own { get; private set; }
 
     /// <summary>Loads the files, and reloads them when they change.</summary>
     /// <exception cref="CryptographicException">A file is invalid.</exception>
@@ -232,7 +256,19 @@ internal sealed partial class ClientCertificates
     {
         var logger = loggers.CreateLogger<ClientCertificates>();
         var warnings = new WarningRateLimiter();
-        return new(() => new ClientCertificates(options, warnings, logger), [options.CertificateFile, options.TrustFile], TimeProvider.System, logger);
+        return new(
+            () => new ClientCertificates(options, warnings, logger),
+            [options.CertificateFile, options.TrustFile],
+            TimeProvider.System,
+            logger)
+        {
+            KeepValidParts = static (used, loaded) =>
+            {
+                (loaded.Own, loaded._trust, var problem) =
+                    CertificateRenewal.Choose((used.Own, used._trust), (loaded.Own, loaded._trust));
+                return problem;
+            },
+        };
     }
 
     /// <summary>Returns the TLS options for a handshake with a client. A refused certificate is logged, because the client only sees a closed connection.</summary>

@@ -4,6 +4,8 @@ using System.IO.Pipelines;
 using System.Net.Security;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Grains.Clients;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
@@ -39,6 +41,7 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
         using var pendingHandshake = _handshakeLimiter.TryBegin(input);
         if (pendingHandshake is null)
         {
+            Refuse(connection, $"{options.MaxHandshakes} connections have sent nothing yet, which is the limit");
             return;
         }
 
@@ -49,12 +52,20 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
         pendingHandshake.End();
         if (first >> 16 == TlsHandshake && tls is not null)
         {
-            await tls.RunAsync(connection, secured => RunAsync(secured, next, tls: null));
+            await tls.RunAsync(connection, secured => RunAsync(secured, next, tls: null), clients.Refusals);
+        }
+        else if (first is null)
+        {
+            var cause = pendingHandshake.HasExpired ? CloseCause.Unavailable : CloseCause.Routine;
+            Refuse(connection, $"no request within {options.HandshakeTimeout} ms", cause);
+        }
+        else if (first >> 16 == TlsHandshake)
+        {
+            Refuse(connection, "it uses TLS, which this server does not offer: set secureClientPort");
         }
         else if (tls is not null && options.GatewayRequiresTls)
         {
-            // Closes the connection of a plaintext or Orleans client without TLS, without a response.
-            return;
+            Refuse(connection, "it does not use TLS, which gateway.portUnification=false requires");
         }
         else if (isClient)
         {
@@ -63,11 +74,14 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
             // The message with the reason for closing is still in the output. Completing the output sends it before the socket is closed.
             await connection.Transport.Output.CompleteAsync();
         }
-        else if (first is not null)
+        else
         {
             await next(connection);
         }
     }
+
+    private void Refuse(ConnectionContext connection, string reason, CloseCause cause = CloseCause.Refused) =>
+        clients.Refusals.Add(ZooKeeperConnectionHandler.AddressOf(connection), reason, cause);
 
     /// <summary>Returns the first four bytes as a big-endian number; null when fewer have been received.</summary>
     private static int? FirstOf(ReadOnlySequence<byte> buffer)
@@ -87,7 +101,7 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
 internal sealed class GatewayTls(CertificateReloader<ClientCertificates> certificates, ClientCertificateRule rule, int timeout)
 {
     /// <summary>Performs the handshake, and serves the decrypted connection.</summary>
-    public async Task RunAsync(ConnectionContext connection, ConnectionDelegate next)
+    public async Task RunAsync(ConnectionContext connection, ConnectionDelegate next, RefusalLog refusals)
     {
         var plain = connection.Transport;
         await using var stream = new SslStream(new DuplexPipeStream(plain), leaveInnerStreamOpen: false);
@@ -100,6 +114,8 @@ internal sealed class GatewayTls(CertificateReloader<ClientCertificates> certifi
             }
             catch (Exception e) when (e is AuthenticationException or IOException or OperationCanceledException)
             {
+                var reason = $"the TLS handshake has failed: {(e.InnerException ?? e).Message}";
+                refusals.Add(ZooKeeperConnectionHandler.AddressOf(connection), reason, CloseCause.Unavailable);
                 return;
             }
         }

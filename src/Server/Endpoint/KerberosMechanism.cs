@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Net.Security;
-using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Silo.Configuration;
 
@@ -96,27 +96,4 @@ internal sealed class GssapiExchange(NegotiateAuthentication negotiation, Kerber
             ? new SaslAnswer(Failure: "the client requests a protection that was not offered")
             : new SaslAnswer(Name: settings.NameOf(context.RemoteIdentity.Name!));
     }
-}
-
-/// <summary>A function of the system's Kerberos library that .NET does not expose: it selects the server's keys.</summary>
-internal static partial class KerberosLibrary
-{
-    private const string Name = "libgssapi_krb5.so.2";
-
-    /// <summary>Whether the library is installed.</summary>
-    public static bool IsAvailable { get; } = NativeLibrary.TryLoad(Name, out _);
-
-    /// <summary>Makes all contexts of this process use the keys of a keytab file.</summary>
-    /// <exception cref="InvalidOperationException">The library reports an error.</exception>
-    public static void UseKeys(string keytab)
-    {
-        if (Register(keytab) is not 0 and var status)
-        {
-            throw new InvalidOperationException($"the Kerberos library does not accept the keytab {keytab}: error {status}");
-        }
-    }
-
-    [LibraryImport(Name, EntryPoint = "krb5_gss_register_acceptor_identity", StringMarshalling = StringMarshalling.Utf8)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial uint Register(string keytab);
 }

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
@@ -128,18 +129,17 @@ internal static class MonitorMetrics
 
     private static (int Open, long Most)? FileDescriptors()
     {
-        if (!OperatingSystem.IsLinux())
+        if (!Platform.IsLinux)
         {
             return null;
         }
 
         try
         {
-            var limits = File.ReadLines("/proc/self/limits").First(l => l.StartsWith("Max open files", StringComparison.Ordinal));
-            var soft = limits["Max open files".Length..].Split(' ', StringSplitOptions.RemoveEmptyEntries)[0];
-            return (Directory.GetFiles("/proc/self/fd").Length, soft == "unlimited" ? -1 : long.Parse(soft, CultureInfo.InvariantCulture));
+            var limit = Platform.MaxOpenFiles;
+            return (Directory.GetFiles(LinuxFiles.Descriptors).Length, limit == int.MaxValue ? -1 : limit);
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException or InvalidOperationException)
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             return null;
         }

@@ -3,10 +3,10 @@ using System.IO.Pipelines;
 using System.Net;
 using System.Text;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Silo.Configuration;
-using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Http.Features;
@@ -31,7 +31,9 @@ internal sealed partial class ZooKeeperConnectionHandler(
 
     private readonly HandshakeLimiter _handshakeLimiter = new(options.MaxHandshakes, options.HandshakeTimeout);
     private readonly ConnectionLimiter _gateway = new(MaxGatewayConnections, maxPerAddress: 0);
-    private readonly WarningRateLimiter _warnings = new();
+
+    /// <summary>Logs the refusals of all ports for clients.</summary>
+    public RefusalLog Refusals { get; } = new(log);
 
     public override Task OnConnectedAsync(ConnectionContext connection) => ServeAsync(connection, limiter);
 
@@ -65,7 +67,12 @@ internal sealed partial class ZooKeeperConnectionHandler(
         {
             await ServeAsync(connection, address, places).ConfigureAwait(false);
         }
-        catch (Exception e) when (e is IOException or ConnectionAbortedException or ConnectionResetException or OperationCanceledException or JuteFormatException)
+        catch (JuteFormatException e)
+        {
+            Refusals.Add(address, e.Message, CloseCause.Refused);
+        }
+        catch (Exception e)
+            when (e is IOException or ConnectionAbortedException or OperationCanceledException)
         {
             LogEnded(address, e.Message);
         }
@@ -89,11 +96,7 @@ internal sealed partial class ZooKeeperConnectionHandler(
         if (refusal is not null)
         {
             statistics.AddRejected();
-            if (_warnings.ShouldWarn(refusal))
-            {
-                LogRefused(address, refusal);
-            }
-
+            Refusals.Add(address, refusal, CloseCause.Refused);
             return;
         }
 
@@ -131,6 +134,7 @@ internal sealed partial class ZooKeeperConnectionHandler(
             var client = new ClientConnection(connection.Transport, address, certificate, limits, record, replica, calls, memory, pendingHandshake, reason => connection.Abort(new ConnectionAbortedException(reason)), native)
             {
                 Socket = (connection as DirectConnection)?.SocketOutput,
+                Refusals = Refusals,
             };
             LogEnded(address, await client.RunAsync(connection.ConnectionClosed).ConfigureAwait(false));
         }
@@ -139,6 +143,7 @@ internal sealed partial class ZooKeeperConnectionHandler(
             if (pendingHandshake!.HasExpired)
             {
                 statistics.AddSessionlessExpired();
+                Refusals.Add(address, $"no request within {options.HandshakeTimeout} ms", CloseCause.Unavailable);
             }
 
             statistics.Remove(record);
@@ -203,9 +208,6 @@ internal sealed partial class ZooKeeperConnectionHandler(
         await Task.Delay(options.LingerTimeout).ConfigureAwait(false);
         connection.Abort(new ConnectionAbortedException("the client does not read its last responses"));
     }
-
-    [LoggerMessage(Level = LogLevel.Warning, Message = "client {Address} refused: {Reason}")]
-    private partial void LogRefused(IPAddress address, string reason);
 
     [LoggerMessage(Level = LogLevel.Debug, Message = "connection of client {Address} ended: {Reason}")]
     private partial void LogEnded(IPAddress address, string reason);

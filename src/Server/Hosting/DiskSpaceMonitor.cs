@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;
@@ -31,21 +32,7 @@ internal sealed partial class DiskSpaceMonitor(ServerConfiguration configuration
     public string? Problem => _problem;
 
     /// <summary>The free bytes for this server, and the size of the disk in bytes; null if the system does not report them.</summary>
-    public (long Free, long Size)? Space
-    {
-        get
-        {
-            try
-            {
-                var drive = new DriveInfo(configuration.LogDirectory);
-                return (drive.AvailableFreeSpace, drive.TotalSize);
-            }
-            catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException)
-            {
-                return null;
-            }
-        }
-    }
+    public (long Free, long Size)? Space => Platform.SpaceOf(configuration.LogDirectory);
 
     /// <summary>The bytes that the server's data uses.</summary>
     public long Used => trees.Trees.Sum(t => trees.GetLatestSample(t) is { } tree ? tree.Storage.LogBytes + (tree.Storage.Snapshots * tree.Status.DataBytes) : 0);

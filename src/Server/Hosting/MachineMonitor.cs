@@ -6,10 +6,17 @@ using GrainKeeper.Grains.Trees;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>Collects all problems of this server's machine and load. A full disk has the worst consequences, so it is listed first.</summary>
-internal sealed class MachineMonitor(DiskSpaceMonitor disk, CapacityMonitor capacityMonitor, OverloadMonitor load, BlockedThreadMonitor threads) : IMachineMonitor
+internal sealed class MachineMonitor(
+    DiskSpaceMonitor disk,
+    CapacityMonitor capacityMonitor,
+    OverloadMonitor load,
+    BlockedThreadMonitor threads,
+    CertificateMonitor certificates) : IMachineMonitor
 {
     /// <inheritdoc/>
-    public string? Problem => new[] { disk.Problem, capacityMonitor.Problem, load.Problem, threads.Problem }.OfType<string>().ToArray() is { Length: > 0 } problems ? string.Join('\n', problems) : null;
+    public string? Problem =>
+        new[] { disk.Problem, capacityMonitor.Problem, load.Problem, threads.Problem, certificates.Problem }
+            .OfType<string>().ToArray() is { Length: > 0 } problems ? string.Join('\n', problems) : null;
 }
 
 /// <summary>

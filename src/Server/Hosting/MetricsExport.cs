@@ -146,7 +146,8 @@ internal sealed class MetricsRoutes(MetricsExport export) : IAdminRoutes
     private MeterProvider? _provider;
     private RequestDelegate? _scrape;
 
-    public void Map(IEndpointRouteBuilder routes) => routes.MapMethods(Path, [HttpMethods.Get, HttpMethods.Head], context => Scrape(routes.ServiceProvider)(context));
+    public void Map(IEndpointRouteBuilder routes) =>
+        routes.MapMethods(Path, AdminResponse.ProbeMethods, context => Scrape(routes.ServiceProvider)(context));
 
     private RequestDelegate Scrape(IServiceProvider services)
     {

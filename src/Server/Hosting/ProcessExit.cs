@@ -1,10 +1,11 @@
 using System.Runtime.InteropServices;
 using System.Text;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>Terminates the process without running any shutdown code.</summary>
-internal static partial class ProcessExit
+internal static class ProcessExit
 {
     private const int StandardError = 2;
     private const short CanWrite = 4;
@@ -22,7 +23,7 @@ internal static partial class ProcessExit
     /// </summary>
     public static void Now(int exitCode, string message)
     {
-        if (OperatingSystem.IsWindows())
+        if (!Platform.IsUnix)
         {
             Console.Error.WriteLine(message);
             Console.Error.Flush();
@@ -30,7 +31,7 @@ internal static partial class ProcessExit
         }
 
         WriteToStandardError(Encoding.UTF8.GetBytes(message + "\n"));
-        ExitAtOnce(exitCode);
+        Libc.ExitAtOnce(exitCode);
     }
 
     /// <summary>
@@ -42,9 +43,9 @@ internal static partial class ProcessExit
         var until = Environment.TickCount64 + Timeout;
         while (!text.IsEmpty && Environment.TickCount64 is var now && now < until)
         {
-            var error = new PollRequest { File = StandardError, Events = CanWrite };
-            var ready = Poll(ref error, 1, (int)(until - now));
-            var written = ready > 0 ? Write(StandardError, text, Math.Min(text.Length, PipeCapacity)) : ready;
+            var error = new Libc.PollRequest { Descriptor = StandardError, Requested = CanWrite };
+            var ready = Libc.Poll(ref error, 1, (int)(until - now));
+            var written = ready > 0 ? Libc.Write(StandardError, text, Math.Min(text.Length, PipeCapacity)) : ready;
             if (written > 0)
             {
                 text = text[(int)written..];
@@ -54,26 +55,6 @@ internal static partial class ProcessExit
                 return;
             }
         }
-    }
-
-    [LibraryImport("libc", EntryPoint = "_exit")]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial void ExitAtOnce(int status);
-
-    [LibraryImport("libc", EntryPoint = "poll", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial int Poll(ref PollRequest request, nuint count, int milliseconds);
-
-    [LibraryImport("libc", EntryPoint = "write", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial nint Write(int file, ReadOnlySpan<byte> text, nint length);
-
-    [StructLayout(LayoutKind.Sequential)]
-    private struct PollRequest
-    {
-        public int File;
-        public short Events;
-        public short Returned;
     }
 }
 

@@ -20,7 +20,13 @@ namespace GrainKeeper.Silo.Hosting;
 /// class reads them only when metrics are collected.
 /// </summary>
 internal sealed class ServerMeter(
-    EnsembleDirectory ensemble, EndpointStatistics statistics, ITreeStatusSource trees, ClientMemoryLimiter memory, IPeerLiveness peers, DiskSpaceMonitor disk)
+    EnsembleDirectory ensemble,
+    EndpointStatistics statistics,
+    ITreeStatusSource trees,
+    ClientMemoryLimiter memory,
+    IPeerLiveness peers,
+    DiskSpaceMonitor disk,
+    CertificateMonitor certificates)
 {
     /// <summary>Adds the instruments to a meter.</summary>
     public void AddTo(Meter meter)
@@ -28,6 +34,7 @@ internal sealed class ServerMeter(
         AddRequests(meter);
         AddTrees(meter);
         AddServer(meter);
+        AddCertificates(meter);
         AddProcess(meter);
     }
 
@@ -95,6 +102,22 @@ internal sealed class ServerMeter(
         meter.CreateObservableGauge("grainkeeper.disk.size", () => Space(s => s.Size), "By", "The size of this disk");
         meter.CreateObservableGauge("grainkeeper.disk.needed", () => disk.Needed, "By", "The additional space that logs and snapshots may need");
         meter.CreateObservableGauge("grainkeeper.disk.low", () => disk.Problem is null ? 0 : 1, description: "1 when less space is free than logs and snapshots may need, or the disk will be full within an hour");
+    }
+
+    private void AddCertificates(Meter meter)
+    {
+        meter.CreateObservableGauge(
+            "grainkeeper.certificate.expiring",
+            () => certificates.Problem is null ? 0 : 1,
+            description: "1 when a certificate or revocation list expires soon, or is unusable");
+        meter.CreateObservableGauge(
+            "grainkeeper.certificate.expiry",
+            () => certificates.Expiries.GroupBy(e => (e.Source, e.Kind)).Select(some => new Measurement<double>(
+                (some.Min(e => e.Until) - DateTime.UtcNow).TotalSeconds,
+                Tag("source", some.Key.Source),
+                Tag("kind", some.Key.Kind))),
+            "s",
+            "The time until the first certificate, authority or revocation list of a file expires; then negative");
     }
 
     /// <summary>

@@ -145,12 +145,12 @@ public sealed class PeerCertificates
     }
 
     /// <summary>The server's certificate with its private key.</summary>
-    public CertificateWithChain Own { get; }
+    public CertificateWithChain Own { get; private set; }
 
     /// <summary>The trusted authorities.</summary>
     public X509Certificate2Collection Authorities => Trust.Authorities;
 
-    internal TrustStore Trust { get; }
+    internal TrustStore Trust { get; private set; }
 
     internal CipherSuitesPolicy? CipherSuites { get; }
 
@@ -158,6 +158,14 @@ public sealed class PeerCertificates
     /// <exception cref="CryptographicException">A file is invalid.</exception>
     /// <exception cref="IOException">A file cannot be read.</exception>
     public static PeerCertificates Load(PeerTlsOptions options) => new(options);
+
+    /// <summary>See <see cref="CertificateReloader{T}.KeepValidParts"/>.</summary>
+    internal static string? KeepValidParts(PeerCertificates used, PeerCertificates loaded)
+    {
+        (loaded.Own, loaded.Trust, var problem) =
+            CertificateRenewal.Choose((used.Own, used.Trust), (loaded.Own, loaded.Trust));
+        return problem;
+    }
 
     /// <summary>Returns the TLS options for a connection to another server.</summary>
     internal SslClientAuthenticationOptions HandshakeWith(string host) => new()

@@ -1,5 +1,5 @@
 using System.Buffers.Text;
-using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Silo.Transport;
@@ -84,7 +84,7 @@ internal interface IThreadScheduling
 }
 
 /// <summary>The scheduling of the thread that creates this object, on Linux. Only that thread may use it.</summary>
-internal sealed partial class LinuxThreadScheduling : IThreadScheduling
+internal sealed class LinuxThreadScheduling : IThreadScheduling
 {
     private const int Usual = 0; // SCHED_OTHER
     private const int Batch = 3; // SCHED_BATCH
@@ -115,13 +115,14 @@ internal sealed partial class LinuxThreadScheduling : IThreadScheduling
     }
 
     // Without permission the call has no effect.
-    public void SetBatchScheduling(bool isBatch) => _ = SetPolicy(0, isBatch ? Batch : Usual, priority: 0);
+    public void SetBatchScheduling(bool isBatch) =>
+        _ = Libc.SetSchedulingPolicy(0, isBatch ? Batch : Usual, priority: 0);
 
     private static SafeFileHandle? Open()
     {
         try
         {
-            return File.OpenHandle("/proc/thread-self/schedstat", share: FileShare.ReadWrite);
+            return File.OpenHandle(LinuxFiles.TimesOfThread, share: FileShare.ReadWrite);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -135,10 +136,6 @@ internal sealed partial class LinuxThreadScheduling : IThreadScheduling
         text = text[Math.Min(length + 1, text.Length)..];
         return number;
     }
-
-    [LibraryImport("libc", EntryPoint = "sched_setscheduler")]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int SetPolicy(int thread, int policy, in int priority);
 }
 
 /// <summary>The processor times of a thread since its start.</summary>

@@ -37,6 +37,15 @@ internal sealed class CertificateReloader<T>
         _current = load();
     }
 
+    /// <summary>
+    /// Receives the object in use and a newly loaded one, and replaces invalid parts of the new one by those in use.
+    /// Returns the reason if it has done so. The files are then loaded again at each check.
+    /// </summary>
+    public Func<T, T, string?>? KeepValidParts { get; init; }
+
+    /// <summary>Why the files could not be used at the last check; null if they are in use.</summary>
+    public string? Problem => _problem;
+
     /// <summary>The object for the present content of the files.</summary>
     public T Current
     {
@@ -65,24 +74,40 @@ internal sealed class CertificateReloader<T>
         {
             // The content is compared, not the modification time: containers receive secrets through links, and the times of links never change.
             var digest = Digest();
-            if (digest.AsSpan().SequenceEqual(_seen))
+            if (digest.AsSpan().SequenceEqual(_seen) && _problem is null)
             {
                 return;
             }
 
             // The digest is stored after the load, so that a temporary failure is retried at the next check.
-            _current = _load();
+            var loaded = _load();
+            var problem = KeepValidParts?.Invoke(_current, loaded);
+            _current = loaded;
+            if (problem is not null)
+            {
+                Report(problem);
+                return;
+            }
+
             _seen = digest;
             _problem = null;
             _logger.LogInformation("Certificates: {Files} have changed, and are used for new connections.", string.Join(", ", _files));
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
         {
-            if (_problem != e.Message)
-            {
-                _problem = e.Message;
-                _logger.LogWarning("Certificates: {Files} have changed, but cannot be used: {Problem}. The previous ones remain in use.", string.Join(", ", _files), e.Message);
-            }
+            Report(e.Message);
+        }
+    }
+
+    private void Report(string problem)
+    {
+        if (_problem != problem)
+        {
+            _problem = problem;
+            _logger.LogWarning(
+                "Certificates: {Files} have changed, but cannot be used: {Problem}. The previous ones remain in use.",
+                string.Join(", ", _files),
+                problem);
         }
     }
 

@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Runtime.CompilerServices;
 using GrainKeeper.Contracts.Network;
+using GrainKeeper.Contracts.Platforms;
 using Microsoft.AspNetCore.Connections;
 
 namespace GrainKeeper.Silo.Transport;
@@ -11,8 +12,8 @@ namespace GrainKeeper.Silo.Transport;
 /// <see cref="KeepAliveTime"/> and two probes.</param>
 /// <param name="polled">Whether shared polling threads receive from accepted connections (<see cref="SocketPoller"/>).</param>
 /// <param name="logger">Receives warnings when a listener cannot accept connections.</param>
-/// <param name="isForClients">Whether an address is for clients. They are refused when the process has nearly reached its limit of open
-/// files. Null if there are no such addresses.</param>
+/// <param name="isForClients">Whether an address is for clients. Near the limit of open files they are refused
+/// before other connections. Null if there are no such addresses.</param>
 /// <param name="serves">Returns the handler for connections to an address if the listener itself calls it; null for other addresses. The
 /// listener calls no handler if this parameter is null.</param>
 internal sealed class DirectListenerFactory(
@@ -83,7 +84,7 @@ internal sealed class DirectListenerFactory(
     /// <exception cref="SocketException">The connection has already ended.</exception>
     internal static void LimitUnsentBytes(Socket socket)
     {
-        if (OperatingSystem.IsLinux())
+        if (Platform.IsLinux)
         {
             socket.SetRawSocketOption(Tcp, NotSentLowWater, BitConverter.GetBytes(MaxUnsentBytes));
         }
@@ -96,7 +97,7 @@ internal sealed class DirectListenerFactory(
     /// <exception cref="SocketException">The connection has already ended.</exception>
     internal static void SetUserTimeout(Socket socket)
     {
-        if (OperatingSystem.IsLinux())
+        if (Platform.IsLinux)
         {
             socket.SetRawSocketOption(Tcp, UserTimeout, BitConverter.GetBytes(AcknowledgementTimeout));
         }

@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Transport;
 
@@ -7,7 +8,7 @@ namespace GrainKeeper.Silo.Transport;
 /// Linux' epoll(7), level-triggered: reports which of many sockets are readable or writable. Instances exist for the lifetime of the
 /// process and are never closed.
 /// </summary>
-internal sealed partial class Epoll
+internal sealed class Epoll
 {
     private const int CloseOnExec = 0x80000;
     private const int Add = 1;
@@ -27,7 +28,7 @@ internal sealed partial class Epoll
     /// <exception cref="Win32Exception">The process has reached its limit of open descriptors.</exception>
     public Epoll()
     {
-        _epoll = Create(CloseOnExec);
+        _epoll = Libc.CreateEpoll(CloseOnExec);
         if (_epoll < 0)
         {
             throw new Win32Exception(Marshal.GetLastPInvokeError(), "epoll_create1 failed; raise the limit of open files (ulimit -n, LimitNOFILE)");
@@ -44,7 +45,7 @@ internal sealed partial class Epoll
         Span<byte> request = stackalloc byte[16];
         MemoryMarshal.Write(request, forWriting ? Writable : Readable);
         MemoryMarshal.Write(request[KeyAt..], key);
-        if (Control(_epoll, Add, (int)descriptor, ref MemoryMarshal.GetReference(request)) != 0)
+        if (Libc.ControlEpoll(_epoll, Add, (int)descriptor, ref MemoryMarshal.GetReference(request)) != 0)
         {
             throw new IOException($"epoll_ctl failed: {Marshal.GetPInvokeErrorMessage(Marshal.GetLastPInvokeError())}; raise fs.epoll.max_user_watches");
         }
@@ -54,7 +55,7 @@ internal sealed partial class Epoll
     public void Unwatch(nint descriptor)
     {
         Span<byte> unused = stackalloc byte[16];
-        _ = Control(_epoll, Remove, (int)descriptor, ref MemoryMarshal.GetReference(unused));
+        _ = Libc.ControlEpoll(_epoll, Remove, (int)descriptor, ref MemoryMarshal.GetReference(unused));
     }
 
     /// <summary>Waits until a descriptor is ready. Supports one caller at a time.</summary>
@@ -66,7 +67,7 @@ internal sealed partial class Epoll
         int count;
         do
         {
-            count = WaitFor(_epoll, ref _events[0], MaxEvents, wait ? -1 : 0);
+            count = Libc.WaitForEpoll(_epoll, ref _events[0], MaxEvents, wait ? -1 : 0);
         }
         while (count < 0 && Marshal.GetLastPInvokeError() == InterruptedCall);
 
@@ -82,16 +83,4 @@ internal sealed partial class Epoll
 
         return count;
     }
-
-    [LibraryImport("libc", EntryPoint = "epoll_create1", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int Create(int flags);
-
-    [LibraryImport("libc", EntryPoint = "epoll_ctl", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int Control(int epoll, int operation, int descriptor, ref byte request);
-
-    [LibraryImport("libc", EntryPoint = "epoll_wait", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int WaitFor(int epoll, ref byte events, int max, int milliseconds);
 }

@@ -1,19 +1,23 @@
 using System.Net;
 using System.Net.Sockets;
 using GrainKeeper.Contracts.Network;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Storage;
 using Microsoft.AspNetCore.Connections;
 
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// A socket that listens at an address. It configures accepted connections, and refuses clients when the process has nearly reached its
-/// limit of open files.
+/// A socket that listens at an address. It configures accepted connections, and refuses them when the process has
+/// nearly reached its limit of open files.
 /// </summary>
 internal sealed partial class ListeningSocket : IDisposable
 {
     /// <summary>The time for which no connections are accepted after the limit was reached.</summary>
     public static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(100);
+
+    /// <summary>The reason of a refusal near the limit.</summary>
+    public const string Reserved = "the remaining open files and connections are reserved for the server's own work";
 
     /// <summary>
     /// The length of the accept queue. In a longer queue, many reconnecting clients would time out before they are accepted, and the server would
@@ -47,7 +51,7 @@ internal sealed partial class ListeningSocket : IDisposable
                 Socket.DualMode = true;
             }
 
-            if (OperatingSystem.IsLinux())
+            if (Platform.IsLinux)
             {
                 // Accepted sockets inherit the options of the listening socket, which saves system calls for each of them.
                 Prepare(Socket);
@@ -88,18 +92,20 @@ internal sealed partial class ListeningSocket : IDisposable
     /// <returns>The connection; null if the client was refused or has already disconnected.</returns>
     public DirectConnection? Open(Socket socket, out bool isFull)
     {
-        isFull = _isForClients && FileDescriptorLimit.IsNearLimit(socket.Handle);
+        isFull = _isForClients
+            ? FileDescriptorLimit.IsNearLimitForClients(socket.Handle)
+            : FileDescriptorLimit.IsNearLimit(socket.Handle);
         if (isFull)
         {
             // A refused client connects to another server at once, while an accepted one would wait here.
             socket.Dispose();
-            LogUnavailable("the remaining open files and connections are reserved for the server's own work");
+            LogUnavailable(Reserved);
             return null;
         }
 
         try
         {
-            if (!OperatingSystem.IsLinux())
+            if (!Platform.IsLinux)
             {
                 Prepare(socket);
             }
@@ -120,7 +126,7 @@ internal sealed partial class ListeningSocket : IDisposable
         if (_lastWarning is not { } last || now - last >= WarningInterval)
         {
             _lastWarning = now;
-            LogFull(EndPoint, reason);
+            LogFull(_logger, EndPoint, reason);
         }
     }
 
@@ -146,7 +152,7 @@ internal sealed partial class ListeningSocket : IDisposable
     }
 
     [LoggerMessage(LogLevel.Warning, "{EndPoint} cannot accept connections at the moment: {Reason}. Raise the limit of open files (ulimit -n, LimitNOFILE), or lower maxCnxns.")]
-    private partial void LogFull(EndPoint endPoint, string reason);
+    internal static partial void LogFull(ILogger logger, EndPoint endPoint, string reason);
 }
 
 /// <summary>Functions for addresses of listeners and clients.</summary>

@@ -34,7 +34,7 @@ internal sealed class RevocationListCache(TimeProvider time, TimeSpan timeout)
         }
 
         var key = (address, issuer.GetCertHashString(HashAlgorithmName.SHA256));
-        var entry = _entries.GetOrAdd(key, _ => new Entry());
+        var entry = _entries.GetOrAdd(key, _ => new Entry(issuer.RawData));
 
         // While an address is failing, only one handshake waits for the next attempt.
         if (entry.Gate.TryEnter(entry.Failure is null ? timeout : TimeSpan.Zero))
@@ -55,6 +55,25 @@ internal sealed class RevocationListCache(TimeProvider time, TimeSpan timeout)
 
         return (entry.List, entry.Failure);
     }
+
+    /// <summary>
+    /// Downloads the known lists again that are in the last quarter of their validity, and returns those that still
+    /// are: their authority has published no newer one, or its address fails.
+    /// </summary>
+    public IEnumerable<(string Address, string Issuer, DateTime Until)> FindOverdue()
+    {
+        foreach (var ((address, _), entry) in _entries.Where(e => IsOverdue(e.Value.List)))
+        {
+            using var issuer = X509CertificateLoader.LoadCertificate(entry.Issuer);
+            if (Get(address, issuer).List is { } list && IsOverdue(list))
+            {
+                yield return (address, list.Issuer, list.ExpiresAt!.Value);
+            }
+        }
+    }
+
+    private bool IsOverdue(RevocationList? list) =>
+        list?.ExpiresAt is { } end && end - Now.UtcDateTime < (end - list.IssuedAt) / 4;
 
     private string? Refresh(Entry entry, string address, X509Certificate2 issuer)
     {
@@ -85,8 +104,10 @@ internal sealed class RevocationListCache(TimeProvider time, TimeSpan timeout)
         }
     }
 
-    private sealed class Entry
+    private sealed class Entry(byte[] issuer)
     {
+        public byte[] Issuer => issuer;
+
         public Lock Gate { get; } = new();
 
         public long? TriedAt { get; set; }

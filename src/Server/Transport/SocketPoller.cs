@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.EventLoops;
 
 namespace GrainKeeper.Silo.Transport;
@@ -54,7 +55,7 @@ internal sealed class SocketPoller
     public static SocketPoller Senders => SenderPoller.Value;
 
     /// <summary>Whether the system supports polling.</summary>
-    public static bool IsSupported => OperatingSystem.IsLinux();
+    public static bool IsSupported => Platform.IsLinux;
 
     /// <summary>Returns one of the process's pollers for clients, in rotation.</summary>
     public static SocketPoller Next() => All.Value[(int)((uint)Interlocked.Increment(ref _last) % (uint)All.Value.Length)];

@@ -27,6 +27,9 @@ internal sealed class TrustStore
 
     public X509Certificate2Collection Authorities { get; }
 
+    /// <summary>The revocation lists in the file, if revocation is checked.</summary>
+    public IReadOnlyList<RevocationList> Lists => _lists ?? [];
+
     public RevocationListCache Downloads { get; init; } = RevocationListCache.Shared;
 
     /// <summary>Returns the problem of a certificate; null if it is valid. May wait for a download.</summary>

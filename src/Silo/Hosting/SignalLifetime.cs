@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Hosting;
 
@@ -24,7 +25,7 @@ internal sealed class SignalLifetime(IHostApplicationLifetime lifetime, bool isS
         _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGTERM, Stop));
         _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGQUIT, Stop));
         _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGINT, isSupervised ? Ignore : Stop));
-        if (!OperatingSystem.IsWindows())
+        if (Platform.IsUnix)
         {
             // Has no effect on a process that nohup has started: it continues to ignore the signal.
             _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGHUP, isSupervised ? Ignore : Stop));

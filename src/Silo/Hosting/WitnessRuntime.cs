@@ -2,15 +2,14 @@ using System.Collections;
 using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>Minimizes the memory of a witness, which has little work: selects its executable, and settings of .NET and of the C library. Linux only.</summary>
-internal static partial class WitnessRuntime
+internal static class WitnessRuntime
 {
-    private const string Arguments = "/proc/self/cmdline";
-
     /// <summary>The server as a native executable (src/Silo/Native). Releases install it in the same directory.</summary>
     private const string NativeProgram = "GrainKeeper.Witness";
 
@@ -43,13 +42,14 @@ internal static partial class WitnessRuntime
     /// </summary>
     public static void Apply(ServerConfiguration configuration)
     {
-        if (!OperatingSystem.IsLinux() || Assembly.GetEntryAssembly() != typeof(WitnessRuntime).Assembly || !File.Exists(Arguments))
+        if (!Platform.IsLinux || Assembly.GetEntryAssembly() != typeof(WitnessRuntime).Assembly
+            || !File.Exists(LinuxFiles.CommandLine))
         {
             return;
         }
 
         var lacksSettings = Settings.Any(s => Environment.GetEnvironmentVariable(s.Name) is null);
-        if (!Settings.All(s => SetVariable(s.Name, s.Value, overwrite: 0) == 0))
+        if (!Settings.All(s => Libc.SetVariable(s.Name, s.Value, overwrite: 0) == 0))
         {
             return;
         }
@@ -59,7 +59,7 @@ internal static partial class WitnessRuntime
         if (RuntimeFeature.IsDynamicCodeSupported && configuration is { Clustering.Kind: ClusteringKind.Static, Databases: [] } && File.Exists(native))
         {
             RemoveHexadecimalPrefixes();
-            _ = Execute(native, [native, .. Environment.GetCommandLineArgs()[1..], null]);
+            _ = Libc.Execute(native, [native, .. Environment.GetCommandLineArgs()[1..], null]);
             if (!lacksSettings)
             {
                 Console.Error.WriteLine($"warning: {native} cannot be executed: {Marshal.GetLastPInvokeErrorMessage()}; the witness needs 96 MB of memory without it");
@@ -69,7 +69,7 @@ internal static partial class WitnessRuntime
         if (lacksSettings && Environment.ProcessPath is { } program)
         {
             // Each argument ends with a zero byte.
-            _ = Execute(program, [.. File.ReadAllText(Arguments).Split('\0')[..^1], null]);
+            _ = Libc.Execute(program, [.. File.ReadAllText(LinuxFiles.CommandLine).Split('\0')[..^1], null]);
         }
     }
 
@@ -83,16 +83,8 @@ internal static partial class WitnessRuntime
         {
             if (variable is { Key: string name, Value: string and ['0', 'x' or 'X', .. var digits] } && name.StartsWith("DOTNET_GC", StringComparison.Ordinal))
             {
-                _ = SetVariable(name, digits, overwrite: 1);
+                _ = Libc.SetVariable(name, digits, overwrite: 1);
             }
         }
     }
-
-    [LibraryImport("libc", EntryPoint = "setenv", StringMarshalling = StringMarshalling.Utf8)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int SetVariable(string name, string value, int overwrite);
-
-    [LibraryImport("libc", EntryPoint = "execv", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int Execute(string program, string?[] arguments);
 }

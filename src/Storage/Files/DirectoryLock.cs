@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
+using GrainKeeper.Contracts.Platforms;
 using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Storage.Files;
@@ -18,7 +19,7 @@ internal sealed class DirectoryLock : IDisposable
     public static DirectoryLock Take(string directory)
     {
         var path = Path.Combine(directory, FileNames.Lock);
-        var handle = OperatingSystem.IsLinux() ? TakeOnLinux(directory, path) : TakeElsewhere(directory, path);
+        var handle = Platform.IsLinux ? TakeOnLinux(directory, path) : TakeElsewhere(directory, path);
         try
         {
             RandomAccess.SetLength(handle, 0);
@@ -35,9 +36,9 @@ internal sealed class DirectoryLock : IDisposable
     public void Dispose()
     {
         // Closing the file is not enough: a child process that is being started shares the lock until it executes its program.
-        if (OperatingSystem.IsLinux() && !_handle.IsClosed)
+        if (Platform.IsLinux && !_handle.IsClosed)
         {
-            _ = NativeMethods.Lock(_handle, NativeMethods.Unlock);
+            _ = Libc.Lock(_handle, NativeMethods.Unlock);
         }
 
         _handle.Dispose();
@@ -51,7 +52,7 @@ internal sealed class DirectoryLock : IDisposable
             throw DiskErrorTranslator.FromErrno("open", path, Marshal.GetLastPInvokeError());
         }
 
-        while (NativeMethods.Lock(handle, NativeMethods.ExclusiveNonBlocking) != 0)
+        while (Libc.Lock(handle, NativeMethods.ExclusiveNonBlocking) != 0)
         {
             var errno = Marshal.GetLastPInvokeError();
             if (errno == NativeMethods.InterruptedCall)

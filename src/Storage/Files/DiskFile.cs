@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Storage.Files;
@@ -73,9 +74,9 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
 
     public void FlushData()
     {
-        if (OperatingSystem.IsLinux())
+        if (Platform.IsLinux)
         {
-            FlushOnLinux(NativeMethods.FlushData);
+            FlushOnLinux(Libc.FlushData);
         }
         else
         {
@@ -85,9 +86,9 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
 
     public void Flush()
     {
-        if (OperatingSystem.IsLinux())
+        if (Platform.IsLinux)
         {
-            FlushOnLinux(NativeMethods.Flush);
+            FlushOnLinux(Libc.Flush);
         }
         else
         {

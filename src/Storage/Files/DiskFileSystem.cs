@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Storage.Files;
@@ -87,7 +88,7 @@ internal sealed class DiskFileSystem : IFileSystem
     public void FlushDirectory(string path)
     {
         // Windows makes names durable itself and cannot open a directory for this.
-        if (OperatingSystem.IsWindows())
+        if (!Platform.IsUnix)
         {
             return;
         }
@@ -100,9 +101,15 @@ internal sealed class DiskFileSystem : IFileSystem
 
         try
         {
-            while (NativeMethods.Flush(descriptor) != 0)
+            while (Libc.Flush(descriptor) != 0)
             {
                 var errno = Marshal.GetLastPInvokeError();
+                if (DiskErrorTranslator.IsUnsupported(errno))
+                {
+                    // Some network and FUSE file systems cannot flush directories. Nothing more can be done on them.
+                    return;
+                }
+
                 if (errno != NativeMethods.InterruptedCall)
                 {
                     throw DiskErrorTranslator.FromErrno("flush the directory", path, errno);
@@ -111,21 +118,13 @@ internal sealed class DiskFileSystem : IFileSystem
         }
         finally
         {
-            _ = NativeMethods.Close(descriptor);
+            _ = Libc.Close(descriptor);
         }
     }
 
-    public long? FreeSpace(string directory)
-    {
-        try
-        {
-            return new DriveInfo(directory).AvailableFreeSpace;
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException)
-        {
-            return null;
-        }
-    }
+    public long? FreeSpace(string directory) => Platform.SpaceOf(directory)?.Free;
+
+    public long? VolumeSize(string directory) => Platform.SpaceOf(directory)?.Size;
 
     public IDisposable Lock(string directory) => DirectoryLock.Take(directory);
 
@@ -154,6 +153,7 @@ internal static class DiskErrorTranslator
     private const int TooManyOpenFiles = 24;
     private const int NoSpace = 28;
     private const int ReadOnly = 30;
+    private const int NotSupported = 95;
     private const int QuotaExceeded = 122;
     private const int WindowsHandleDiskFull = 39;
     private const int WindowsDiskFull = 112;
@@ -166,6 +166,9 @@ internal static class DiskErrorTranslator
 
     public static StorageException FromErrno(string operation, string path, int errno) =>
         Make(errno, $"cannot {operation} {path}: {System.Runtime.InteropServices.Marshal.GetPInvokeErrorMessage(errno)} (error {errno}). {Remedy(errno)}", null);
+
+    /// <summary>Whether an error of fsync means that the file system does not offer it for this kind of file.</summary>
+    public static bool IsUnsupported(int errno) => errno is InvalidArgument or NotSupported;
 
     /// <summary>Whether a read or write has failed with EINVAL, by which Linux rejects the alignment of direct I/O.</summary>
     public static bool IsInvalidArgument(StorageException error) => error.InnerException is IOException { HResult: InvalidArgument };
@@ -186,8 +189,8 @@ internal static class DiskErrorTranslator
     };
 }
 
-/// <summary>System calls that the framework does not offer: fdatasync, fsync of a directory and with all its errors, flock, and direct I/O.</summary>
-internal static partial class NativeMethods
+/// <summary>Opens files in ways that the framework does not offer: directories, lock files, direct I/O.</summary>
+internal static class NativeMethods
 {
     public const int InterruptedCall = 4;
     public const int WouldBlock = 11;
@@ -200,56 +203,21 @@ internal static partial class NativeMethods
     private const int DirectOnX64 = 0x4000;
     private const int DirectOnArm64 = 0x10000;
     private const int OwnerOnly = 0x180;
-    private const int OpenFilesOnLinux = 7;
 
-    /// <summary>The maximum number of open files and connections of the process; <see cref="int.MaxValue"/> if unknown.</summary>
-    public static unsafe int MaxOpenFiles
-    {
-        get
-        {
-            var limits = stackalloc nuint[2];
-            return OperatingSystem.IsLinux() && GetLimits(OpenFilesOnLinux, limits) == 0 ? (int)Math.Min(limits[0], int.MaxValue) : int.MaxValue;
-        }
-    }
-
-    public static int OpenDirectory(string path) => Open(path, OperatingSystem.IsLinux() ? CloseOnExec : 0, 0);
+    public static int OpenDirectory(string path) => Libc.Open(path, Platform.IsLinux ? CloseOnExec : 0, 0);
 
     /// <summary>Opens a lock file on Linux without the shared lock that the framework takes on every file it opens.</summary>
-    public static SafeFileHandle OpenLockFile(string path) => new(Open(path, ReadWrite | CreateIfMissing | CloseOnExec, OwnerOnly), ownsHandle: true);
+    public static SafeFileHandle OpenLockFile(string path) =>
+        new(Libc.Open(path, ReadWrite | CreateIfMissing | CloseOnExec, OwnerOnly), ownsHandle: true);
 
     /// <summary>Opens a file for direct I/O (O_DIRECT).</summary>
     /// <returns>Null if the platform or the file system does not support it, or the file cannot be opened.</returns>
     public static SafeFileHandle? TryOpenDirect(string path)
     {
         var direct = RuntimeInformation.ProcessArchitecture switch { Architecture.X64 => DirectOnX64, Architecture.Arm64 => DirectOnArm64, _ => 0 };
-        return OperatingSystem.IsLinux() && direct != 0 && Open(path, ReadWrite | direct | CloseOnExec, 0) is >= 0 and var descriptor ? new SafeFileHandle(descriptor, ownsHandle: true) : null;
+        return Platform.IsLinux && direct != 0
+            && Libc.Open(path, ReadWrite | direct | CloseOnExec, 0) is >= 0 and var descriptor
+            ? new SafeFileHandle(descriptor, ownsHandle: true)
+            : null;
     }
-
-    [LibraryImport("libc", EntryPoint = "fdatasync", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    public static partial int FlushData(SafeFileHandle file);
-
-    [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    public static partial int Flush(SafeFileHandle file);
-
-    [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    public static partial int Flush(int descriptor);
-
-    [LibraryImport("libc", EntryPoint = "close", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    public static partial int Close(int descriptor);
-
-    [LibraryImport("libc", EntryPoint = "flock", SetLastError = true)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    public static partial int Lock(SafeFileHandle file, int operation);
-
-    [LibraryImport("libc", EntryPoint = "open", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static partial int Open(string path, int flags, int mode);
-
-    [LibraryImport("libc", EntryPoint = "getrlimit")]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    private static unsafe partial int GetLimits(int resource, nuint* limits);
 }

@@ -33,6 +33,9 @@ internal interface IFileSystem
     /// <summary>The number of bytes that this process can still write; null if unknown.</summary>
     long? FreeSpace(string directory) => null;
 
+    /// <summary>The size of the directory's volume in bytes; null if unknown.</summary>
+    long? VolumeSize(string directory) => null;
+
     /// <summary>Takes an exclusive lock, which is released when the process ends.</summary>
     /// <exception cref="DirectoryInUseException">Another process holds the lock.</exception>
     IDisposable Lock(string directory);

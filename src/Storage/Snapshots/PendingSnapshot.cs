@@ -9,6 +9,9 @@ internal sealed class PendingSnapshot(IFileSystem files, SnapshotStore store, st
     /// <summary>The space to leave for the log, in bytes: a snapshot that fills the disk would stop the server.</summary>
     private const long MinFreeBytes = 32L << 20;
 
+    /// <summary>On a small volume, only its size divided by this number is left for the log.</summary>
+    private const int VolumeDivisor = 16;
+
     /// <summary>The number of bytes between two checks of the free space. Smaller snapshots are always written.</summary>
     private const long Interval = 4L << 20;
 
@@ -40,9 +43,11 @@ internal sealed class PendingSnapshot(IFileSystem files, SnapshotStore store, st
         if (_unseen >= Interval)
         {
             _unseen = 0;
-            if (files.FreeSpace(directory) < MinFreeBytes)
+            var min = Math.Min(MinFreeBytes, files.VolumeSize(directory) / VolumeDivisor ?? MinFreeBytes);
+            if (files.FreeSpace(directory) < min)
             {
-                throw new DiskFullException($"the disk of {directory} has less than {MinFreeBytes >> 20} MB left, which the log needs");
+                throw new DiskFullException(
+                    $"the disk of {directory} has less than {min >> 20} MB left, which the log needs");
             }
         }
 

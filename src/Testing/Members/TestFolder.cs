@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts.Platforms;
+
 namespace GrainKeeper.Testing.Members;
 
 /// <summary>
@@ -7,7 +9,6 @@ namespace GrainKeeper.Testing.Members;
 /// </summary>
 internal sealed class TestFolder : IDisposable
 {
-    private const string Memory = "/dev/shm";
     private const string Prefix = "grainkeeper-test-";
     private const string OwnerFile = "owner";
     private const long MinFreeBytes = 512L * 1024 * 1024;
@@ -47,25 +48,15 @@ internal sealed class TestFolder : IDisposable
 
     private static string FindParent()
     {
-        var parent = OperatingSystem.IsLinux() && HasSpace() ? Memory : System.IO.Path.GetTempPath();
+        var parent = Platform.IsLinux && Platform.SpaceOf(LinuxFiles.SharedMemory)?.Free >= MinFreeBytes
+            ? LinuxFiles.SharedMemory
+            : System.IO.Path.GetTempPath();
         foreach (var left in Directory.EnumerateDirectories(parent, Prefix + "*"))
         {
             DeleteAbandoned(left);
         }
 
         return parent;
-    }
-
-    private static bool HasSpace()
-    {
-        try
-        {
-            return Directory.Exists(Memory) && new DriveInfo(Memory).AvailableFreeSpace >= MinFreeBytes;
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            return false;
-        }
     }
 
     private static void DeleteAbandoned(string folder)

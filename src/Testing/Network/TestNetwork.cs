@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.IO.Pipelines;
 using System.Net;
 using System.Net.Sockets;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Quorum;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.DependencyInjection;
@@ -246,7 +247,7 @@ internal sealed class ReservedPorts : IDisposable
         }
 
         Ports = [.. _sockets.Select(s => ((IPEndPoint)s.LocalEndPoint!).Port)];
-        if (!OperatingSystem.IsLinux())
+        if (!Platform.IsLinux)
         {
             Dispose();
         }

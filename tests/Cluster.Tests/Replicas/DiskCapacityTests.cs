@@ -80,6 +80,7 @@ public sealed class DiskCapacityTests
     [InlineData(100, 51, 125, false)]
     [InlineData(1, 26, 400, true)]
     [InlineData(1, 25, 400, false)]
+    [InlineData(1, 2, 99, true)]
     public void Large_log_requests_an_early_snapshot_if_it_fits_on_the_disk(long tree, long log, long free, bool wants)
     {
         CheckDisk(free, 400 - free);

@@ -107,7 +107,10 @@ public sealed class TlsRestrictionTests : IDisposable
         Assert.Equal("CN=client is revoked", After(_authority.Revoke(_clock.Now, client)));
         Assert.Equal("CN=client is revoked", After(empty));
         Assert.Equal((null, 6), (trust.Validate(other, null), requests));
-        _clock.Now += TimeSpan.FromDays(1);
+        Assert.Empty(trust.Downloads.FindOverdue());
+        _clock.Now += TimeSpan.FromHours(20);
+        Assert.Equal((url, 7), (Assert.Single(trust.Downloads.FindOverdue()).Address, requests));
+        _clock.Now += TimeSpan.FromHours(4);
         Assert.Contains("the list has expired", trust.Validate(other, null), StringComparison.Ordinal);
 
         string? After(string list)

@@ -45,6 +45,7 @@ public sealed partial class MetricsTests
         // These metrics also count events of other servers in this process.
         Assert.InRange(found["grainkeeper_elections_total{tree=\"root\"}"], 1, double.MaxValue);
         Assert.InRange(found["grainkeeper_disk_free_bytes"], 1, double.MaxValue);
+        Assert.Equal(0, found["grainkeeper_certificate_expiring"]);
         var names = found.Keys.Select(k => k.Split('{')[0]).ToHashSet(StringComparer.Ordinal);
         Assert.Empty(ZooKeeperMeter.Gauges.Except(names));
         foreach (var file in new[] { "alerts.yml", "dashboard.json" })

@@ -1,5 +1,6 @@
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Client.Connections;
 
@@ -132,7 +133,7 @@ internal static class TcpLiveness
     private const int LaterEnd = 148;
 
     /// <summary>Whether the operating system provides this information.</summary>
-    public static bool IsSupported => OperatingSystem.IsLinux();
+    public static bool IsSupported => Platform.IsLinux;
 
     /// <summary>Whether the kernel has retransmitted data several times, and the peer has acknowledged nothing for <see cref="LossTimeout"/>.</summary>
     /// <exception cref="SocketException">The connection has ended.</exception>

@@ -1,6 +1,6 @@
-using System.Runtime.InteropServices;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Contracts.Network;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Client.Sessions;
 
@@ -202,54 +202,44 @@ internal sealed class ConnectionHeartbeat(TimeProvider time, TimeSpan sessionTim
 }
 
 /// <summary>
-/// The system's time, including time during which the machine is suspended. Linux excludes that time from the clock that .NET uses, so a lock holder that resumes after an hour would believe that no time has passed. Timers
+/// The system's time, including time during which the machine is suspended. Linux and macOS exclude that time from the
+/// clock that .NET uses, so a lock holder that resumes after an hour would believe that no time has passed. Timers
 /// still do not advance during a suspension, so their users must check the clock periodically.
 /// </summary>
-internal sealed partial class BootTimeProvider : TimeProvider
+internal sealed class BootTimeProvider : TimeProvider
 {
-    private const int ClockWithSleep = 7;
     private const long NanosecondsOfSecond = 1_000_000_000;
 
-    private BootTimeProvider()
-    {
-    }
+    private readonly int _clock;
+
+    private BootTimeProvider(int clock) => _clock = clock;
 
     /// <inheritdoc/>
     public override long TimestampFrequency => NanosecondsOfSecond;
 
     /// <summary>
-    /// Replaces the system's time provider by a <see cref="BootTimeProvider"/> on 64-bit Linux, if that clock is
-    /// available. Returns any other provider unchanged.
+    /// Replaces the system's time provider by a <see cref="BootTimeProvider"/> if the system has such a clock.
+    /// Returns any other provider unchanged.
     /// </summary>
-    internal static TimeProvider For(TimeProvider time) => time == System && OperatingSystem.IsLinux() && IntPtr.Size == sizeof(long) && IsThere() ? new BootTimeProvider() : time;
+    internal static TimeProvider For(TimeProvider time) =>
+        time == System && Platform.ClockWithSleep is { } clock && IsThere(clock) ? new BootTimeProvider(clock) : time;
 
     /// <inheritdoc/>
     public override long GetTimestamp()
     {
-        _ = Read(ClockWithSleep, out var time);
+        _ = Libc.ReadClock(_clock, out var time);
         return (time.Seconds * NanosecondsOfSecond) + time.Nanoseconds;
     }
 
-    private static bool IsThere()
+    private static bool IsThere(int clock)
     {
         try
         {
-            return Read(ClockWithSleep, out _) == 0;
+            return Libc.ReadClock(clock, out _) == 0;
         }
         catch (Exception e) when (e is DllNotFoundException or EntryPointNotFoundException)
         {
             return false;
         }
-    }
-
-    [LibraryImport("libc", EntryPoint = "clock_gettime")]
-    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial int Read(int clock, out Timespec time);
-
-    [StructLayout(LayoutKind.Sequential)]
-    private struct Timespec
-    {
-        public long Seconds;
-        public long Nanoseconds;
     }
 }

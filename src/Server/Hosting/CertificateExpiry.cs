@@ -1,0 +1,101 @@
+using System.Globalization;
+using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.KeyStores;
+using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Transport;
+
+namespace GrainKeeper.Silo.Hosting;
+
+/// <summary>The validity of a certificate or revocation list on which the server's TLS connections depend.</summary>
+/// <param name="Source">Its file or address.</param>
+/// <param name="Kind"><c>certificate</c>, <c>authority</c> or <c>revocation list</c>.</param>
+/// <param name="Name">Its subject or issuer.</param>
+/// <param name="From">The start of its validity, in UTC.</param>
+/// <param name="Until">The end of its validity, in UTC.</param>
+/// <param name="Notice">How long before that end the server warns.</param>
+internal sealed record CertificateExpiry(
+    string Source, string Kind, string Name, DateTime From, DateTime Until, TimeSpan Notice)
+{
+    private const int NoticeDays = 30;
+
+    /// <summary>Many lists are valid for only a month, so their notice is a third of that time, or this.</summary>
+    private const int MinNoticeDaysOfList = 7;
+
+    /// <summary>The most problems that are described. A bundle of authorities may contain many old ones.</summary>
+    private const int MaxProblems = 5;
+
+    /// <summary>The TLS files of all ports of a server.</summary>
+    public static IEnumerable<TlsFiles> FilesOf(ServerConfiguration configuration) => new[]
+    {
+        configuration.Clients.Tls is { } c
+            ? new TlsFiles(c.CertificateFile, c.CertificatePassword, c.TrustFile, c.TrustPassword, c.Restrictions)
+            : null,
+        configuration.PeerTls is { } p
+            ? new TlsFiles(p.CertificateFile, p.CertificatePassword, p.TrustFile, p.TrustPassword, p.Restrictions)
+            : null,
+        configuration.Admin.Tls is { } a
+            ? new TlsFiles(a.CertificateFile, a.CertificatePassword, a.TrustFile, a.TrustPassword, a.Restrictions)
+            : null,
+    }.OfType<TlsFiles>().Distinct();
+
+    /// <summary>Reads files. An authority or list is left out if its file also has its successor.</summary>
+    /// <exception cref="System.Security.Cryptography.CryptographicException">A file is invalid.</exception>
+    /// <exception cref="IOException">A file cannot be read.</exception>
+    public static List<CertificateExpiry> Read(TlsFiles files)
+    {
+        var own = CertificateFileLoader.LoadWithChain(files.Certificate, files.Password);
+        var trust = new TrustStore(files.Trust, files.TrustPassword, files.Restrictions);
+        var above = own.Intermediates.Where(c => c.Subject != own.Certificate.Subject);
+        return
+        [
+            Of(files.Certificate, "certificate", own.Certificate),
+            .. Newest(above).Select(c => Of(files.Certificate, "authority", c)),
+            .. Newest(trust.Authorities).Select(c => Of(files.Trust!, "authority", c)),
+            .. trust.Lists.GroupBy(list => list.Series)
+                .Select(series => Of(files.Trust!, series.MaxBy(list => list.ExpiresAt ?? DateTime.MaxValue)!)),
+        ];
+    }
+
+    public static CertificateExpiry OfList(string source, string issuer, DateTime until, TimeSpan notice) =>
+        new(source, "revocation list", $"of {issuer}", DateTime.MinValue, until, notice);
+
+    /// <summary>Describes those that are invalid or expire soon, with the remedy; authorities come last.</summary>
+    public static IEnumerable<string> FindProblems(IEnumerable<CertificateExpiry> all, DateTime now) => all
+        .Where(e => e.From > now || e.Until - now < e.Notice)
+        .OrderBy(e => e.Kind == "authority").ThenBy(e => e.Until)
+        .Select(e => e.Describe(now)).Distinct().Take(MaxProblems);
+
+    private static IEnumerable<X509Certificate2> Newest(IEnumerable<X509Certificate2> certificates) =>
+        certificates.GroupBy(c => c.Subject).Select(namesakes => namesakes.MaxBy(c => c.NotAfter)!);
+
+    private static CertificateExpiry Of(string file, string kind, X509Certificate2 certificate) => new(
+        file,
+        kind,
+        CertificateValidator.NameOf(certificate),
+        certificate.NotBefore.ToUniversalTime(),
+        certificate.NotAfter.ToUniversalTime(),
+        TimeSpan.FromDays(NoticeDays));
+
+    private static CertificateExpiry Of(string file, RevocationList list)
+    {
+        var until = list.ExpiresAt ?? DateTime.MaxValue;
+        var days = Math.Clamp((until - list.IssuedAt).Days / 3, MinNoticeDaysOfList, NoticeDays);
+        return OfList(file, list.Issuer, until, TimeSpan.FromDays(days));
+    }
+
+    private static string Text(DateTime time) => time.ToString("yyyy-MM-dd HH:mm 'UTC'", CultureInfo.InvariantCulture);
+
+    private string Describe(DateTime now) => $"the {Kind} {Name} in {Source} " + (From > now
+        ? $"is not valid before {Text(From)}: check the clock, or use the previous file until then"
+        : $"{(Until < now ? "expired" : "expires")} on {Text(Until)}, and new connections that need it fail from "
+            + "then on: replace it (docs/use/security.md#renew)");
+}
+
+/// <summary>The certificate file and the trust store of a port.</summary>
+internal sealed record TlsFiles(
+    string Certificate, string? Password, string? Trust, string? TrustPassword, TlsRestrictions Restrictions)
+{
+    /// <summary>Returns no password.</summary>
+    public override string ToString() => Certificate;
+}

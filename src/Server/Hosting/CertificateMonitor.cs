@@ -1,0 +1,126 @@
+using System.Security.Cryptography;
+using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Transport;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace GrainKeeper.Silo.Hosting;
+
+/// <summary>
+/// Warns in the log, the health report and the metrics before certificates and revocation lists expire. Existing
+/// connections outlive them, so nothing else would show the expiry until a server or client must connect again.
+/// </summary>
+internal sealed partial class CertificateMonitor(ServerConfiguration configuration, ILogger<CertificateMonitor> logger)
+    : IMachineMonitor, IHostedService, IDisposable
+{
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan LogInterval = TimeSpan.FromHours(6);
+
+    private readonly TlsFiles[] _files = [.. CertificateExpiry.FilesOf(configuration)];
+    private readonly Dictionary<TlsFiles, CertificateReloader<List<CertificateExpiry>>> _loaded = [];
+    private readonly Lock _gate = new();
+    private Dictionary<string, DateTime> _loggedAt = [];
+    private ITimer? _timer;
+    private volatile CertificateExpiry[] _expiries = [];
+    private volatile string? _problem;
+
+    /// <inheritdoc/>
+    public string? Problem => _problem;
+
+    /// <summary>The certificates and lists at the last check.</summary>
+    public IReadOnlyList<CertificateExpiry> Expiries => _expiries;
+
+    public Task StartAsync(CancellationToken cancellationToken)
+    {
+        if (_files.Length > 0)
+        {
+            // A check may wait for a download, so it must not run on the thread of all timers.
+            _timer = CoalescingTimeProvider.Instance.CreateTimer(
+                _ => ThreadPool.QueueUserWorkItem(_ => Check(DateTime.UtcNow)), null, TimeSpan.Zero, Interval);
+        }
+
+        return Task.CompletedTask;
+    }
+
+    public Task StopAsync(CancellationToken cancellationToken)
+    {
+        Dispose();
+        return Task.CompletedTask;
+    }
+
+    public void Dispose() => _timer?.Dispose();
+
+    /// <summary>Checks the files and the downloaded lists, unless a check is in progress.</summary>
+    /// <param name="now">The time in UTC.</param>
+    internal void Check(DateTime now)
+    {
+        if (!_gate.TryEnter())
+        {
+            return;
+        }
+
+        try
+        {
+            List<string> problems = [];
+            var overdue = _files.Any(f => f.Restrictions.ChecksRevocation)
+                ? RevocationListCache.Shared.FindOverdue()
+                : [];
+            _expiries =
+            [
+                .. _files.SelectMany(files => Read(files, problems)),
+                .. overdue.Select(d => CertificateExpiry.OfList(d.Address, d.Issuer, d.Until, TimeSpan.MaxValue)),
+            ];
+            problems.AddRange(CertificateExpiry.FindProblems(_expiries, now));
+            _problem = problems.Count > 0 ? string.Join('\n', problems) : null;
+            _loggedAt = problems.Distinct().ToDictionary(problem => problem, problem => LogIfDue(problem, now));
+        }
+        finally
+        {
+            _gate.Exit();
+        }
+    }
+
+    private List<CertificateExpiry> Read(TlsFiles files, List<string> problems)
+    {
+        List<CertificateExpiry> expiries = [];
+        string? failure;
+        try
+        {
+            if (!_loaded.TryGetValue(files, out var loaded))
+            {
+                string?[] paths = [files.Certificate, files.Trust];
+                loaded = new(() => CertificateExpiry.Read(files), paths, TimeProvider.System, NullLogger.Instance);
+                _loaded.Add(files, loaded);
+            }
+
+            (expiries, failure) = (loaded.Current, loaded.Problem);
+        }
+        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
+        {
+            failure = e.Message;
+        }
+
+        if (failure is not null)
+        {
+            problems.Add($"a certificate file cannot be loaded; repair it before the next start: {failure}");
+        }
+
+        return expiries;
+    }
+
+    /// <returns>The time at which the problem was last logged.</returns>
+    private DateTime LogIfDue(string problem, DateTime now)
+    {
+        if (_loggedAt.TryGetValue(problem, out var last) && (now - last).Duration() < LogInterval)
+        {
+            return last;
+        }
+
+        LogProblem(problem);
+        return now;
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Certificates: {Problem}.")]
+    private partial void LogProblem(string problem);
+}
