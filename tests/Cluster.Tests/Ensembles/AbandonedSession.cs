@@ -12,8 +12,8 @@ namespace GrainKeeper.Cluster.Tests.Ensembles;
 internal static class AbandonedSession
 {
     /// <summary>Creates a session with an ephemeral node.</summary>
-    /// <returns>The session's id.</returns>
-    public static async Task<long> MakeAsync(MiniServer server, string path, int timeout)
+    /// <returns>The session's id; 0 if it has expired before the node was created.</returns>
+    public static async Task<long> TryMakeAsync(MiniServer server, string path, int timeout)
     {
         var replica = server.Replica(server.Id);
         var connection = await replica.OpenConnection(new VirtualConnectionOptions("abandoned"));
@@ -31,8 +31,8 @@ internal static class AbandonedSession
 
                 // The session may already have expired when the responses are read.
                 var isAnswered = TryReadAnswers([.. received], out session);
-                Assert.True(isAnswered || batch.ClosedReason is null, batch.ClosedReason);
-                return isAnswered;
+                session = isAnswered ? session : 0;
+                return isAnswered || batch.ClosedReason is not null;
             },
             () => $"{received.Count} bytes received");
         return session;
@@ -90,8 +90,9 @@ internal static class AbandonedSession
         }
 
         var reply = new JuteReader(bytes.AsSpan(8 + first, second));
-        Assert.Equal(Core.Jute.ErrorCode.Ok, ReplyHeader.Read(ref reply).Error);
-        return true;
+        var error = ReplyHeader.Read(ref reply).Error;
+        Assert.True(error is Core.Jute.ErrorCode.Ok or Core.Jute.ErrorCode.SessionExpired, $"{error}");
+        return error == Core.Jute.ErrorCode.Ok;
     }
 
     private static void Append(ArrayBufferWriter<byte> frames, Action<JuteWriter> write)

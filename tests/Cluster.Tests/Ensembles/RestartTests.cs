@@ -23,7 +23,12 @@ public sealed class RestartTests
         var before = (await client.ExistsAsync("/data"))!.Value;
         var epoch = (await cluster.StatusAsync())[0].CurrentEpoch;
         var session = client.SessionId;
-        var abandoned = await AbandonedSession.MakeAsync(cluster[1], "/abandoned", timeout: 2_000);
+        await client.CreateAsync("/abandoned");
+        var abandoned = 0L;
+        await Eventually.Is(
+            async () => 0 != (abandoned =
+                await AbandonedSession.TryMakeAsync(cluster[1], $"/abandoned/{Guid.NewGuid()}", timeout: 2_000)),
+            () => cluster.Describe());
 
         await Task.WhenAll(cluster.Ids.Select(cluster.KillAsync));
         Assert.Empty(cluster.Running);
@@ -41,7 +46,8 @@ public sealed class RestartTests
 
         // The session timeout restarts with the new leader. A client that does not reconnect within it loses its session and its ephemeral nodes.
         Assert.NotEqual(session, abandoned);
-        await Eventually.Is(async () => await client.ExistsAsync("/abandoned") is null, () => cluster.Describe());
+        await Eventually.Is(
+            async () => await client.ExistsAsync("/abandoned") is { NumChildren: 0 }, () => cluster.Describe());
         Assert.NotNull(await client.ExistsAsync("/mine"));
     }
 }

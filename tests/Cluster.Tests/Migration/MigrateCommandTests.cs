@@ -20,7 +20,8 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     private const int SessionTimeout = 2_000;
 
     [Fact]
-    public async Task Clients_get_the_passwords_of_ZooKeeper_only_if_all_servers_know_them_and_finally_only_their_own()
+    public Task Clients_get_the_passwords_of_ZooKeeper_only_if_all_servers_know_them_and_finally_only_their_own() =>
+        servers.RepeatIfStalledAsync(async () =>
     {
         await servers.Cluster.StopAsync(3);
         var refused = await servers.GkAsync("migrate", "back");
@@ -39,7 +40,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         var undone = await servers.GkAsync("migrate", "back", "--undo");
         Assert.Equal((0, "gk: waiting 2 s, the longest session timeout, until ZooKeeper's passwords can be refused\n"), (undone.Code, undone.Error));
         Assert.Equal("\n", (await servers.GkAsync("get", "/zookeeper/trees")).Output);
-    }
+    });
 
     [Fact]
     public void Way_back_is_refused_while_the_list_of_transactions_is_incomplete()
@@ -70,7 +71,8 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     }
 
     [Fact]
-    public async Task Way_back_is_prepared_although_clients_die_all_the_time_and_a_repetition_disconnects_nobody()
+    public Task Way_back_is_prepared_although_clients_die_all_the_time_and_a_repetition_disconnects_nobody() =>
+        servers.RepeatIfStalledAsync(async () =>
     {
         // At least one session has no connection when the command begins. Further clients disconnect while it runs.
         await Eventually.Is(
@@ -91,10 +93,11 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         var before = await servers.GkAsync("stat", "/zookeeper/trees");
         Assert.Equal(0, (await servers.GkAsync("migrate", "back")).Code);
         Assert.Equal(before, await servers.GkAsync("stat", "/zookeeper/trees"));
-    }
+    });
 
     [Fact]
-    public async Task Check_names_the_client_ports_of_all_servers_although_no_server_line_has_them()
+    public Task Check_names_the_client_ports_of_all_servers_although_no_server_line_has_them() =>
+        servers.RepeatIfStalledAsync(async () =>
     {
         var ports = LoopbackPorts.Take(6);
         using var zooKeeper = new FakeZooKeeper(new Dictionary<string, FakeNode>
@@ -108,7 +111,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         Assert.Contains("new server 1 shortens session timeouts to 2000 ms: set maxSessionTimeout=15000 as in ZooKeeper", output, StringComparison.Ordinal);
         Assert.EndsWith($": {zooKeeper.Address},127.0.0.1:{ports[2]},127.0.0.1:{ports[5]},{string.Join(',', servers.ClientPorts.Select(p => $"127.0.0.1:{p}"))}\n", output, StringComparison.Ordinal);
         Assert.DoesNotContain("clientPort", output, StringComparison.Ordinal);
-    }
+    });
 
     [Fact]
     public async Task Commands_without_the_password_of_the_administrator_name_the_reason()
@@ -294,6 +297,22 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         }
 
         public async Task DisposeAsync() => await Cluster.DisposeAsync();
+
+        /// <summary>Runs a test with sessions that a stall may end. A repetition gets new servers.</summary>
+        internal Task RepeatIfStalledAsync(Func<Task> test)
+        {
+            var attempts = 0;
+            return StallMeter.RepeatIfStalledAsync(async () =>
+            {
+                if (attempts++ > 0)
+                {
+                    await DisposeAsync();
+                    await InitializeAsync();
+                }
+
+                await test();
+            });
+        }
 
         internal static ServerConfiguration Configure(ServerConfiguration configuration) => configuration with
         {

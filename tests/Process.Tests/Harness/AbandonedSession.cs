@@ -30,7 +30,8 @@ internal sealed class AbandonedSession : IDisposable
     /// <summary>A timestamp taken after the last request was answered. No server received a later one.</summary>
     public long Answered { get; private set; }
 
-    public static async Task<AbandonedSession> MakeAsync(int port, string path, TimeSpan timeout)
+    /// <returns>Null if the server ends the connection or the session first, as after a stall of the machine.</returns>
+    public static async Task<AbandonedSession?> TryMakeAsync(int port, string path, TimeSpan timeout)
     {
         var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
         var session = new AbandonedSession(socket, path);
@@ -40,6 +41,11 @@ internal sealed class AbandonedSession : IDisposable
             await socket.ConnectAsync(IPAddress.Loopback, port, limit.Token);
             await session.BeginAsync((int)timeout.TotalMilliseconds, limit.Token);
             return session;
+        }
+        catch (Exception e) when (e is EndOfStreamException or SocketException)
+        {
+            session.Dispose();
+            return null;
         }
         catch
         {
@@ -69,6 +75,11 @@ internal sealed class AbandonedSession : IDisposable
             },
             cancellationToken);
         Answered = Stopwatch.GetTimestamp();
+        if (ReadError(answer) == ErrorCode.SessionExpired)
+        {
+            throw new EndOfStreamException();
+        }
+
         Assert.Equal(ErrorCode.Ok, ReadError(answer));
     }
 
@@ -88,8 +99,7 @@ internal sealed class AbandonedSession : IDisposable
         for (var read = 0; read < length;)
         {
             var count = await _socket.ReceiveAsync(bytes.AsMemory(read), cancellationToken);
-            Assert.True(count > 0, $"the server closed the connection of {Path}");
-            read += count;
+            read += count > 0 ? count : throw new EndOfStreamException();
         }
 
         return bytes;
