@@ -267,7 +267,9 @@ internal sealed class LabCoreFactory
         var history = DiskImageRecovery.Begin(image, image.Log.Count);
         var state = new ReplicaState();
         DiskImageRecovery.Load(image, state.BeginRestore, state.Replay);
-        return new ReplicaCoreAdapter(new ReplicaCore(id, Configuration, _options, history, state, (long)start << 20, start), state);
+        var options = _options.WithNewHistoryId(id.Value, start);
+        var core = new ReplicaCore(id, Configuration, options, history, state, (long)start << 20, start);
+        return new ReplicaCoreAdapter(core, state);
     }
 }
 

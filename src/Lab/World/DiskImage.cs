@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Lab.World;
@@ -199,12 +200,22 @@ public sealed class DiskImage
         return true;
     }
 
-    private DiskImage Copy()
+    /// <summary>Returns a copy of the durable data.</summary>
+    public DiskImage Copy()
     {
-        var copy = new DiskImage { AcceptedEpoch = AcceptedEpoch, CurrentEpoch = CurrentEpoch, LogStart = LogStart };
-        copy._log.AddRange(_log);
-        copy._snapshots.AddRange(_snapshots);
+        var copy = new DiskImage();
+        copy.Restore(this);
         return copy;
+    }
+
+    /// <summary>Replaces all data by that of a copy.</summary>
+    public void Restore(DiskImage copy)
+    {
+        Empty();
+        (AcceptedEpoch, CurrentEpoch, LogStart) = (copy.AcceptedEpoch, copy.CurrentEpoch, copy.LogStart);
+        (HistoryId, EmptyReason) = (copy.HistoryId, copy.EmptyReason);
+        _log.AddRange(copy._log);
+        _snapshots.AddRange(copy._snapshots);
     }
 
     private int IndexOf(Zxid zxid)
@@ -278,6 +289,13 @@ public sealed record SnapshotFile(Zxid Zxid, IReadOnlyList<ReadOnlyMemory<byte>>
 /// <summary>Recovers a replica from a disk: the newest snapshot, then the log.</summary>
 public static class DiskImageRecovery
 {
+    /// <summary>Adds the identity that a server offers for a new history. A real server draws it at random.</summary>
+    /// <param name="options">The options of all servers.</param>
+    /// <param name="server">A number below 2^20 that no other server has.</param>
+    /// <param name="start">The number of the server's start.</param>
+    public static ReplicaOptions WithNewHistoryId(this ReplicaOptions options, int server, int start) =>
+        options with { Zab = options.Zab with { NewHistoryId = new HistoryId(((start + 1L) << 20) + server) } };
+
     /// <summary>Loads the state from the disk.</summary>
     /// <param name="image">The disk.</param>
     /// <param name="beginRestore">Starts to build a state from a snapshot.</param>

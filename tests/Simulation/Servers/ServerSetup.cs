@@ -65,8 +65,7 @@ public sealed class ServerSetup
         var history = DiskImageRecovery.Begin(image, recent);
         var firstChannel = (long)start << 20;
         var options = _profile.IsWitness(id) ? _options with { Zab = _options.Zab with { IsWitness = true, RecentBytes = _profile.MaxDiffBytes / 4 } } : _options;
-        var newId = new HistoryId(((long)(start + 1) << 20) + id.Value);
-        options = options with { Zab = options.Zab with { NewHistoryId = newId } };
+        options = options.WithNewHistoryId(id.Value, start);
         if (_profile.Bare)
         {
             var bare = new BareState();
