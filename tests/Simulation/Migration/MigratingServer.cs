@@ -29,6 +29,8 @@ internal sealed class MigratingServer : ReplicaHarness
     {
         _world = world;
         Id = id;
+        var ids = world.NewServers.ToDictionary(source => source - 100);
+        Record = new MigrationRecord { Number = 1, State = MigrationStage.Following, SourceIds = ids };
         Start(out _core, out _proxy);
     }
 
@@ -37,14 +39,22 @@ internal sealed class MigratingServer : ReplicaHarness
     /// <summary>The server's id in ZooKeeper's ensemble.</summary>
     public int SourceId => 100 + Id.Value;
 
-    /// <summary>Whether the server joins ZooKeeper as a follower.</summary>
-    public bool Votes { get; private set; }
+    /// <summary>The last decision about the migration that it has stored.</summary>
+    public MigrationRecord Record { get; private set; }
 
-    /// <summary>Whether it knows that ZooKeeper's ensemble has ended.</summary>
-    public bool KnowsSwitch { get; private set; }
+    /// <summary>The progress that it reports to the operator.</summary>
+    public MigrationStage Stage => Record.State == MigrationStage.Completed ? Record.State : Progress.Phase switch
+    {
+        LeaderProxyPhase.Copying => MigrationStage.Copying,
+        LeaderProxyPhase.Following => MigrationStage.Following,
+        LeaderProxyPhase.Joined => MigrationStage.Joined,
+        _ => MigrationStage.Connecting,
+    };
 
     /// <summary>Whether it has stopped following ZooKeeper, and its replica is ready for an election in the new ensemble.</summary>
     public bool HasEnded => _hasEnded && _core.Status.Role == ReplicaRole.Looking;
+
+    public DiskImage Image => _disk.Image;
 
     public ReplicaStatus Status => _core.Status;
 
@@ -111,17 +121,11 @@ internal sealed class MigratingServer : ReplicaHarness
         StepProxy(new LeaderProxyInput.Connected());
     }
 
-    public void Join()
-    {
-        Votes = true;
-        StepProxy(new LeaderProxyInput.RoleChanged(true));
-    }
+    /// <summary>Stores a decision of this server, and applies it. Null is ignored.</summary>
+    public void Decide(MigrationRecord? record) => Store(record?.AdoptAt(Record, Id, isOwn: true));
 
-    public void End()
-    {
-        KnowsSwitch = true;
-        StepProxy(new LeaderProxyInput.End(MigrationSimulation.EpochOffset));
-    }
+    /// <summary>Stores the record of another server if it is newer, and applies it.</summary>
+    public void Adopt(MigrationRecord record) => Store(record.AdoptAt(Record, Id, isOwn: false));
 
     public void BreakConnection()
     {
@@ -197,21 +201,25 @@ internal sealed class MigratingServer : ReplicaHarness
         }
     }
 
+    private void Store(MigrationRecord? record)
+    {
+        if (record is not null)
+        {
+            Record = record;
+            Apply();
+        }
+    }
+
+    private void Apply() => StepProxy(Record.State == MigrationStage.Completed
+        ? new LeaderProxyInput.End(MigrationSimulation.EpochOffset)
+        : new LeaderProxyInput.RoleChanged(Record.State == MigrationStage.Joined));
+
     private void Start(out ReplicaCore core, out ZooKeeperLeaderProxy proxy)
     {
         _isConnecting = false;
         _hasEnded = false;
         proxy = _proxy = new ZooKeeperLeaderProxy(new LeaderProxyOptions { Self = Id, SourceId = SourceId, NewServers = _world.NewServers, MaxEpoch = MigrationSimulation.EpochOffset });
-        if (Votes)
-        {
-            StepProxy(new LeaderProxyInput.RoleChanged(true));
-        }
-
-        if (KnowsSwitch)
-        {
-            StepProxy(new LeaderProxyInput.End(MigrationSimulation.EpochOffset));
-        }
-
+        Apply();
         StartReplica(out core);
     }
 
@@ -222,7 +230,7 @@ internal sealed class MigratingServer : ReplicaHarness
         core = _core = new ReplicaCore(
             Id,
             _world.Configuration,
-            new ReplicaOptions { Secret = Secret, Standby = !_hasEnded },
+            new ReplicaOptions { Secret = Secret, Standby = !_hasEnded }.WithNewHistoryId(SourceId, _starts),
             DiskImageRecovery.Begin(_disk.Image, 1_000),
             _state,
             (long)++_starts << 20,
@@ -281,8 +289,7 @@ internal sealed class MigratingServer : ReplicaHarness
             case LeaderProxyEffect.SwitchCommitted when !_world.ZooKeeper.HasEnded:
                 throw new PropertyViolatedException("only a committed switch ends ZooKeeper's ensemble", $"server {Id} at {Status.LastLogged}");
             case LeaderProxyEffect.SwitchCommitted:
-                KnowsSwitch = true;
-                _inputs.Enqueue(End);
+                _inputs.Enqueue(() => Decide(Record.Complete()));
                 break;
             case LeaderProxyEffect.Ended:
                 _hasEnded = true;

@@ -55,7 +55,16 @@ public sealed class MigrationSimulation
     /// <param name="seed">Determines the run.</param>
     /// <param name="trace">Receives the events, or null.</param>
     /// <exception cref="PropertyViolatedException">A property does not hold.</exception>
-    public static void Run(long seed, Action<string>? trace = null) => new MigrationSimulation(seed, trace).Run();
+    /// <returns>The servers' disks, and the persistent nodes that ZooKeeper had.</returns>
+    public static (IReadOnlyList<DiskImage> Disks, IReadOnlyDictionary<string, byte[]> Nodes) Run(
+        long seed, Action<string>? trace = null)
+    {
+        var run = new MigrationSimulation(seed, trace);
+        run.Run();
+        var nodes = run.ZooKeeper.Applied.Nodes.Where(n => n.Value.Owner == 0 && n.Key.Length > 0
+            && !n.Key.StartsWith("/zookeeper", StringComparison.Ordinal));
+        return (run._servers.ConvertAll(s => s.Image), nodes.ToDictionary(n => n.Key, n => n.Value.Data));
+    }
 
     internal void Deliver(ServerId from, ServerId to, ZabEnvelope envelope) => _servers.Single(s => s.Id == to).Post(new ZabInput.MessageReceived(from, envelope));
 
@@ -78,29 +87,12 @@ public sealed class MigrationSimulation
 
         Settle();
         CheckCopies("while it follows");
-        _servers.ForEach(s => s.Join());
-        for (var steps = Random.Between(0, 400); steps > 0; steps--)
+        new MigrationOperator(this, _servers).Switch();
+        if (!ZooKeeper.HasEnded)
         {
-            Happen();
+            throw new PropertyViolatedException("a completed switch has ended ZooKeeper", $"epoch {ZooKeeper.Epoch}");
         }
 
-        ZooKeeper.Establish();
-        ZooKeeper.ProposeSwitch(NewServers);
-        for (var steps = Random.Between(0, 300); steps > 0; steps--)
-        {
-            Happen();
-        }
-
-        // The administrator repeats the switch if a leader change has discarded it.
-        RunUntil(
-            () =>
-            {
-                ZooKeeper.ForgetSwitch();
-                ZooKeeper.Establish();
-                ZooKeeper.ProposeSwitch(NewServers);
-                return ZooKeeper.HasEnded;
-            },
-            "ZooKeeper commits the switch");
         for (var steps = Random.Between(0, 300); steps > 0; steps--)
         {
             Happen();
@@ -111,7 +103,7 @@ public sealed class MigrationSimulation
     }
 
     /// <summary>One random event.</summary>
-    private void Happen()
+    internal void Happen()
     {
         var server = Random.Pick(_servers);
         switch (Random.Below(1_000))
@@ -142,6 +134,9 @@ public sealed class MigrationSimulation
                 break;
             case < 450:
                 Pass(Random.Between(1, 60));
+                break;
+            case < 470:
+                server.Adopt(Random.Pick(_servers).Record);
                 break;
             default:
                 server.RunOne(Random);
@@ -178,35 +173,31 @@ public sealed class MigrationSimulation
                 throw new PropertyViolatedException("recovery", $"{what}: not within {rounds} rounds; " + string.Join("; ", _servers.Select(s => $"{s.Id} {s.Progress.Phase} {s.Status.Role} {s.Status.Phase} {s.Status.LastApplied}")));
             }
 
-            foreach (var server in _servers)
-            {
-                server.Connect();
-                for (var i = 0; i < 10_000 && !server.IsIdle; i++)
-                {
-                    server.RunOne(Random);
-                }
-            }
-
-            ZooKeeper.Commit(1, Servers);
-            Pass(10);
+            RunWithoutFaults();
         }
+    }
+
+    /// <summary>Lets all servers finish their work, and a little time pass.</summary>
+    internal void RunWithoutFaults()
+    {
+        foreach (var server in _servers)
+        {
+            _servers.ForEach(other => server.Adopt(other.Record));
+            server.Connect();
+            for (var i = 0; i < 10_000 && !server.IsIdle; i++)
+            {
+                server.RunOne(Random);
+            }
+        }
+
+        ZooKeeper.Commit(1, Servers);
+        Pass(10);
     }
 
     /// <summary>Completes the migration: all servers stop following ZooKeeper, and a quorum elects the server with the most recent history.</summary>
     private void TakeOver()
     {
         var last = ZooKeeper.LastCommitted;
-        if (!_servers.Exists(s => s.KnowsSwitch))
-        {
-            // In a real migration, the operator would have to finish the switch in this case.
-            Trace("no server knows the switch");
-        }
-
-        foreach (var server in _servers.Where(s => !s.KnowsSwitch).ToList())
-        {
-            server.End();
-        }
-
         foreach (var server in _servers.Where(_ => Random.Chance(0.3)).ToList())
         {
             server.Crash(Random.Below(4));
