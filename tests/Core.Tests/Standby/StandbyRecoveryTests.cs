@@ -1,0 +1,109 @@
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Tree;
+using GrainKeeper.Core.Wire;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>Tests rare states after which a standby could never follow the active ensemble again.</summary>
+public class StandbyRecoveryTests
+{
+    [Fact]
+    public void Closed_tree_is_reopened_only_while_its_ensemble_may_write()
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { Tree = "t" }).Leader;
+        var permitted = new RootStandbyState(RecordOf(server), 1, long.MaxValue);
+        Run(server, new ReplicaInput.RootStandbyChanged(permitted));
+        Command(server, new StandbyCommand.Close(5));
+        Run(server, new ReplicaInput.RootStandbyChanged(permitted with { ServesUntil = 0 }));
+        Elect(server);
+
+        Command(server, new StandbyCommand.Reopen(5));
+        var withoutPermission = server.Core.ClosedForSwitch;
+        Run(server, new ReplicaInput.RootStandbyChanged(permitted));
+        Command(server, new StandbyCommand.Reopen(5));
+
+        Assert.Equal((5, null), (withoutPermission, server.Core.ClosedForSwitch));
+    }
+
+    [Fact]
+    public void Active_leader_leaves_an_epoch_from_before_the_last_promotion()
+    {
+        var server = new TestEnsemble(1).Leader;
+        var record = RecordOf(server).Promote(3, server.Peer.LastLogged);
+
+        Command(server, new StandbyCommand.SetRecord(record));
+        Elect(server);
+
+        Assert.Equal(record.ActiveEpoch(3), server.Peer.CurrentEpoch);
+    }
+
+    [Fact]
+    public void Standby_finds_a_new_leader_while_a_transaction_waits_for_another_tree()
+    {
+        var server = new TestEnsemble(1).Leader;
+        Command(server, new StandbyCommand.SetRecord(RecordOf(server) with { IsSecond = true, First = Ensemble(3) }));
+        Elect(server);
+        var decision = new Txn(new Zxid(server.Peer.LastLogged.Value + 1), TxnKind.Application, EncodeDecision());
+        Answer<StandbyQuestion.Fetch>(server, new StandbyAnswer.Transactions(decision.Zxid, [decision]));
+        Assert.Single(server.StandbyEffects.OfType<ReplicaEffect.AwaitTransactions>());
+
+        Answer<StandbyQuestion.Position>(server, new StandbyAnswer.Refused(1, new ServerId(3), "it does not lead"));
+        server.Ensemble.Advance(300);
+
+        Assert.Equal(2, LastAsked<StandbyQuestion.Position>(server).Server);
+    }
+
+    private static StandbyRecord RecordOf(TestServer server) => new()
+    {
+        Pair = 7,
+        Generation = 1,
+        IsSecond = false,
+        IsComplete = true,
+        Base = server.Peer.AcceptedEpoch,
+        First = Ensemble(1),
+        Second = Ensemble(1),
+        Key = new byte[32],
+    };
+
+    private static StandbyEnsemble Ensemble(int servers) =>
+        new("e", [.. Enumerable.Range(1, servers).Select(id => new StandbyServer(new ServerId(id), $"e{id}:2180"))]);
+
+    /// <summary>Encodes a coordinator's commit, which a standby copies only after the record in tree t.</summary>
+    private static byte[] EncodeDecision()
+    {
+        var descriptor = new TransactionDescriptor(CommitProtocol.TwoPhase, [new ParticipantId("tree.t")], 0);
+        var decided = new TransactionRecord.Decided(Decision.Commit, descriptor, string.Empty);
+        var (entry, payload) = (new ByteBuffer(), new ByteBuffer());
+        var id = new TransactionId("root", 1, 1);
+        TransactionRecordCodec.Encode(entry, new KeyedTransactionRecord(id, TransactionRole.Coordinator, decided));
+        var writer = new TxnWriter(payload);
+        writer.Begin(new TxnHeader(0, 0, 0, OpCode.CommitRecord));
+        writer.CommitRecord(entry.Written);
+        writer.End();
+        return payload.Written.ToArray();
+    }
+
+    private static ReplicaEffect.AskRemote LastAsked<T>(TestServer server) => server.StandbyEffects
+        .OfType<ReplicaEffect.AskRemote>().Last(ask => StandbyQuestion.Decode(ask.Question.Span) is T);
+
+    private static void Answer<T>(TestServer server, StandbyAnswer answer) =>
+        Run(server, new ReplicaInput.RemoteAnswered(LastAsked<T>(server).Ticket, answer.Encode()));
+
+    private static void Elect(TestServer server) => Run(server, new ReplicaInput.Zab(new ZabInput.Elected(server.Id)));
+
+    private static void Command(TestServer server, StandbyCommand command) =>
+        Run(server, new ReplicaInput.StandbyCommanded(1, command));
+
+    private static void Run(TestServer server, ReplicaInput input)
+    {
+        server.Step(input);
+        server.Ensemble.Run();
+    }
+}
