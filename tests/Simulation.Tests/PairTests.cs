@@ -4,33 +4,54 @@ using Xunit.Abstractions;
 
 namespace GrainKeeper.Simulation.Tests;
 
-/// <summary>Runs the simulator over pairs of ensembles. A failure names the seed and the command that repeats it.</summary>
+/// <summary>Runs the simulation of all features together. A failure names the command that repeats it.</summary>
 public sealed class PairTests(ITestOutputHelper output)
 {
-    [Theory]
-    [InlineData(431, "a tree was opened after a failed switch without the permission, in an epoch above that of the active ensemble")]
-    [InlineData(499, "a standby whose trees waited for each other did not find the next leader")]
-    [InlineData(2018, "after both ensembles were promoted, the active one stayed in an epoch below that of the other")]
-    public void Standby_follows_again_after_faults_that_once_stopped_it(long seed, string fault)
+    [Fact]
+    public void Properties_hold_for_all_seeds_and_their_combinations_of_features()
     {
-        var failure = PairSimulation.Run(seed).Failure;
-        Assert.True(failure is null, $"{failure}\nthis seed had found: {fault}\nreplay: dotnet run -c Release --project tests/Simulation -- --pairs --seed {seed} --trace");
+        // Most rules of tests/BrokenRules/run need more seeds than the gate runs.
+        var seeds = TestDepth.Of(gate: 16, whole: GateSeeds.Combined);
+
+        var seen = PairSimulationCommand.RunAll(Features.None, 1, seeds, Environment.ProcessorCount, keepGoing: false);
+
+        output.WriteLine($"{seen}\n{seen.Met}");
+        Assert.True(seen.Failures.Count == 0, seen.Failures.Values.FirstOrDefault());
+        Assert.True(seen.Acknowledged > 500 * seen.Runs, "writes were acknowledged");
+        Assert.True(seen.Commits > 10 * seen.Runs, "transactions were committed");
+        Assert.True(seen.Locks > 10 * seen.Runs, "clients had locks");
+        Assert.True(seen.Disasters > 0 && seen.Switches > 0, "the operator worked");
+        if (TestDepth.IsLong)
+        {
+            Assert.True(seen.Bounds > 0 && seen.Lost > 0, "promotions lost writes within a known bound");
+            var all = Enum.GetValues<Features>();
+            var pairs = all.SelectMany(first => all.Select(second => first | second)).Distinct();
+            Assert.DoesNotContain(pairs, pair => FeatureChoice.CanMeet(pair) && seen.Met.Count(pair) == 0);
+        }
     }
 
     [Fact]
-    public void Pair_properties_hold_for_all_seeds_despite_faults()
+    public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
-        // Some rules of tests/BrokenRules/run need more seeds than the gate runs.
-        var (failures, seen) = PairSimulationCommand.RunAll(first: 1, TestDepth.Of(gate: 12, whole: GateSeeds.Pairs), Environment.ProcessorCount, keepGoing: false);
-        output.WriteLine(seen.ToString());
-        Assert.True(failures.Count == 0, failures.Count == 0 ? "" : $"seed {failures[0].Seed}: {failures[0].Failure}\nreplay: dotnet run -c Release --project tests/Simulation -- --pairs --seed {failures[0].Seed} --trace");
-        Assert.True(seen.Acknowledged > 500 * seen.Runs, "writes were acknowledged");
-        Assert.True(seen.Disasters > seen.Runs / 2, "the planned disasters took place");
-        if (TestDepth.IsLong)
+        var traces = new List<List<string>>();
+
+        // The worker's continuations run at once only on a thread without the test's synchronization context.
+        Runner.RunSeeds(1, 2, Environment.ProcessorCount, _ => Trace(), Add);
+
+        Assert.Equal(traces[0], traces[1]);
+        Assert.Contains(traces[0], line => line.EndsWith("by the worker", StringComparison.Ordinal));
+
+        static List<string> Trace()
         {
-            Assert.True(seen.Switches > seen.Runs, "ensembles were switched");
-            Assert.True(seen.Bounds > seen.Runs / 4 && seen.Lost > 0, "standbys were promoted with a known bound, and some acknowledged writes were lost within it");
-            Assert.True(seen.Locks > 10 * seen.Runs, "clients had locks");
+            var lines = new List<string>();
+            Assert.Null(PairSimulation.Run(1, Features.Pair | Features.Programs, lines.Add).Failure);
+            return lines;
+        }
+
+        bool Add(List<string> trace)
+        {
+            traces.Add(trace);
+            return true;
         }
     }
 }

@@ -15,8 +15,8 @@ public static class GateSeeds
     /// <summary>ZAB and election only, with a witness and damaged disks.</summary>
     public const int Witness = 160;
 
-    /// <summary>Pairs of ensembles, in a long run. The gate runs only a few, because each takes seconds.</summary>
-    public const int Pairs = 400;
+    /// <summary>All features together, in a long run. The gate runs only a few, because they are slow.</summary>
+    public const int Combined = 400;
 
     /// <summary>Atomic commit. Each protocol runs this number of seeds.</summary>
     public const int Commit = 2_000;

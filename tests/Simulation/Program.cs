@@ -27,9 +27,9 @@ if (options.Migration)
     return MigrationSimulationCommand.Run(options);
 }
 
-if (options.Pairs)
+if (options.Combined is { } required)
 {
-    return PairSimulationCommand.Run(options);
+    return PairSimulationCommand.Run(required, options);
 }
 
 if (options.Commit is { } protocol)

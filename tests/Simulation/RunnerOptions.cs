@@ -1,5 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Simulation.Pairs;
 
 namespace GrainKeeper.Simulation;
 
@@ -21,12 +22,21 @@ public sealed record RunnerOptions
           --witness      make one of the voting servers a witness
           --commit P     atomic commit instead: TwoPhase, ThreePhase or PaxosCommit
           --migration    a migration from ZooKeeper instead
-          --pairs        two ensembles, of which one is the standby of the other
+          --combined     all features together: each seed chooses some, with faults and operator commands
+          --with F,G     the same, but each seed includes these features, for example Witness,PaxosCommit
+          --pairs        the same as --with Pair
           --keep-going   do not stop at the first failure
         """;
 
     /// <summary>The number of seeds to run.</summary>
-    public long Seeds => Wanted ?? (Migration ? GateSeeds.Migration : Pairs ? GateSeeds.Pairs : Commit is not null ? GateSeeds.Commit : Bare ? (Witness ? GateSeeds.Witness : GateSeeds.Bare) : GateSeeds.Whole);
+    public long Seeds => Wanted ?? this switch
+    {
+        { Migration: true } => GateSeeds.Migration,
+        { Combined: not null } => GateSeeds.Combined,
+        { Commit: not null } => GateSeeds.Commit,
+        { Bare: true } => Witness ? GateSeeds.Witness : GateSeeds.Bare,
+        _ => GateSeeds.Whole,
+    };
 
     /// <summary>The first seed.</summary>
     public long? From { get; private init; }
@@ -70,8 +80,8 @@ public sealed record RunnerOptions
     /// <summary>Whether to run a migration from ZooKeeper instead of an ensemble.</summary>
     public bool Migration { get; private init; }
 
-    /// <summary>Whether to run pairs of ensembles.</summary>
-    public bool Pairs { get; private init; }
+    /// <summary>For runs of all features together: those that each seed includes. Otherwise null.</summary>
+    public Features? Combined { get; private init; }
 
     /// <summary>Whether to continue after a failure.</summary>
     public bool KeepGoing { get; private init; }
@@ -94,7 +104,9 @@ public sealed record RunnerOptions
                 "--damage" => options with { Damage = true },
                 "--witness" => options with { Witness = true },
                 "--migration" => options with { Migration = true },
-                "--pairs" => options with { Pairs = true },
+                "--combined" => options with { Combined = Features.None },
+                "--with" => options with { Combined = Required() },
+                "--pairs" => options with { Combined = Features.Pair },
                 "--keep-going" => options with { KeepGoing = true },
                 "--seeds" => options with { Wanted = Number(1) },
                 "--from" => options with { From = Number(0) },
@@ -108,6 +120,10 @@ public sealed record RunnerOptions
             CommitProtocol Protocol() => ++i < arguments.Count && Enum.TryParse<CommitProtocol>(arguments[i], out var protocol) && Enum.IsDefined(protocol)
                 ? protocol
                 : throw new ArgumentException($"{name} needs TwoPhase, ThreePhase or PaxosCommit");
+
+            Features Required() => ++i < arguments.Count && Enum.TryParse<Features>(arguments[i], out var features)
+                ? features
+                : throw new ArgumentException($"{name} needs some of {string.Join(',', Enum.GetNames<Features>())}");
 
             long Number(long min) =>
                 ++i < arguments.Count && long.TryParse(arguments[i], NumberStyles.None, CultureInfo.InvariantCulture, out var value) && value >= min

@@ -220,6 +220,13 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     /// <summary>Returns the elected leader that is passed to the replica.</summary>
     protected virtual ServerId LeaderForReplica(ElectionEffect.Elected elected) => elected.Leader;
 
+    /// <summary>Notifies the election and the replica of a committed reconfiguration.</summary>
+    protected void Reconfigure(QuorumConfiguration quorum) => Deliver(() =>
+    {
+        StepElection(new ElectionInput.ConfigurationChanged(quorum));
+        StepReplica(new ReplicaInput.Zab(new ZabInput.ConfigurationCommitted(quorum.Version)));
+    });
+
     /// <summary>Runs the queued actions.</summary>
     protected void Work()
     {

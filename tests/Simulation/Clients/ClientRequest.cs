@@ -30,6 +30,9 @@ public sealed class ClientRequest
     /// <summary>The operations of a multi.</summary>
     public IReadOnlyList<ClientRequest> Parts { get; init; } = [];
 
+    /// <summary>The encoded body, if the product's client library has created it.</summary>
+    public ReadOnlyMemory<byte> Body { get; init; }
+
     /// <summary>The number of the client.</summary>
     public int Client { get; set; }
 

@@ -64,7 +64,11 @@ public static class Frames
         var buffer = new ArrayBufferWriter<byte>(96);
         var writer = new JuteWriter(buffer);
         new RequestHeader(request.Xid, request.Type, request.Linearizable).Write(writer);
-        if (request.Type == OpCode.Multi)
+        if (!request.Body.IsEmpty)
+        {
+            writer.WriteRaw(request.Body.Span);
+        }
+        else if (request.Type == OpCode.Multi)
         {
             foreach (var part in request.Parts)
             {

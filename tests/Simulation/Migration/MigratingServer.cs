@@ -218,7 +218,13 @@ internal sealed class MigratingServer : ReplicaHarness
     {
         _isConnecting = false;
         _hasEnded = false;
-        proxy = _proxy = new ZooKeeperLeaderProxy(new LeaderProxyOptions { Self = Id, SourceId = SourceId, NewServers = _world.NewServers, MaxEpoch = MigrationSimulation.EpochOffset });
+        proxy = _proxy = new ZooKeeperLeaderProxy(new LeaderProxyOptions
+        {
+            Self = Id,
+            SourceId = SourceId,
+            NewServers = _world.NewServers,
+            MaxEpoch = MigrationSimulation.EpochOffset,
+        });
         Apply();
         StartReplica(out core);
     }

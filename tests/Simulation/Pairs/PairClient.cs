@@ -1,4 +1,3 @@
-using System.Buffers;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Simulation.Clients;
@@ -35,7 +34,12 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
         _node++;
         _sentAt = World.Loop.Now;
         var value = ((long)number * MaxNodes) + _node;
-        return Random.Below(200) == 0 && Tree == 0 ? new ClientRequest { Type = OpCode.Reconfig } : Random.Below(5) switch
+        if (Random.Below(200) == 0 && Tree == 0 && World.IsPaired)
+        {
+            return PairReconfigurer.Request(World.Ensembles[0].List.Take(2));
+        }
+
+        return Random.Below(5) switch
         {
             0 => new ClientRequest { Type = OpCode.Create, Value = value, Path = $"/shared-{World.Loop.Now / EventLoop.Second}" },
             1 => new ClientRequest { Type = OpCode.Create, Value = value, Path = "/numbered-", Flags = 2 },
@@ -76,19 +80,6 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
         {
             throw new PropertyViolatedException("a session ends when its writes are lost", $"{server.Name} continues the session that has created {node}, but lacks that node");
         }
-    }
-
-    /// <summary>Creates the request that removes server 3 from the server list.</summary>
-    internal static ReadOnlyMemory<byte> RemoveServer(int xid)
-    {
-        var buffer = new ArrayBufferWriter<byte>(48);
-        var writer = new JuteWriter(buffer);
-        new RequestHeader(xid, OpCode.Reconfig).Write(writer);
-        writer.WriteInt(-1);
-        writer.WriteString("3");
-        writer.WriteInt(-1);
-        writer.WriteLong(-1);
-        return buffer.WrittenMemory;
     }
 }
 

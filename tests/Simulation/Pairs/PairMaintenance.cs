@@ -13,16 +13,30 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
 {
     private const long Second = EventLoop.Second;
 
-    /// <summary>Half of the time after which a promotion expires, so that no check passes because of that.</summary>
-    private const long Limit = 30 * Second;
-
     private PairEnsemble? Active => world.Ensembles.FirstOrDefault(e => TreesOf(e).All(Serves));
 
-    /// <summary>Makes an ensemble the standby of the other one.</summary>
-    public void Follow(PairEnsemble standby) => Repeat(
-        standby,
-        () => new FollowProcedure(standby.Description, standby.Other.Description, mayReplace: true, RandomBytes),
-        () => RoleOf(standby) == PairRole.Standby);
+    /// <summary>Forms the pair. The first attempt may be interrupted after any step.</summary>
+    /// <returns>False if the product refuses the pair because of a witness.</returns>
+    public bool Form()
+    {
+        var standby = world.Ensembles[1];
+        var left = world.Has(Features.Witness) ? -1 : random.Below(12);
+        var end = Run(standby, NewFollow(standby), _ => left-- == 0);
+        if (world.Has(Features.Witness))
+        {
+            return end!.Failure is null || world.Ensembles.Any(e => RoleOf(e) != PairRole.Alone)
+                ? throw new PropertyViolatedException("a pair with a witness is refused", $"{end}")
+                : false;
+        }
+
+        if (RoleOf(standby) != PairRole.Standby)
+        {
+            Repeat(standby.Other, () => new DetachProcedure(staysClosed: true), () => IsAlone(standby.Other));
+        }
+
+        Follow(standby);
+        return true;
+    }
 
     /// <summary>Runs the exercise of a seed, then ends the pair. Afterwards all servers must serve.</summary>
     public void Finish(long seed)
@@ -42,6 +56,8 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         }
     }
 
+    private static bool IsAlone(PairEnsemble ensemble) => RoleOf(ensemble) == PairRole.Alone;
+
     private static bool Serves(PairEnsemble tree) => tree.AcknowledgingLeader is not null;
 
     private static Lineage LineageOf(PairEnsemble ensemble) => LineageNode.Read(ensemble.Leader!.State!.Tree);
@@ -49,10 +65,16 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
     private static PairRole RoleOf(PairEnsemble ensemble) =>
         ensemble.Leader is { } leader ? leader.Status!.Standby?.Role ?? PairRole.Alone : PairRole.Unknown;
 
+    private FollowProcedure NewFollow(PairEnsemble standby) =>
+        new(standby.Description, standby.Other.Description, mayReplace: true, RandomBytes);
+
+    private void Follow(PairEnsemble standby) =>
+        Repeat(standby, () => NewFollow(standby), () => RoleOf(standby) == PairRole.Standby);
+
     /// <summary>A promotion reaches all servers but the leader. Then the lost ensemble returns.</summary>
     private void PromotePartly(PairEnsemble active)
     {
-        Lose(active);
+        PairOperator.StopAll(active);
         var left = active.Other.Servers.Count;
         Run(active.Other, NewPromotion(), s => s is PairStep.Send { Command: StandbyCommand.Promote } && --left == 0);
         PairOperator.StartAll(active);
@@ -63,8 +85,11 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
     private void LoseQuorumAfterPromotion(PairEnsemble lost)
     {
         var promoted = lost.Other;
-        Lose(lost);
-        Run(promoted, NewPromotion());
+        PairOperator.StopAll(lost);
+
+        // The last renewal of a lease may arrive after the tickets were given. It invalidates them, so the servers
+        // refuse the promotion, and the operator repeats it.
+        Repeat(promoted, () => NewPromotion(), () => Serves(promoted));
         Await("a promoted ensemble serves", () => TreesOf(promoted).All(t => t.Servers.All(s => s.Status!.Serving)));
         foreach (var server in promoted.Servers.Skip(1))
         {
@@ -121,13 +146,6 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         world.RunUntil(world.Loop.Now + (3 * Second));
     }
 
-    /// <summary>Stops an ensemble, and lets its last requests arrive, because they would invalidate tickets.</summary>
-    private void Lose(PairEnsemble ensemble)
-    {
-        PairOperator.StopAll(ensemble);
-        world.RunUntil(world.Loop.Now + (2 * Second));
-    }
-
     private void FollowAgain(PairEnsemble standby)
     {
         world.IsReplacing = true;
@@ -175,15 +193,5 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         return host.End;
     }
 
-    private void Await(string property, Func<bool> holds)
-    {
-        for (var deadline = world.Loop.Now + Limit; !holds(); world.RunUntil(world.Loop.Now + (Second / 10)))
-        {
-            if (world.Loop.Now > deadline)
-            {
-                var leaders = world.Trees.SelectMany(t => t).Select(e => $"{e.Leader?.Name}: {e.Leader?.Describe()}");
-                throw new PropertyViolatedException(property, string.Join(" | ", leaders));
-            }
-        }
-    }
+    private void Await(string property, Func<bool> holds) => world.Await(property, holds);
 }

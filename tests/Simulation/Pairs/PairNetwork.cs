@@ -30,6 +30,15 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
         }
     }
 
+    /// <summary>Runs an action in a server of the same ensemble, as a call does. Calls may be lost.</summary>
+    public void Call(PairServer from, PairServer to, Action action)
+    {
+        if (to.Running && Passes(from, to.Process) && !(world.IsFaulty && random.Chance(0.01)))
+        {
+            Carry(from, to, random.Between(200, 2_000), () => to.Deliver(action), inOrder: false);
+        }
+    }
+
     /// <summary>Interrupts the connections of a server to the others of its ensemble.</summary>
     public void Isolate(PairServer server, long duration)
     {

@@ -1,3 +1,4 @@
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
@@ -19,7 +20,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private const long Second = EventLoop.Second;
 
     private readonly List<Promotion> _promotions = [];
-    private readonly long _disasterAt = random.Between(8 * Second, 30 * Second);
+    private long _disasterAt = long.MaxValue;
     private bool _inDisaster;
     private bool _hasSwitchedSlowly;
     private long _busyUntil;
@@ -44,8 +45,21 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
 
     private EventLoop Loop => world.Loop;
 
+    /// <summary>Starts to work on a pair that was just formed.</summary>
+    public void Start()
+    {
+        _disasterAt = Loop.Now + random.Between(0, 20 * Second);
+        Loop.After(random.Between(0, 3 * Second), Work);
+    }
+
+    /// <summary>Whether a promotion may have lost records of a transaction, by the bound that it announced.</summary>
+    public bool MayHaveLost(CheckedTransaction transaction) => _promotions.Exists(p =>
+        transaction.BeganAt / EventLoop.Millisecond <= p.At + (p.IsFalse ? 30_000 : 0)
+        && (transaction.Outcome != Decision.Commit || transaction.DecidedAt / EventLoop.Millisecond > p.CompleteUntil)
+        && p.TookEffect(world));
+
     /// <summary>Starts the next command unless one is in progress, and schedules itself again.</summary>
-    public void Work()
+    private void Work()
     {
         if (!IsWorking)
         {
@@ -155,12 +169,19 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             world.Checker.Hold = null;
             world.Trace.Write("op", $"the switch has ended: {problem ?? "done"}");
             Switches += problem is null ? 1 : 0;
+            world.Used |= problem is null ? Features.Switch : Features.None;
             _busyUntil = 0;
             if (isCalm && problem?.Contains("or not", StringComparison.Ordinal) != true)
             {
                 world.ExpectService(problem is null ? leader.Home.Other : leader.Home, problem is null ? "a switch" : "a failed switch");
             }
         });
+        if (!world.Has(Features.Trees))
+        {
+            leader.Command(new StandbyCommand.SetTreesClosed(number, []), _ => { });
+            return;
+        }
+
         var tree = world.Trees[1][world.IndexOf(leader.Home)];
         tree.Leader?.Command(new StandbyCommand.Close(number), problem =>
         {
@@ -247,7 +268,8 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             if (++accepted == 1)
             {
                 _promotions.Add(new Promotion(dead.Name, generation, until, Loop.Now / EventLoop.Millisecond, isFalse));
-                AcceptsInconsistency |= isWarned;
+                AcceptsInconsistency |= isWarned && world.Has(Features.Trees);
+                world.Used |= Features.Promotion;
             }
 
             world.PromotedAt = Loop.Now;
@@ -335,6 +357,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         }
 
         Destroyed = (active.Name, had);
+        world.Used |= Features.RestoredDisk;
         Loop.After(Second, () => StartAll(active));
         Loop.After(9 * Second, () =>
         {

@@ -1,5 +1,7 @@
+using System.Collections.Immutable;
 using System.Text;
 using GrainKeeper.Core;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -27,14 +29,17 @@ public sealed class PairEnsemble
     public PairEnsemble(string name, PairEnsemble? root, PairSimulation world, int servers, int snapshotEvery)
     {
         Name = name;
-        Configuration = new QuorumConfiguration(Zxid.Zero, Enumerable.Range(1, servers).Select(id => new Member(new ServerId(id), MemberRole.Participant)));
+        var witness = name == "a" && world.Has(Features.Witness) ? servers : 0;
+        List = [.. Enumerable.Range(1, servers).Select(id => new ServerEntry(
+            new ServerId(id), $"{name}{id}", 1, 2, id == witness ? MemberRole.Witness : MemberRole.Participant))];
+        Configuration = new MembershipList(Zxid.Zero, List).ToQuorum();
         Options = new ReplicaOptions
         {
             Tree = root is null ? "root" : "t",
             TickTime = 1_000,
             SkipAcl = true,
             Reconfiguration = true,
-            Membership = Encoding.UTF8.GetBytes(MembershipListFormat.Format([.. Enumerable.Range(1, servers).Select(id => new ServerEntry(new ServerId(id), $"{name}{id}", 1, 2))])),
+            Membership = Encoding.UTF8.GetBytes(MembershipListFormat.Format(List)),
             Secret = _secret,
             SnapshotEvery = snapshotEvery,
             SnapshotSliceBytes = 1_000,
@@ -42,6 +47,7 @@ public sealed class PairEnsemble
             Zab = new ZabOptions { RecentTxns = 20, InitTimeout = 5_000, ThriftyDelay = 0 },
         };
         Servers = [.. Enumerable.Range(1, servers).Select(id => new PairServer(new ServerId(id), this, world, root?.Servers[id - 1]))];
+        FullServers = [.. Servers.Where(s => !s.IsWitness)];
     }
 
     /// <summary>Its name.</summary>
@@ -50,10 +56,19 @@ public sealed class PairEnsemble
     /// <summary>Its replicas.</summary>
     public IReadOnlyList<PairServer> Servers { get; }
 
+    /// <summary>Its replicas, except a witness.</summary>
+    public IReadOnlyList<PairServer> FullServers { get; }
+
+    /// <summary>The server list of its configuration files.</summary>
+    public IReadOnlyList<ServerEntry> List { get; }
+
+    /// <summary>Whether all servers vote, as far as each of them knows.</summary>
+    public bool HasOriginalList => Servers.All(s => s.Process.Quorum.Participants.Count == Servers.Count);
+
     /// <summary>The other ensemble.</summary>
     public PairEnsemble Other { get; set; } = null!;
 
-    /// <summary>Its quorum configuration.</summary>
+    /// <summary>Its quorum configuration before any reconfiguration.</summary>
     public QuorumConfiguration Configuration { get; }
 
     /// <summary>The options of its replicas.</summary>
@@ -70,14 +85,30 @@ public sealed class PairEnsemble
 
     /// <summary>The leader that could acknowledge a write now, because a quorum follows it; null if there is none.</summary>
     public PairServer? AcknowledgingLeader => Servers.FirstOrDefault(leader => leader.IsAwake && leader.Status is { Role: ReplicaRole.Leading, Serving: true, Standby: null or { Mode: StandbyMode.Active } } status
-        && Configuration.IsQuorum([.. Servers.Where(s => s == leader || (s.IsAwake && s.Status is { Phase: ZabPhase.Broadcast } other && other.Leader == leader.Id && other.CurrentEpoch == status.CurrentEpoch)).Select(s => s.Id)]));
+        && leader.Process.Quorum.IsQuorum(
+            [.. Servers.Where(s => s == leader || Follows(s, status)).Select(s => s.Id)]));
 
     /// <summary>Whether all its servers run without interruptions and follow a leader.</summary>
     public bool IsHealthy => Servers.All(s => s.IsAwake && s.Status?.Phase == ZabPhase.Broadcast && Servers.All(p => p == s || s.CanReach(p)));
 
     /// <summary>Describes it for the record of the pair.</summary>
     public StandbyEnsemble Description => new(Name, [.. Servers.Select(s => new StandbyServer(s.Id, s.Name))]);
+
+    private static bool Follows(PairServer server, ReplicaStatus leader) =>
+        server is { IsAwake: true, Status: { Phase: ZabPhase.Broadcast } own }
+        && own.Leader == leader.Self && own.CurrentEpoch == leader.CurrentEpoch;
 }
+
+/// <summary>A copy of a server's data directory.</summary>
+/// <param name="Trees">The data of each tree.</param>
+/// <param name="Votes">The acceptor's log.</param>
+/// <param name="Horizon">The acceptor's horizon.</param>
+/// <param name="Membership">The last reconfiguration that the server knows, or null.</param>
+public sealed record ServerData(
+    IReadOnlyList<DiskImage> Trees,
+    ImmutableList<KeyedTransactionRecord> Votes,
+    AcceptorHorizon Horizon,
+    Membership? Membership);
 
 /// <summary>
 /// A server's replica of one tree in a pair of ensembles. It sends requests to the other ensemble through <see cref="PairNetwork"/>. The replicas of the same
@@ -102,6 +133,9 @@ public sealed class PairServer : VirtualServer
     private long _suspendedUntil;
     private bool _startsOther;
     private ReplicaStatus? _status;
+    private Membership? _membership;
+    private bool _isHeld;
+    private bool _lacksTreeList;
 
     /// <summary>Creates a server that is not running.</summary>
     public PairServer(ServerId id, PairEnsemble ensemble, PairSimulation world, PairServer? root)
@@ -111,11 +145,66 @@ public sealed class PairServer : VirtualServer
         if (root is not null)
         {
             root.OtherTree = this;
+
+            // The tree is newer than the server's other data.
+            Image.EmptyReason = EmptyReason.NothingToRecover;
+        }
+
+        if (IsWitness)
+        {
+            Image.Lose();
         }
     }
 
     private PairServer(ServerId id, PairEnsemble ensemble, PairSimulation world, VirtualDisk disk, ServerClock clock)
-        : base(id, world.Loop, clock, disk, world.Random.Fork()) => (_ensemble, _world, _disk, _clock) = (ensemble, world, disk, clock);
+        : base(id, world.Loop, clock, disk, world.Random.Fork())
+    {
+        (_ensemble, _world, _disk, _clock) = (ensemble, world, disk, clock);
+        (Roles, Acceptor) = (new TreeRoleHost(this, world), new AcceptorHost(this, world));
+    }
+
+    /// <inheritdoc/>
+    public override bool IsWitness => _ensemble.Configuration.IsWitness(Id);
+
+    /// <summary>The coordinators and participants of its tree.</summary>
+    public TreeRoleHost Roles { get; }
+
+    /// <summary>For the root tree: the server's acceptor.</summary>
+    public AcceptorHost Acceptor { get; }
+
+    /// <summary>Its clocks.</summary>
+    public VirtualClock Clock => _clock;
+
+    /// <summary>The durable data of its tree.</summary>
+    public DiskImage Image => _disk.Image;
+
+    /// <summary>For the root tree: the server's replicas of all trees.</summary>
+    public IReadOnlyList<PairServer> Replicas => OtherTree is null ? [this] : [this, OtherTree];
+
+    /// <summary>For the root tree: the newest configuration that the server knows to be committed.</summary>
+    public QuorumConfiguration Quorum => _membership?.Quorum ?? _ensemble.Configuration;
+
+    /// <summary>The server that it assumes to lead its tree, or null.</summary>
+    public PairServer? KnownLeader => Status?.Leader is { } leader ? _ensemble.Servers[leader.Value - 1] : null;
+
+    /// <summary>Whether the server knows that its ensemble belongs to a pair.</summary>
+    public bool IsPaired => Process._rootState.Record is not null;
+
+    /// <summary>For the root tree: a copy of all the server's data. Set it only while the server is down.</summary>
+    public ServerData Data
+    {
+        get => new([.. Replicas.Select(r => r.Image.Copy())], Acceptor.Log, Acceptor.Horizon, _membership);
+        set
+        {
+            foreach (var (replica, image) in Replicas.Zip(value.Trees))
+            {
+                replica.Image.Restore(image);
+            }
+
+            (Acceptor.Log, Acceptor.Horizon, _membership) = (value.Votes, value.Horizon, value.Membership);
+            _lacksTreeList = false;
+        }
+    }
 
     /// <inheritdoc/>
     public override string Name => $"{_ensemble.Name}{Id}{(_root is null ? "" : "t")}";
@@ -160,7 +249,60 @@ public sealed class PairServer : VirtualServer
     public bool CanReach(PairServer peer) => _world.Network.CanTalk(this, peer);
 
     /// <summary>Whether its tree has a node with the acknowledged value.</summary>
-    public bool Has(AcknowledgedNode node) => State!.Tree.TryFind(Encoding.UTF8.GetBytes(node.Path), out var found) && Frames.Value(found.Data) == node.Value;
+    public bool Has(AcknowledgedNode node) => Frames.Value(Read(node.Path)) == node.Value;
+
+    /// <summary>Returns the data of a node; null if it does not exist.</summary>
+    public byte[]? Read(string path) =>
+        State!.Tree.TryFind(Encoding.UTF8.GetBytes(path), out var found) ? found.Data.ToArray() : null;
+
+    /// <summary>For the root tree: deletes all data of a server that is down.</summary>
+    public void Empty()
+    {
+        _world.Trace.Write(Name, $"gets an empty disk");
+        foreach (var replica in Replicas)
+        {
+            replica.Image.Replace();
+            replica.Image.EmptyReason = replica == this ? EmptyReason.Unknown : EmptyReason.JoinedLater;
+            if (IsWitness)
+            {
+                // An empty witness counts as damaged.
+                replica.Image.Lose();
+            }
+        }
+
+        (Acceptor.Log, Acceptor.Horizon, _membership, _lacksTreeList) = ([], AcceptorHorizon.Unknown, null, true);
+    }
+
+    /// <summary>Ends the process, and keeps it down until <see cref="Release"/>.</summary>
+    public void Hold()
+    {
+        Crash();
+        _isHeld = true;
+    }
+
+    /// <summary>Starts a server that was kept down.</summary>
+    public void Release()
+    {
+        _isHeld = false;
+        Start();
+    }
+
+    /// <summary>For the root tree: does the periodic work of the server's hosts.</summary>
+    public void Poll()
+    {
+        if (!Running || !IsAwake)
+        {
+            return;
+        }
+
+        // Hello connections pass on the last reconfiguration.
+        foreach (var peer in _ensemble.Servers.Where(s => s._membership is not null && s.IsAwake && CanReach(s)))
+        {
+            Learn(peer._membership!);
+        }
+
+        Acceptor.LearnHorizon();
+    }
 
     /// <summary>Sets the deviation of its machine's wall clock, in ms.</summary>
     public void SetClock(long skew)
@@ -188,11 +330,15 @@ public sealed class PairServer : VirtualServer
     /// <summary>Starts the process.</summary>
     public void Start()
     {
-        if (!Running)
+        if (!Running && !_isHeld)
         {
             Begin();
             _world.Network.Started(this);
             _startsOther = true;
+            if (_root is null)
+            {
+                Deliver(Acceptor.Start);
+            }
         }
     }
 
@@ -220,6 +366,7 @@ public sealed class PairServer : VirtualServer
         {
             _world.Trace.Write(Name, $"crashes");
             End();
+            Acceptor.Resign();
             _world.Network.Ended(this);
             (_suspendedSince, _suspendedUntil, _rootState) = (long.MaxValue, 0, _initial);
             OtherTree?.Crash();
@@ -233,17 +380,26 @@ public sealed class PairServer : VirtualServer
 
     /// <inheritdoc/>
     protected override IElection MakeElection() => ElectionFactory.Create(
-        3, Id, _ensemble.Configuration, new ElectionOptions { Secret = _ensemble.Options.Secret, ResendMax = 2_000 }, (Incarnation * 1_000) + Id.Value);
+        3,
+        Id,
+        Process.Quorum,
+        new ElectionOptions { Secret = _ensemble.Options.Secret, ResendMax = 2_000 },
+        (Incarnation * 1_000) + Id.Value);
 
     /// <inheritdoc/>
     protected override IReplica MakeReplica()
     {
         (_snapshotZxid, _keptLog, _status) = (null, null, null);
         var history = DiskImageRecovery.Begin(_disk.Image, recent: 10);
-        var state = new ReplicaState();
+        var state = new ReplicaState { IsWitness = IsWitness };
         DiskImageRecovery.Load(_disk.Image, state.BeginRestore, state.Replay);
-        return new Adapter(new ReplicaCore(Id, _ensemble.Configuration, _ensemble.Options, history, state, (long)Core << 20, Core), state);
+        var options = _ensemble.Options with { Zab = _ensemble.Options.Zab with { IsWitness = IsWitness } };
+        options = options.WithNewHistoryId((_ensemble.Name[0] << 8) + (_root is null ? 0 : 16) + Id.Value, Core);
+        return new Adapter(new ReplicaCore(Id, Process.Quorum, options, history, state, (long)Core << 20, Core), state);
     }
+
+    /// <inheritdoc/>
+    protected override void Unloading() => Roles.Resign();
 
     /// <inheritdoc/>
     protected override void Loaded()
@@ -264,7 +420,8 @@ public sealed class PairServer : VirtualServer
     protected override void Stepped(IReadOnlyList<Effect> effects)
     {
         (IsAwake, _status) = (true, null);
-        if (_startsOther)
+        _lacksTreeList &= Status!.Phase != ZabPhase.Broadcast;
+        if (_startsOther && !_lacksTreeList)
         {
             // The root tree contains the list of the other trees, so they start only after its first step.
             var incarnation = Incarnation;
@@ -287,6 +444,15 @@ public sealed class PairServer : VirtualServer
         if (effect is ReplicaEffect.SaveAlone or ZabEffect.CommitSnapshotInstall || (effect is ReplicaEffect.StandbyChanged { State.Generation: var generation } && generation != _rootState.Generation))
         {
             _world.AtStep(this);
+        }
+
+        if (effect is ZabEffect.RoleChanged { Phase: ZabPhase.Broadcast })
+        {
+            Process.Deliver(Process.Acceptor.OnLeaderAvailable);
+            foreach (var replica in Process.Replicas)
+            {
+                replica.Deliver(replica.Roles.OnLeaderAvailable);
+            }
         }
 
         if (_world.Trace.On && effect is ZabEffect.RoleChanged or ReplicaEffect.AskRemote or ReplicaEffect.StandbyChanged or ReplicaEffect.StandbyCommandCompleted)
@@ -317,6 +483,9 @@ public sealed class PairServer : VirtualServer
                 _world.Trace.Write(Name, $"saves what it has alone after {save.After}");
                 _disk.WhenIdle(() => Save(save));
                 break;
+            case ReplicaEffect.Reconfigured reconfigured:
+                Learn(reconfigured.Membership);
+                break;
             case ReplicaEffect.KeepLog keep:
                 _keptLog = keep.After;
                 break;
@@ -330,7 +499,8 @@ public sealed class PairServer : VirtualServer
     }
 
     /// <inheritdoc/>
-    protected override void HandleTransactionLogEvent(TransactionLogEvent transactionLogEvent) => _world.Transfers.OnLogEvent(this, transactionLogEvent);
+    protected override void HandleTransactionLogEvent(TransactionLogEvent transactionLogEvent) =>
+        Roles.OnLogEvent(transactionLogEvent);
 
     /// <inheritdoc/>
     protected override void WriteSnapshot(ReplicaEffect.SnapshotChunk chunk)
@@ -357,6 +527,16 @@ public sealed class PairServer : VirtualServer
                 StepReplica(new ReplicaInput.ContinueSnapshot());
             }
         }));
+    }
+
+    private void Learn(Membership membership)
+    {
+        if (membership.Quorum.Version > Quorum.Version)
+        {
+            _world.Trace.Write(Name, $"learns that {string.Join(", ", membership.Quorum.Participants)} vote");
+            _membership = membership;
+            Reconfigure(membership.Quorum);
+        }
     }
 
     private void Save(ReplicaEffect.SaveAlone save)

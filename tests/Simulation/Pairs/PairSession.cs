@@ -6,7 +6,7 @@ using GrainKeeper.Simulation.Clients;
 
 namespace GrainKeeper.Simulation.Pairs;
 
-/// <summary>The session of a client that knows the servers of both ensembles. It connects again after each loss, and sends one request after another.</summary>
+/// <summary>The session of a client that knows all servers. It reconnects, and sends one request at a time.</summary>
 /// <param name="tree">The index of its tree.</param>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
@@ -26,6 +26,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     private int _xid;
     private ClientRequest? _pending;
     private long _triedAt;
+    private int _turn;
 
     /// <summary>The index of its tree.</summary>
     public int Tree => tree;
@@ -48,6 +49,9 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     /// <summary>The server to which it is connected.</summary>
     protected PairServer? ConnectedTo => _connection?.Server;
 
+    /// <summary>The pause after a reply. It is longer after the faults, so that the simulation runs faster.</summary>
+    protected virtual long ThinkTime => random.Between(1, world.IsFaulty ? 100 : 1_000) * EventLoop.Millisecond;
+
     /// <summary>Describes its state, for a failure.</summary>
     public string Describe() => $"session 0x{_session:x}, {(_connection is null ? "not connected" : $"{(_connection.IsOpen ? "connected" : "connecting")} to {_connection.Server.Name}")}, has seen {LastSeen}, awaits {(_pending is null ? "nothing" : _pending.Type)}, last reply {(world.Loop.Now - LastReceivedAt) / EventLoop.Millisecond} ms ago";
 
@@ -56,7 +60,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     {
         if (_connection is null)
         {
-            var server = random.Pick(random.Pick(world.Trees[tree]).Servers);
+            var server = random.Pick(random.Pick(world.KnownTrees[tree]).FullServers);
             var connection = _connection = new Connection(this, server, world.NextConnection());
             _triedAt = world.Loop.Now;
             server.Deliver(() =>
@@ -67,13 +71,20 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
         }
         else if (world.Loop.Now - Math.Max(_triedAt, LastReceivedAt) > RequestTimeout)
         {
-            var closing = _connection;
             Trace("gives up");
-            Lose();
-            closing.Server.Deliver(() => closing.Server.Close(closing.Id));
+            Disconnect();
         }
 
         world.Loop.After(random.Between(20, 400) * EventLoop.Millisecond, Start);
+    }
+
+    /// <summary>Abandons the session and forgets what it has seen, as a restarted program does.</summary>
+    public void Restart()
+    {
+        (_session, LastSeen) = (0, Zxid.Zero);
+        Array.Clear(_password);
+        Expired();
+        Disconnect();
     }
 
     /// <summary>Sends the next request, or returns null to send nothing now.</summary>
@@ -93,6 +104,11 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     {
     }
 
+    /// <summary>The connection has ended, and a request in progress gets no reply.</summary>
+    protected virtual void Disconnected()
+    {
+    }
+
     /// <summary>A watch has fired.</summary>
     protected virtual void Notified()
     {
@@ -107,17 +123,27 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
         }
     }
 
-    /// <summary>Calls <see cref="Next"/> after a while.</summary>
+    /// <summary>Calls <see cref="Next"/> after a while. It replaces the previous such call.</summary>
     protected void Continue(long delay)
     {
-        var connection = _connection;
-        world.Loop.After(delay, () => Write(connection));
+        var (connection, turn) = (_connection, ++_turn);
+        world.Loop.After(delay, () => Write(turn == _turn ? connection : null));
+    }
+
+    private void Disconnect()
+    {
+        if (_connection is { } closing)
+        {
+            Lose();
+            closing.Server.Deliver(() => closing.Server.Close(closing.Id));
+        }
     }
 
     private void Lose()
     {
         _connection = null;
         _pending = null;
+        Disconnected();
     }
 
     private void Write(Connection? connection)
@@ -131,7 +157,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
         {
             request.Xid = ++_xid;
             _pending = request;
-            Send(request.Type == OpCode.Reconfig ? PairClient.RemoveServer(_xid) : Frames.Request(request));
+            Send(Frames.Request(request));
         }
         else
         {
@@ -175,9 +201,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
             }
 
             Answered(request, header, ref reader);
-
-            // After the faults have ended, the client sends fewer requests, so that the simulation runs faster.
-            Continue(random.Between(1, world.IsFaulty ? 100 : 1_000) * EventLoop.Millisecond);
+            Continue(ThinkTime);
         }
     }
 

@@ -1,23 +1,28 @@
 using System.Text;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Clients;
+using GrainKeeper.Simulation.Migration;
 
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
-/// One run of a pair: an active ensemble and its standby, with two trees each. Clients write, hold locks and watch nodes, while servers and links
-/// fail and an operator switches and promotes. The run checks that the two ensembles can never acknowledge writes at the same time, that a planned
-/// switch loses no acknowledged write, that a promotion loses at most what was announced, that a command does what it reports, and that clients keep
-/// their sessions, locks and watches.
+/// One run of two ensembles with the <see cref="Features"/> that its seed chooses. The first ensemble runs alone, and
+/// may then get the second one as its standby. Clients write, hold locks, watch nodes and run transactions, while
+/// servers, links and disks fail and an operator works. The run checks that acknowledged writes stay, except as a
+/// promotion has announced; that a lock has one holder; that participants and callers agree; and that service resumes.
 /// </summary>
 public sealed class PairSimulation
 {
-    private const long FaultyTime = 60 * EventLoop.Second;
+    private const long FaultyTime = 40 * EventLoop.Second;
     private const long HealingTime = 60 * EventLoop.Second;
-    private const int Clients = 8;
+    private const int Clients = 6;
+
+    /// <summary>Half of the time after which a promotion expires, so that no wait ends because of that.</summary>
+    private const long WaitLimit = 30 * EventLoop.Second;
 
     /// <summary>The time within which an ensemble without faults must serve after a promotion or a switch.</summary>
     private const long ServiceTime = 15 * EventLoop.Second;
@@ -32,10 +37,17 @@ public sealed class PairSimulation
     private readonly HashSet<string> _saved = [];
     private readonly long _seed;
     private readonly PairOperator _operator;
+    private readonly Features _features;
+    private readonly int[] _faults;
+    private readonly PairDisks _disks;
+    private readonly PairReconfigurer _reconfigurer;
+    private readonly List<PairSession> _sessions = [];
+    private IReadOnlyDictionary<string, byte[]> _migrated = new Dictionary<string, byte[]>();
+    private PairPrograms? _programs;
     private long _tickets;
     private long _connections;
 
-    private PairSimulation(long seed, Action<string>? listener)
+    private PairSimulation(long seed, Features required, Action<string>? listener)
     {
         Random = new SimRandom((ulong)seed);
         Trace = new Trace(Loop, listener);
@@ -44,17 +56,22 @@ public sealed class PairSimulation
 
         // Consecutive seeds cycle through the disasters, so a few seeds cover all of them.
         var disaster = _disasters[(ulong)(seed - 1) % (ulong)_disasters.Length];
-        _seed = seed;
+        (_seed, _features) = (seed, FeatureChoice.Make(Random, required));
+        disaster = disaster == PairDisaster.OlderBackup && !Has(Features.Trees) ? PairDisaster.None : disaster;
+        _faults = [.. Enumerable.Range(0, 10).Where(kind => kind == 9 || Random.Chance(0.8))];
         Lease = disaster switch
         {
             PairDisaster.CutOff => 2_000,
             PairDisaster.FalseStatement => 0,
-            _ => Random.Pick([0, 0, 2_000]),
+            _ => Has(Features.Lease) ? 2_000 : 0,
         };
         ClockDrift = Random.Pick([0, 0, 50_000]);
         var standbys = seed % 3 == 2 ? 1 : 3;
-        Ensembles = [new PairEnsemble("a", null, this, 3, snapshots), new PairEnsemble("b", null, this, standbys, snapshots)];
-        Trees = [Ensembles, [new PairEnsemble("a", Ensembles[0], this, 3, snapshots), new PairEnsemble("b", Ensembles[1], this, standbys, snapshots)]];
+        var servers = Has(Features.Witness) ? Random.Pick([3, 5]) : 3;
+        Ensembles = [new("a", null, this, servers, snapshots), new("b", null, this, standbys, snapshots)];
+        Trees = !Has(Features.Trees) ? [Ensembles]
+            : [Ensembles, [.. Ensembles.Select(e => new PairEnsemble(e.Name, e, this, e.Servers.Count, snapshots))]];
+        KnownTrees = [.. Trees.Select(tree => new[] { tree[0] })];
         foreach (var tree in Trees)
         {
             (tree[0].Other, tree[1].Other) = (tree[1], tree[0]);
@@ -63,7 +80,20 @@ public sealed class PairSimulation
         _operator = new PairOperator(this, Random.Fork(), Lease, disaster);
         Checker = new PairChecker(this);
         Transfers = new PairTransfers(this, Random.Fork());
+        _disks = new PairDisks(this, Random.Fork());
+        _reconfigurer = new PairReconfigurer(this, Random.Fork());
+        Used = _features & (Features.Trees | Features.Witness | Features.Migration);
+        Trace.Write("all", $"{_features}; lease {Lease}, {disaster}, {servers} and {standbys} servers");
     }
+
+    /// <summary>The features that have had an effect so far, for example a protocol that has committed.</summary>
+    public Features Used { get; set; }
+
+    /// <summary>Whether the pair was formed, and clients know the servers of both ensembles.</summary>
+    public bool IsPaired => KnownTrees == Trees;
+
+    /// <summary>For each tree: its replicas in the ensembles that clients know.</summary>
+    public IReadOnlyList<IReadOnlyList<PairEnsemble>> KnownTrees { get; private set; }
 
     /// <summary>Virtual time.</summary>
     public EventLoop Loop { get; } = new();
@@ -119,7 +149,7 @@ public sealed class PairSimulation
     /// <summary>What the operator has done.</summary>
     public PairOperator Operator => _operator;
 
-    /// <summary>Transactions over both trees.</summary>
+    /// <summary>The transactions that the servers coordinate.</summary>
     public PairTransfers Transfers { get; }
 
     /// <summary>How often clients have had a lock.</summary>
@@ -130,9 +160,10 @@ public sealed class PairSimulation
 
     /// <summary>Runs a seed.</summary>
     /// <returns>What happened, and the failure or null.</returns>
-    public static (PairSimulation Run, Exception? Failure) Run(long seed, Action<string>? listener = null)
+    public static (PairSimulation Run, Exception? Failure) Run(
+        long seed, Features required, Action<string>? listener = null)
     {
-        var run = new PairSimulation(seed, listener);
+        var run = new PairSimulation(seed, required, listener);
         try
         {
             run.Run();
@@ -147,6 +178,34 @@ public sealed class PairSimulation
 
             return (run, e);
         }
+        finally
+        {
+            run._programs?.Dispose();
+        }
+    }
+
+    /// <summary>Whether the seed has chosen a feature.</summary>
+    public bool Has(Features feature) => (_features & feature) != 0;
+
+    /// <summary>Runs until a condition holds, and fails if that takes too long.</summary>
+    public void Await(string property, Func<bool> holds, long limit = WaitLimit)
+    {
+        for (var deadline = Loop.Now + limit; !holds(); RunUntil(Loop.Now + (EventLoop.Second / 10)))
+        {
+            if (Loop.Now > deadline)
+            {
+                var leaders = KnownTrees.SelectMany(t => t).Select(e => $"{e.Leader?.Name}: {e.Leader?.Describe()}");
+                throw new PropertyViolatedException(property, string.Join(" | ", leaders));
+            }
+        }
+    }
+
+    /// <summary>Restarts all clients and ends their transactions, as a restore requires.</summary>
+    public void RestartClients()
+    {
+        Transfers.ForgetAll();
+        _programs?.ForgetAll();
+        _sessions.ForEach(s => s.Restart());
     }
 
     /// <summary>Registers a handler for the answer to a command.</summary>
@@ -236,17 +295,74 @@ public sealed class PairSimulation
 
     private void Run()
     {
+        StartServers();
+        StartClients();
+        Fail();
+        var isPlanned = Has(Features.Pair) && !Has(Features.Witness);
+        var isShort = isPlanned && !Has(Features.Reconfiguration) && Random.Chance(0.5);
+        RunUntil(Loop.Now + (isShort ? EventLoop.Second : FaultyTime / 4));
+        var maintenance = new PairMaintenance(this, Random.Fork());
+        if (Has(Features.RestoredDisk))
+        {
+            Settle();
+            _disks.Restore();
+        }
+
+        if (Has(Features.Pair))
+        {
+            Settle();
+            FormPair(maintenance);
+        }
+
+        if (!IsPaired)
+        {
+            PairOperator.StopAll(Ensembles[1]);
+        }
+
+        (CalmUntil, EndsAt, _reconfigurer.IsWorking) = (0, Loop.Now + FaultyTime, !IsPaired);
+        while (Loop.Now < EndsAt)
+        {
+            // A disaster postpones the end.
+            RunUntil(EndsAt);
+        }
+
+        (IsFaulty, _operator.IsWorking, _reconfigurer.IsWorking) = (false, false, false);
+        Heal();
+        Judge();
+        if (IsPaired)
+        {
+            maintenance.Finish(_seed);
+        }
+        else if (Has(Features.Witness))
+        {
+            LoseSite();
+        }
+    }
+
+    private void StartServers()
+    {
+        if (Has(Features.Migration))
+        {
+            (var disks, _migrated) = MigrationSimulation.Run(_seed);
+            foreach (var (server, disk) in Ensembles[0].Servers.Zip(disks))
+            {
+                server.Image.Restore(disk);
+            }
+        }
+
         foreach (var server in Ensembles.SelectMany(e => e.Servers))
         {
             Loop.After(Random.Between(0, 200 * EventLoop.Millisecond), server.Start);
         }
 
-        RunUntil(2 * EventLoop.Second);
-        while (Loop.Now < 10 * EventLoop.Second && Ensembles.Any(e => e.Leader is null))
-        {
-            RunUntil(Loop.Now + (EventLoop.Second / 2));
-        }
+        UpdateRootTrees();
+        Await("new ensembles serve", () => Trees.All(t => t.All(e => e.IsHealthy)));
+        RunUntil(Loop.Now + (EventLoop.Second / 10));
+        _disks.CopyForeignDisk();
+    }
 
+    private void StartClients()
+    {
         for (var i = 0; i < Clients; i++)
         {
             _clients.Add(new PairClient(i, i % Trees.Count, this, Random.Fork()));
@@ -255,41 +371,66 @@ public sealed class PairSimulation
         for (var tree = 0; tree < Trees.Count; tree++)
         {
             _watchers.Add(new PairWatcher(tree, this, Random.Fork()));
-            _lockers.AddRange([new PairLocker(2 * tree, tree, this, Random.Fork()), new PairLocker((2 * tree) + 1, tree, this, Random.Fork())]);
+            _lockers.Add(new PairLocker(2 * tree, tree, this, Random.Fork()));
+            _lockers.Add(new PairLocker((2 * tree) + 1, tree, this, Random.Fork()));
         }
 
-        var maintenance = new PairMaintenance(this, Random.Fork());
-        maintenance.Follow(Ensembles[1]);
-        UpdateRootTrees();
-
-        // Clients start only when the second ensemble has stopped serving, because sessions opened there would be lost.
-        do
-        {
-            RunUntil(Loop.Now + (EventLoop.Second / 2));
-        }
-        while (Loop.Now < 10 * EventLoop.Second && Trees.Any(t => t[1].Servers.Any(s => s.Status?.Serving != false)));
-        AllSessions.ForEach(c => c.Start());
+        _programs = Has(Features.Programs) ? new PairPrograms(this, Random.Fork()) : null;
+        _sessions.AddRange([.. _clients, .. _watchers, .. _lockers, .. _programs?.Sessions ?? []]);
+        _sessions.AddRange(Has(Features.Reconfiguration) ? [_reconfigurer] : []);
+        _sessions.ForEach(s => s.Start());
+        _programs?.Start();
         Transfers.Work();
-        RunUntil(Loop.Now + (5 * EventLoop.Second));
-        EndsAt = Loop.Now + FaultyTime;
-        Loop.After(Random.Between(0, 3 * EventLoop.Second), Fail);
-        Loop.After(Random.Between(0, 3 * EventLoop.Second), _operator.Work);
-        while (Loop.Now < EndsAt)
+        CalmUntil = Loop.Now + EventLoop.Second;
+    }
+
+    /// <summary>Pauses the faults, and waits until all servers of the first ensemble work. Clients continue.</summary>
+    private void Settle()
+    {
+        (CalmUntil, _reconfigurer.IsWorking) = (long.MaxValue, false);
+        Await(
+            "service resumes after faults",
+            () => !_disks.IsBusy && !_reconfigurer.IsPending && Ensembles[0].HasOriginalList
+                && KnownTrees.All(t => t[0].IsHealthy),
+            HealingTime);
+    }
+
+    private void FormPair(PairMaintenance maintenance)
+    {
+        if (!maintenance.Form())
         {
-            // A disaster postpones the end.
-            RunUntil(EndsAt);
+            return;
         }
 
-        (IsFaulty, _operator.IsWorking) = (false, false);
-        Heal();
-        Judge();
-        JudgeTransfers();
-        maintenance.Finish(_seed);
+        // Clients learn of the second ensemble only now, because sessions that were opened there would be lost.
+        Await("a standby stops serving", () => Trees.All(t => t[1].Servers.All(s => s.Status?.Serving == false)));
+        KnownTrees = Trees;
+        Used |= Features.Pair | (Lease > 0 ? Features.Lease : Features.None);
+        RunUntil(Loop.Now + Random.Between(0, 3 * EventLoop.Second));
+        _operator.Start();
+    }
+
+    /// <summary>Loses one of the two sites beside the witness while transactions are being decided.</summary>
+    private void LoseSite()
+    {
+        for (var i = 0; i < 8; i++)
+        {
+            Transfers.Begin(CommitProtocol.PaxosCommit);
+            RunUntil(Loop.Now + (2 * EventLoop.Millisecond));
+        }
+
+        foreach (var server in Ensembles[0].Servers.Take(Ensembles[0].Servers.Count / 2))
+        {
+            server.Hold();
+        }
+
+        RunUntil(Loop.Now + EventLoop.Second);
+        Await(
+            "locks do not outlive the loss of a site",
+            () => KnownTrees.All(t => t[0].AcknowledgingLeader is not null) && Transfers.FindUnfinished() is null);
     }
 
     private bool MayFail => IsFaulty && Loop.Now > CalmUntil && !_operator.IsDisasterDue;
-
-    private List<PairSession> AllSessions => [.. _clients, .. _watchers, .. _lockers];
 
     /// <summary>Runs all events up to a virtual time.</summary>
     public void RunUntil(long time)
@@ -305,8 +446,17 @@ public sealed class PairSimulation
     {
         for (var i = 0; i < Ensembles.Count; i++)
         {
-            var (root, leader) = (Ensembles[i].Leader, Trees[1][i].Leader);
-            root?.Command(new StandbyCommand.SetTreesCopied(leader?.Status!.Standby?.IsCaughtUp == true), _ => { });
+            foreach (var server in Ensembles[i].Servers)
+            {
+                server.Poll();
+            }
+
+            var (root, leader) = (Ensembles[i].Leader, Trees[^1][i].Leader);
+            if (root?.Status!.Standby is { Record: { IsComplete: false } or { AwaitsReturn: true } })
+            {
+                root.Command(new StandbyCommand.SetTreesCopied(leader?.Status!.Standby?.IsCaughtUp == true), _ => { });
+            }
+
             if (leader?.ClosedForSwitch is { } number)
             {
                 Reopen(root, leader, number);
@@ -333,15 +483,19 @@ public sealed class PairSimulation
 
         if (MayFail)
         {
-            FailNow(Random.Pick(Ensembles));
+            var ensemble = Random.Pick(KnownTrees[0]);
+            if (!Random.Chance(0.4) || !_disks.TryFail(ensemble))
+            {
+                FailNow(ensemble);
+            }
         }
 
-        Loop.After(Random.Between(500 * EventLoop.Millisecond, 8 * EventLoop.Second), Fail);
+        Loop.After(Random.Between(500 * EventLoop.Millisecond, (IsPaired ? 8 : 5) * EventLoop.Second), Fail);
     }
 
     private void FailNow(PairEnsemble ensemble)
     {
-        switch (Random.Below(10))
+        switch (Random.Pick(_faults))
         {
             case 0:
                 Network.IsPartitioned = true;
@@ -408,7 +562,7 @@ public sealed class PairSimulation
         Network.IsPartitioned = false;
         Network.Heal();
         RunUntil(Loop.Now + (26 * EventLoop.Second));
-        foreach (var server in Ensembles.SelectMany(e => e.Servers))
+        foreach (var server in KnownTrees[0].SelectMany(e => e.Servers))
         {
             server.Start();
         }
@@ -425,7 +579,7 @@ public sealed class PairSimulation
             }
         }
 
-        AllSessions.ForEach(c => c.IsWorking = false);
+        _sessions.ForEach(c => c.IsWorking = false);
         Transfers.IsWorking = false;
         RunUntil(Loop.Now + (7 * EventLoop.Second));
         while (WhatIsMissing() is { } missing)
@@ -441,7 +595,7 @@ public sealed class PairSimulation
 
     private string? WhatIsMissing()
     {
-        foreach (var tree in Trees)
+        foreach (var tree in KnownTrees)
         {
             var active = tree.Where(e => e.AcknowledgingLeader is not null).ToList();
             if (active.Count != 1)
@@ -459,14 +613,14 @@ public sealed class PairSimulation
             }
         }
 
-        return Transfers.FindUnfinished();
+        return Transfers.FindUnfinished() ?? _programs?.FindUnfinished();
     }
 
     private void Judge()
     {
         for (var i = 0; i < Trees.Count; i++)
         {
-            var states = Trees[i].SelectMany(e => e.Servers).Select(NodesOf).ToList();
+            var states = KnownTrees[i].SelectMany(e => e.FullServers).Select(NodesOf).ToList();
             if (states.Exists(s => s.Count != states[0].Count || s.Except(states[0]).Any()))
             {
                 throw new PropertyViolatedException("equal states", "servers have different nodes after the same transaction");
@@ -482,21 +636,24 @@ public sealed class PairSimulation
                 JudgeLost(i, node, states[0].TryGetValue(node.Path, out var other) ? $"there is {other}" : "the node is missing");
             }
         }
-    }
 
-    /// <summary>Checks that each transaction over both trees was applied in both or in neither.</summary>
-    private void JudgeTransfers()
-    {
-        var trees = Trees.Select(t => NodesOf(t[0].Servers[0]).Keys.Where(p => p.StartsWith(PairTransfers.Prefix, StringComparison.Ordinal)).ToHashSet()).ToList();
-        if (_operator.Destroyed is null && !_operator.AcceptsInconsistency && !trees[0].SetEquals(trees[1]))
+        Transfers.Judge([.. KnownTrees.Select(t => NodesOf(t[0].Servers[0]))]);
+        foreach (var (path, data) in _migrated)
         {
-            trees[0].SymmetricExceptWith(trees[1]);
-            throw new PropertyViolatedException("transactions over several trees are atomic", $"only one tree has {string.Join(", ", trees[0])}; promotions: {string.Join("; ", _operator.Promotions)}");
+            if (KnownTrees[0].SelectMany(e => e.Servers).Any(s => s.Read(path)?.SequenceEqual(data) != true))
+            {
+                throw new PropertyViolatedException("migrated nodes survive", $"{path} is missing or has changed");
+            }
         }
     }
 
     private void JudgeLost(int tree, AcknowledgedNode node, string found)
     {
+        if (_disks.Restored is var (at, last) && node.At <= at && node.Zxid > last[tree])
+        {
+            return;
+        }
+
         if (tree == 1 && _operator.Destroyed is { } destroyed && node.By == destroyed.Ensemble && node.Zxid > destroyed.After)
         {
             return;

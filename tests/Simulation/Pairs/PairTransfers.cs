@@ -1,7 +1,7 @@
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Simulation.Clients;
@@ -9,230 +9,235 @@ using GrainKeeper.Simulation.Clients;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
-/// Runs two-phase commits that create a node in both trees. This class writes the same records as the server's coordinator and participants. It uses these
-/// records to finish the transactions that a crash, a switch or a promotion has interrupted.
+/// The callers of transactions that the servers coordinate, and the routing of their messages. A transaction creates a
+/// node in some trees, and has a branch in some databases. Callers repeat their submissions, also after an answer.
 /// </summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
 public sealed class PairTransfers(PairSimulation world, SimRandom random)
 {
-    /// <summary>The beginning of the nodes' names.</summary>
-    public const string Prefix = "/transfer-";
-
-    /// <summary>The index of the tree that stores the coordinator's records: the second tree.</summary>
-    private const int Home = 1;
-
     private const int HeaderSize = 8;
-    private const long DriverTime = 3 * EventLoop.Second;
 
     /// <summary>
-    /// Transactions begin only in every second period of this length. The pauses are needed because the clients' sequential creates wait until no
-    /// prepared transaction creates nodes.
+    /// Transactions begin only in every second period of this length. The pauses are needed because the clients'
+    /// sequential creates wait until no prepared transaction creates nodes.
     /// </summary>
     private const long Turn = 2 * EventLoop.Second;
-    private const long ForgetAfter = 15 * EventLoop.Second;
 
-    private static readonly ParticipantId[] _participants = [new("tree.root"), new("tree.t")];
-    private static readonly TransactionDescriptor _terms = new(CommitProtocol.TwoPhase, _participants, 0);
+    /// <summary>3PC needs bounded delays, so it is checked only until one of its timeouts can have passed.</summary>
+    private const long ThreePhaseTime = 2 * EventLoop.Second;
 
-    private readonly Dictionary<PairServer, Epoch> _leading = [];
-    private readonly Dictionary<long, Action<TransactionLogEvent>> _asked = [];
-    private readonly Dictionary<TransactionId, long> _begun = [];
-    private long _ticket;
+    private static readonly ParticipantId[] _trees = [new("tree.root"), new("tree.t")];
+    private static readonly ParticipantId[] _databases = [new("postgres.0"), new("postgres.1")];
+    private static readonly (Features Feature, CommitProtocol Protocol)[] _protocols =
+    [
+        (Features.TwoPhase, CommitProtocol.TwoPhase),
+        (Features.ThreePhase, CommitProtocol.ThreePhase),
+        (Features.PaxosCommit, CommitProtocol.PaxosCommit),
+    ];
+
+    private readonly Dictionary<TransactionId, Transfer> _transfers = [];
+    private readonly HashSet<TransactionId> _lost = [];
     private int _last;
 
     /// <summary>Whether it begins further transactions.</summary>
     public bool IsWorking { get; set; } = true;
 
     /// <summary>The number of transactions that were committed.</summary>
-    public int Committed { get; private set; }
+    public int Committed => _transfers.Values.Count(t => t.Checked.Outcome == Decision.Commit);
 
-    /// <summary>Handles an event of a replica.</summary>
-    public void OnLogEvent(PairServer server, TransactionLogEvent logEvent)
-    {
-        switch (logEvent)
-        {
-            case TransactionLogEvent.LeadershipStarted started:
-                _leading[server] = started.Epoch;
-                break;
-            case TransactionLogEvent.LeadershipEnded:
-                _leading.Remove(server);
-                break;
-            case TransactionLogEvent.RequestCompleted completed:
-                Answered(completed.Ticket, logEvent);
-                break;
-            case TransactionLogEvent.Prepared prepared:
-                Answered(prepared.Ticket, logEvent);
-                break;
-            default:
-                break;
-        }
-    }
+    /// <summary>Returns the index of a database; null for a tree.</summary>
+    public static int? DatabaseOf(ParticipantId participant) =>
+        Array.IndexOf(_databases, participant) is >= 0 and var index ? index : null;
 
-    /// <summary>Begins transactions, and finishes interrupted ones.</summary>
+    /// <summary>Returns the branches of a transaction; null if it is older than a restore.</summary>
+    public CheckedTransaction? Find(TransactionId id) => _transfers.GetValueOrDefault(id)?.Checked;
+
+    /// <summary>Begins transactions, and decides by hand for those whose decision is lost.</summary>
     public void Work()
     {
-        if (Leaders is { } leaders)
+        var protocols = Array.FindAll(_protocols, p => world.Has(p.Feature));
+        if (IsWorking && protocols.Length > 0 && world.Loop.Now / Turn % 2 == 0)
         {
-            Recover(leaders);
-            if (IsWorking && world.Loop.Now / Turn % 2 == 0)
-            {
-                Begin(leaders);
-            }
+            Begin(random.Pick(protocols).Protocol);
+        }
+
+        if (world.Loop.Now > world.SplitUntil)
+        {
+            ResolveLost();
         }
 
         world.Loop.After(random.Between(100, 700) * EventLoop.Millisecond, Work);
     }
 
-    /// <summary>Returns a transaction that is not finished yet, or null.</summary>
-    public string? FindUnfinished() => world.Trees
-        .SelectMany(t => t.SelectMany(e => e.Servers)).SelectMany(s => s.State?.TransactionRecordTable.ToArray() ?? [])
-        .Where(r => r.Key.Role != TransactionRole.Coordinator && !r.IsFinished).Select(r => $"{r.Key} is not finished").FirstOrDefault();
-
-    /// <summary>The leaders of both trees in the active ensemble; null if one is missing.</summary>
-    private PairServer[]? Leaders
+    /// <summary>Begins a transaction, if a server assumes that it leads the coordinator's tree.</summary>
+    public void Begin(CommitProtocol protocol)
     {
-        get
+        var home = random.Below(world.Trees.Count);
+        if (FindLeader(home) is not { } leader)
         {
-            for (var i = 0; i < 2; i++)
+            return;
+        }
+
+        var path = $"/transfer-{++_last}";
+        var create = new ClientRequest { Type = OpCode.Create, Path = path, Value = _last };
+        var multi = Frames.Request(new ClientRequest { Type = OpCode.Multi, Parts = [create] });
+        ReadOnlyMemory<byte> payload = TreeOperations.Encode(Credentials.None, multi.Span[HeaderSize..]);
+        var databases = world.Has(Features.Databases) && random.Chance(0.5) ? _databases : [];
+        var trees = databases.Length > 0 && random.Chance(0.5) ? 0 : world.Trees.Count;
+        var operations = _trees.Take(trees).Concat(databases).ToDictionary(p => p, _ => payload);
+        var sites = protocol == CommitProtocol.PaxosCommit ? SelectAcceptors(leader) : [];
+        var request = new TransactionRequest(protocol, operations, sites.Length, sites);
+        var id = leader.Roles.AllocateId();
+        var transfer = new Transfer(new CheckedTransaction(id.ToString(), world), request, home, path, trees);
+        _transfers.Add(id, transfer);
+        if (protocol == CommitProtocol.ThreePhase && !leader.IsPaired)
+        {
+            transfer.Checked.CheckedUntil = world.Loop.Now + ThreePhaseTime;
+        }
+
+        leader.Deliver(() => leader.Roles.Submit(id, request, isNew: true));
+        RepeatLater(id, transfer);
+    }
+
+    /// <summary>Sends a message to the server that hosts its receiver, as far as the sender knows.</summary>
+    public void Send(
+        PairServer from, CommitProtocol protocol, TransactionEnvelope envelope, TransactionDescriptor? descriptor)
+    {
+        var (to, process) = (envelope.To, from.Process);
+        if (to.Kind is TransactionRoleKind.Acceptor or TransactionRoleKind.Leader)
+        {
+            var site = descriptor?.Sites.ElementAtOrDefault(to.Number - 1);
+            if (process.Home.Servers.FirstOrDefault(s => s.Id.Value == site) is { } server)
             {
-                var leaders = world.Trees.Select(t => t[i].AcknowledgingLeader).OfType<PairServer>().Where(_leading.ContainsKey).ToArray();
-                if (leaders.Length == world.Trees.Count)
+                world.Network.Call(process, server, () => server.Acceptor.Receive(protocol, envelope));
+            }
+
+            return;
+        }
+
+        // The records of each database are in the tree with its index, if that exists.
+        var isRoot = to == TransactionRole.Coordinator ? envelope.Id.Home == "root"
+            : to.Participant == _trees[0] || to.Participant == _databases[0];
+        if ((isRoot ? process : process.Replicas[^1]).KnownLeader is { } leader)
+        {
+            world.Network.Call(process, leader, () => leader.Roles.Receive(protocol, envelope));
+        }
+    }
+
+    /// <summary>Checks an outcome that a server reports to callers.</summary>
+    public void OnOutcome(PairServer server, TransactionId id, SubmissionOutcome outcome)
+    {
+        if (outcome is SubmissionOutcome.InDoubt { Reason: TwoPhaseCoordinator.LostDecision })
+        {
+            _lost.Add(id);
+        }
+
+        if (outcome is SubmissionOutcome.InDoubt || !_transfers.TryGetValue(id, out var transfer))
+        {
+            return;
+        }
+
+        var (descriptor, isCommitted) = (transfer.Request.Descriptor, outcome is SubmissionOutcome.Committed);
+        transfer.Checked.Observe(isCommitted ? Decision.Commit : Decision.Abort, server.Name);
+        if (isCommitted)
+        {
+            world.Used |= Array.Find(_protocols, p => p.Protocol == descriptor.Protocol).Feature
+                | (descriptor.Participants.Count > transfer.Trees ? Features.Databases : Features.None);
+        }
+    }
+
+    /// <summary>Stops checking the transactions so far, because a restore may lose any part of them.</summary>
+    public void ForgetAll() => _transfers.Clear();
+
+    /// <summary>Describes a transaction that holds locks although it could be finished; null if none does.</summary>
+    public string? FindUnfinished()
+    {
+        if (ActiveLeaders().SelectMany(l => l.Roles.Participants).FirstOrDefault(p => p.MayHoldLocks) is { } open)
+        {
+            return $"{open.Self} of {open.Id} is {open.State}";
+        }
+
+        // If a promotion has lost the records of a database, the product reports its branch and leaves it.
+        return _transfers.Values.Select(t => t.Checked)
+            .Where(t => t.IsPrepared && !world.Operator.MayHaveLost(t))
+            .Select(t => $"{t.Name} is prepared in a database").FirstOrDefault();
+    }
+
+    /// <summary>Checks that the trees agree with each other, and with the callers and databases.</summary>
+    /// <param name="nodes">The nodes of each tree.</param>
+    public void Judge(IReadOnlyList<Dictionary<string, long>> nodes)
+    {
+        if (world.Operator.Destroyed is not null || world.Operator.AcceptsInconsistency)
+        {
+            return;
+        }
+
+        foreach (var (transaction, _, _, path, trees) in _transfers.Values.Where(t => t.Trees > 0))
+        {
+            var count = nodes.Count(tree => tree.ContainsKey(path));
+            var isCorrect = count == trees ? transaction.Outcome != Decision.Abort
+                : count == 0 && (transaction.Outcome != Decision.Commit || world.Operator.MayHaveLost(transaction));
+            if (!isCorrect && transaction.CheckedUntil == long.MaxValue)
+            {
+                throw new PropertyViolatedException(
+                    "transactions over several trees are atomic",
+                    $"{count} of {trees} trees have {path} of {transaction.Name}, outcome: {transaction.Outcome}; "
+                    + $"promotions: {string.Join("; ", world.Operator.Promotions)}");
+            }
+        }
+    }
+
+    private static int[] SelectAcceptors(PairServer server)
+    {
+        var quorum = server.Process.Quorum;
+        var count = AcceptorCount.DefaultFor(quorum, IsUp);
+        return [.. quorum.Participants.OrderByDescending(IsUp).Take(count).Select(s => s.Value)];
+
+        bool IsUp(ServerId id) => id == server.Id || server.CanReach(server.Home.Servers[id.Value - 1]);
+    }
+
+    private IEnumerable<PairServer> ActiveLeaders() =>
+        world.KnownTrees.SelectMany(t => t).Select(e => e.AcknowledgingLeader).OfType<PairServer>();
+
+    private PairServer? FindLeader(int tree) =>
+        world.KnownTrees[tree].SelectMany(e => e.Servers).Where(s => s.IsAwake && s.Roles.Incarnation > 0).ToList()
+            is { Count: > 0 } leaders ? random.Pick(leaders) : null;
+
+    private void RepeatLater(TransactionId id, Transfer transfer) =>
+        world.Loop.After(random.Between(0, 6 * EventLoop.Second), () =>
+        {
+            var age = (world.Loop.Now - transfer.Checked.BeganAt) / EventLoop.Millisecond;
+            if (age < RoleHost.Retention / 2 && Find(id) == transfer.Checked)
+            {
+                var leader = FindLeader(transfer.Home);
+                leader?.Deliver(() => leader.Roles.Submit(id, transfer.Request, isNew: false));
+                if (transfer.Checked.Outcome is null || random.Chance(0.6))
                 {
-                    return leaders;
+                    RepeatLater(id, transfer);
                 }
-            }
-
-            return null;
-        }
-    }
-
-    private void Begin(PairServer[] leaders)
-    {
-        var id = new TransactionId("t", 1, ++_last);
-        _begun[id] = world.Loop.Now;
-        var request = new ClientRequest { Type = OpCode.Multi, Parts = [new ClientRequest { Type = OpCode.Create, Path = Prefix + _last, Value = _last }] };
-        var payload = TreeOperations.Encode(Credentials.None, Frames.Request(request).Span[HeaderSize..]);
-        var votes = 0;
-        for (var i = 0; i < leaders.Length; i++)
-        {
-            var (leader, role) = (leaders[i], TransactionRole.Of(_participants[i]));
-            Ask(leader, (epoch, ticket) => new TransactionLogRequest.Prepare(epoch, ticket, id, payload, 1_000), answer =>
-            {
-                if (answer is TransactionLogEvent.Prepared { Vote.Kind: VoteKind.Yes } yes)
-                {
-                    Write(leader, id, role, new TransactionRecord.Prepared(_terms, yes.Redo, default), () =>
-                    {
-                        if (++votes == leaders.Length && world.Loop.Now - _begun[id] < DriverTime)
-                        {
-                            Write(leaders[Home], id, TransactionRole.Coordinator, new TransactionRecord.Decided(Decision.Commit, _terms, string.Empty), () => Committed++);
-                        }
-                    });
-                }
-            });
-        }
-    }
-
-    /// <summary>
-    /// Finishes transactions from their records. The first decision in the coordinator's tree is final. If a transaction remains without a decision for too
-    /// long, an abort is written to that tree.
-    /// </summary>
-    private void Recover(PairServer[] leaders)
-    {
-        var records = leaders.Select(l => l.State!.TransactionRecordTable).ToArray();
-        foreach (var id in records.SelectMany(r => r.ToArray()).Select(r => r.Key.Id).Distinct().Order().ToList())
-        {
-            var coordinator = records[Home].Find(new TransactionRoleKey(id, TransactionRole.Coordinator));
-            var parts = leaders.Select((_, i) => records[i].Find(new TransactionRoleKey(id, TransactionRole.Of(_participants[i])))).ToArray();
-
-            // A coordinator forgets the transaction when all participants know the decision. So the participants' records are searched, too.
-            var decision = parts.Prepend(coordinator).Select(r => r?.Records().OfType<TransactionRecord.Decided>().FirstOrDefault()?.Decision).FirstOrDefault(d => d is not null);
-            if (decision is null)
-            {
-                if (world.Loop.Now - _begun[id] > DriverTime)
-                {
-                    Write(leaders[Home], id, TransactionRole.Coordinator, new TransactionRecord.Decided(Decision.Abort, null, "interrupted"), () => { });
-                }
-
-                continue;
-            }
-
-            for (var i = 0; i < leaders.Length; i++)
-            {
-                if (parts[i] is { IsFinished: false } part)
-                {
-                    FinishPart(leaders[i], part, decision.Value);
-                }
-            }
-
-            if (parts.All(p => p is null or { IsFinished: true }) && world.Loop.Now - _begun[id] > ForgetAfter)
-            {
-                Forget(leaders, id, coordinator is null, parts);
-            }
-        }
-    }
-
-    private void FinishPart(PairServer leader, TransactionRecordSet part, Decision decision)
-    {
-        if (part.Records().Any(r => r is TransactionRecord.Decided))
-        {
-            Ask(leader, (epoch, ticket) => new TransactionLogRequest.Finish(epoch, ticket, part.Key.Id, decision == Decision.Commit), _ => { });
-        }
-        else
-        {
-            Write(leader, part.Key.Id, part.Key.Role, new TransactionRecord.Decided(decision, null, string.Empty), () => { });
-        }
-    }
-
-    /// <summary>Forgets the coordinator's records first, as the server does.</summary>
-    private void Forget(PairServer[] leaders, TransactionId id, bool isCoordinatorForgotten, TransactionRecordSet?[] parts)
-    {
-        if (!isCoordinatorForgotten)
-        {
-            Ask(leaders[Home], (epoch, ticket) => new TransactionLogRequest.Forget(epoch, ticket, new TransactionRoleKey(id, TransactionRole.Coordinator)), _ => { });
-        }
-
-        for (var i = 0; i < leaders.Length; i++)
-        {
-            if (parts[i] is { } part)
-            {
-                Ask(leaders[i], (epoch, ticket) => new TransactionLogRequest.Forget(epoch, ticket, part.Key), _ => { });
-            }
-        }
-    }
-
-    private void Write(PairServer leader, TransactionId id, TransactionRole role, TransactionRecord record, Action done) =>
-        Ask(leader, (epoch, ticket) => new TransactionLogRequest.Write(epoch, ticket, new KeyedTransactionRecord(id, role, record)), answer =>
-        {
-            if (answer is TransactionLogEvent.RequestCompleted { Result: TransactionLogResult.Done })
-            {
-                done();
             }
         });
 
-    private void Ask(PairServer leader, Func<Epoch, long, TransactionLogRequest> make, Action<TransactionLogEvent> answered)
+    /// <summary>The operator compares the databases, and decides as the manual describes.</summary>
+    private void ResolveLost()
     {
-        if (_leading.TryGetValue(leader, out var epoch))
+        foreach (var leader in ActiveLeaders())
         {
-            var request = make(epoch, ++_ticket);
-            _asked.Add(_ticket, answer =>
+            var inDoubt = leader.Roles.Participants.Where(p => p.IsInDoubt && _lost.Contains(p.Id));
+            foreach (var machine in inDoubt.Where(p => !EndsByItself(p.Descriptor!)).ToList())
             {
-                if (world.Trace.On)
-                {
-                    world.Trace.Write("transfer", $"{leader.Name}: {request}: {answer}");
-                }
-
-                answered(answer);
-            });
-            leader.Post(new ReplicaInput.TransactionLogCall(request));
+                var (key, transaction) = (new TransactionRoleKey(machine.Id, machine.Self), Find(machine.Id));
+                transaction?.CheckedUntil = 0;
+                world.Used |= Features.LostDecision;
+                leader.Deliver(() => leader.Roles.Resolve(key, transaction?.Outcome ?? Decision.Abort));
+            }
         }
+
+        static bool EndsByItself(TransactionDescriptor descriptor) =>
+            descriptor.Protocol == CommitProtocol.TwoPhase && descriptor.Participants.All(_trees.Contains);
     }
 
-    private void Answered(long ticket, TransactionLogEvent logEvent)
-    {
-        if (_asked.Remove(ticket, out var answered))
-        {
-            answered(logEvent);
-        }
-    }
+    private sealed record Transfer(
+        CheckedTransaction Checked, TransactionRequest Request, int Home, string Path, int Trees);
 }

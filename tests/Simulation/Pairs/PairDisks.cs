@@ -1,0 +1,157 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Simulation.Pairs;
+
+/// <summary>Replaces servers' disks: by empty ones, by that of another ensemble, and by an older copy.</summary>
+/// <param name="world">The simulation.</param>
+/// <param name="random">Random numbers.</param>
+public sealed class PairDisks(PairSimulation world, SimRandom random)
+{
+    private const long Second = EventLoop.Second;
+
+    /// <summary>Only one server of an ensemble loses disks, so a majority of the acceptors keeps its logs.</summary>
+    private readonly int _victim = random.Below(2);
+
+    private ServerData? _foreign;
+
+    /// <summary>Whether a fault of several steps is in progress.</summary>
+    public bool IsBusy { get; private set; }
+
+    /// <summary>After a restore: its time in ms, and the last transaction of the copy in each tree.</summary>
+    public (long At, Zxid[] Last)? Restored { get; private set; }
+
+    /// <summary>Copies a disk of the second ensemble, while that has its own history.</summary>
+    public void CopyForeignDisk() => _foreign = world.Ensembles[1].Servers[0].Data;
+
+    /// <summary>Replaces the disk of a server, if the run includes that and the other servers have the data.</summary>
+    public bool TryFail(PairEnsemble ensemble)
+    {
+        if (IsBusy || ensemble.Servers.Count == 1 || !MayLose(ensemble.Servers[_victim]))
+        {
+            return false;
+        }
+
+        var victim = ensemble.Servers[_victim];
+        if (world.Has(Features.ForeignDisk) && ensemble == world.Ensembles[0] && random.Chance(0.5))
+        {
+            InsertForeign(victim);
+            return true;
+        }
+
+        if (!world.Has(Features.EmptiedDisk))
+        {
+            return false;
+        }
+
+        Action<PairServer> empty = world.Has(Features.Witness) || random.Chance(0.5) ? Empty : EmptyAfterWrites;
+        empty(victim);
+        return true;
+    }
+
+    /// <summary>Copies a server, lets clients continue, and restores the copy as the manual describes.</summary>
+    public void Restore()
+    {
+        var ensemble = world.Ensembles[0];
+        var source = ensemble.Servers[random.Below(2)];
+        var copy = source.Data;
+        world.RunUntil(world.Loop.Now + random.Between(0, 3 * Second));
+        world.Trace.Write("op", $"restores {source.Name} to {copy.Trees[0].Last}");
+        foreach (var server in ensemble.Servers)
+        {
+            server.Hold();
+            server.Empty();
+        }
+
+        source.Data = copy;
+        Restored = (world.Loop.Now / EventLoop.Millisecond, [.. copy.Trees.Select(t => t.Last)]);
+        world.Used |= Features.RestoredDisk;
+        world.RestartClients();
+        source.Release();
+        foreach (var server in ensemble.Servers.Where(s => s != source).Take(ensemble.Servers.Count / 2))
+        {
+            server.Release();
+        }
+
+        world.Await("a restored server waits for the others", () => source.Status!.LeadershipObstacle is not null);
+        foreach (var server in ensemble.Servers)
+        {
+            server.Release();
+        }
+
+        world.Await("a restored ensemble serves", () => world.KnownTrees.All(t => t[0].IsHealthy));
+    }
+
+    private bool MayLose(PairServer victim)
+    {
+        // A witness may have dropped what only the leader has, so the disk of such a leader must stay.
+        var isSpare = !world.Has(Features.Witness)
+            || victim.Replicas.All(r => r.Home.IsHealthy && r.Home.AcknowledgingLeader is { } leader && leader != r);
+        return isSpare && victim.Home.HasOriginalList && victim.Replicas.All(replica =>
+            replica.Home.Servers.All(s => s == replica || (s.Image.Lost is null && s.Image.HistoryId != default)));
+    }
+
+    private void Empty(PairServer victim)
+    {
+        victim.Crash();
+        victim.Empty();
+        world.Used |= Features.EmptiedDisk;
+        world.Loop.After(random.Between(0, Second), victim.Start);
+    }
+
+    /// <summary>Two of three servers acknowledge writes. Then one loses its disk while the other is down.</summary>
+    private void EmptyAfterWrites(PairServer victim)
+    {
+        var others = victim.Home.Servers.Where(s => s != victim).ToList();
+        var behind = random.Pick(others);
+        Begin(2 * Second, () =>
+        {
+            if (MayLose(victim))
+            {
+                world.Restart(others.Find(s => s != behind)!, random.Between(Second, 4 * Second));
+                Empty(victim);
+            }
+        });
+        world.Restart(behind, 2 * Second);
+    }
+
+    /// <summary>The server must keep the foreign data until the operator removes it.</summary>
+    private void InsertForeign(PairServer victim)
+    {
+        var foreign = _foreign!.Trees[0];
+        if (foreign.HistoryId == default || foreign.Last == Zxid.Zero)
+        {
+            return;
+        }
+
+        victim.Crash();
+        victim.Empty();
+        victim.Image.Restore(foreign);
+        world.Trace.Write(victim.Name, $"gets the disk of another ensemble");
+        world.Used |= Features.ForeignDisk;
+        victim.Start();
+        Begin(3 * Second, () =>
+        {
+            if (victim.Image.HistoryId != foreign.HistoryId || !victim.Image.Log.SequenceEqual(foreign.Log))
+            {
+                throw new PropertyViolatedException(
+                    "a server keeps data of another origin", $"{victim.Name} now ends with {victim.Image.Last}");
+            }
+
+            world.Restart(victim, 0);
+            victim.Empty();
+        });
+    }
+
+    /// <summary>Blocks other changes of disks, and the operator's commands, until the last step of a fault.</summary>
+    private void Begin(long duration, Action lastStep)
+    {
+        IsBusy = true;
+        world.CalmUntil = Math.Max(world.CalmUntil, world.Loop.Now + duration);
+        world.Loop.After(duration, () =>
+        {
+            IsBusy = false;
+            lastStep();
+        });
+    }
+}
