@@ -34,6 +34,7 @@
   - { name: Change servers, href: change-servers.md }
   - { name: Witness, href: witness.md }
   - { name: Standby, href: standby.md }
+  - { name: Combinations, href: combinations.md }
   - { name: Backup, href: backup.md }
   - { name: Security, href: security.md }
   - { name: Configuration, href: configuration.md }

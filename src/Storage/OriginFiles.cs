@@ -30,6 +30,19 @@ internal static class OriginFiles
                 path, 0, "it is not an identity with a valid checksum", StorageCorruptException.TakeFromLeader);
     }
 
+    /// <summary>Reads the identity from the disk; <see cref="HistoryId.None"/> if it is missing or damaged.</summary>
+    public static HistoryId FindId(string directory)
+    {
+        try
+        {
+            return ReadId(DiskFileSystem.Instance, directory);
+        }
+        catch (Exception e) when (e is StorageException or IOException)
+        {
+            return HistoryId.None;
+        }
+    }
+
     /// <summary>Replaces the identity durably.</summary>
     public static void WriteId(IFileSystem files, string directory, HistoryId id) =>
         AtomicFile.Replace(files, directory, FileNames.HistoryId, Format(id));

@@ -65,7 +65,11 @@ internal sealed class StorageRecovery
         var accepted = EpochFile.Read(_files, directory, FileNames.AcceptedEpoch);
         if (DamagedReplicaQuarantine.IsHistoryLost(_files, directory))
         {
-            _logger.LogWarning("The history in {Directory} is lost: this replica is excluded from the quorum until a leader has sent it again", directory);
+            // A new witness starts in this state. Damage was reported when it was found.
+            _logger.Log(
+                _options.IsWitness ? LogLevel.Information : LogLevel.Warning,
+                "{Directory} has no history: this replica is excluded from the quorum until a leader has sent it",
+                directory);
             return new RecoveryResult(new RecoveredHistory(accepted, Epoch.None, Zxid.Zero, Zxid.Zero, [], IsLost: true), new LogCatalog([], Zxid.Zero), []);
         }
 

@@ -95,7 +95,8 @@ public sealed class SegmentReuseTests
     [InlineData(5_000, 1, 0u, false)]
     [InlineData(1_000, 1, 0u, true)]
     [InlineData(5_000, 2, 0u, true)]
-    [InlineData(5_000, 1, LogFormat.MarkType, true)]
+    [InlineData(5_000, 1, LogFormat.MarkType, false)]
+    [InlineData(5_000, 2, LogFormat.MarkType, true)]
     public void Single_matching_checksum_after_many_false_headers_is_no_proof_of_damage(
         int index, int valid, uint type, bool isDamage)
     {

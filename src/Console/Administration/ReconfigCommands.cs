@@ -5,7 +5,9 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Console.Standby;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Console.Administration;
@@ -71,6 +73,12 @@ internal static class ReconfigCommands
             var list = parsed.GetValue(members) ?? (parsed.GetValue(file) is { } name ? await File.ReadAllTextAsync(name, token) : null);
             var reconfigArguments = new ReconfigArguments(
                 ServerListChange.Parse(parsed.GetValue(add) ?? [], parsed.GetValue(remove) ?? [], list), VersionOf(parsed.GetValue(version)), parsed.GetValue(yes), OutputFormat.IsJson(parsed, output));
+            await using var detached = await StandbyConnection.OpenDetachedAsync(context, parsed, token);
+            if (detached is not null)
+            {
+                return await ChangeDetachedAsync(context.Terminal, detached, reconfigArguments, token);
+            }
+
             return await context.WithClientAsync(parsed, client => ChangeAsync(context, parsed, client, reconfigArguments, token), token, context.InRootTree(parsed));
         });
         return command;
@@ -91,6 +99,34 @@ internal static class ReconfigCommands
         await context.LimitAsync(parsed, async limited => changed = await SendAsync(context.Terminal, client, reconfigArguments, limited), token);
         Show(context, changed!, reconfigArguments.IsJson, withStat: false);
         await ServerReadiness.WaitAsync(context, parsed, reconfigArguments.Change.GetAddedServers(before), token);
+        return ExitCode.Ok;
+    }
+
+    /// <summary>A detached standby opens no sessions, so the change is a request to its leader.</summary>
+    private static async Task<int> ChangeDetachedAsync(
+        Terminal terminal, StandbyConnection ensemble, ReconfigArguments arguments, CancellationToken token)
+    {
+        if (arguments.Version != -1 || arguments.IsJson)
+        {
+            throw new UsageException("a detached standby does not show its list: omit --version-is and -o json");
+        }
+
+        var change = arguments.Change;
+        if ((change.Leaving.Count > 0 || change.Members is not null)
+            && !await Confirmation.AskAsync(terminal, arguments.IsSure, "this can remove servers", token))
+        {
+            return ExitCode.Failed;
+        }
+
+        var request = new StandbyRequest
+        {
+            Action = StandbyAction.Reconfigure,
+            Joining = Encoding.UTF8.GetBytes(change.JoiningText ?? string.Empty),
+            Leaving = Encoding.UTF8.GetBytes(change.LeavingText ?? string.Empty),
+            Members = Encoding.UTF8.GetBytes(change.MembersText ?? string.Empty),
+        };
+        await ensemble.SendToLeaderAsync(request, token);
+        terminal.Line("the detached standby has the new server list");
         return ExitCode.Ok;
     }
 

@@ -228,7 +228,8 @@ internal static class StandbyCommands
                 }
                 else
                 {
-                    await RequireStatementAsync(context, parsed.GetValue(stopped), leader, token);
+                    var alternative = $", or cut off from clients until they follow {leader.Name}";
+                    await RequireStatementAsync(context, parsed.GetValue(stopped), leader, alternative, token);
                 }
 
                 return true;
@@ -266,11 +267,13 @@ internal static class StandbyCommands
         terminal.Line($"If {leader.RemoteName} stopped then, at most {FormatBound(leader.LastContact - leader.CompleteUntil)} s of writes are missing. Otherwise its later writes are missing too.");
     }
 
-    private static async Task RequireStatementAsync(CommandContext context, string? stopped, StandbyReport leader, CancellationToken token)
+    private static async Task RequireStatementAsync(
+        CommandContext context, string? stopped, StandbyReport leader, string alternative, CancellationToken token)
     {
         var statement = $"{leader.RemoteName} is stopped";
+        var question = $"Are all servers of {leader.RemoteName} stopped{alternative}? Type \"{statement}\":";
         var answer = stopped is not null ? $"{stopped} is stopped"
-            : context.Terminal.Ask is { } ask ? await ask($"Are all servers of {leader.RemoteName} stopped, or cut off from clients until they follow {leader.Name}? Type \"{statement}\":", token)
+            : context.Terminal.Ask is { } ask ? await ask(question, token)
             : throw new UsageException($"the other ensemble must be stopped: add --stopped '{leader.RemoteName}' to state that");
         if (answer?.Trim() != statement)
         {
@@ -284,14 +287,31 @@ internal static class StandbyCommands
         var closed = new Option<bool>("--closed") { Description = "The former standby continues to refuse clients" };
         const string Description = "End the pair in both ensembles. Run in the standby without --closed, it makes the "
             + "standby an independent ensemble, with the data that it has copied";
-        var command = new Command("detach", Description) { closed, yes };
+        var stopped = new Option<string?>("--stopped")
+        {
+            Description = "With a lease: states that all servers of the named standby are stopped; for scripts",
+        };
+        var command = new Command("detach", Description) { closed, stopped, yes };
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
-            await using var other = CreateRemote(context, parsed, RequirePair(own));
+            var leader = RequirePair(own);
+            await using var other = CreateRemote(context, parsed, leader);
             var procedure = new DetachProcedure(parsed.GetValue(closed));
-            Task<bool> ConfirmAsync() =>
-                Confirmation.AskAsync(context.Terminal, parsed.GetValue(yes), procedure.Consequence, token);
+            async Task<bool> ConfirmAsync()
+            {
+                if (procedure.NeedsStatement)
+                {
+                    await context.Terminal.Error.WriteLineAsync(
+                        $"gk: {leader.RemoteName} does not answer. While it runs, it trusts the lease, and can be "
+                        + "promoted without a question");
+                    await RequireStatementAsync(context, parsed.GetValue(stopped), leader, string.Empty, token);
+                }
+
+                return await Confirmation.AskAsync(
+                    context.Terminal, parsed.GetValue(yes), procedure.Consequence, token);
+            }
+
             if (!await new PairProcedureRunner(own, other).RunAsync(procedure, ConfirmAsync, token))
             {
                 return ExitCode.Failed;

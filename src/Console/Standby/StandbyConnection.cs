@@ -34,16 +34,22 @@ internal sealed class StandbyConnection : IAsyncDisposable
     internal static async Task<StandbyConnection> OpenAsync(CommandContext context, ParseResult parsed, CancellationToken token) =>
         await ReadAsync(new StandbyConnection(context.ClientOptions(parsed), context.Credentials(parsed)), token);
 
-    /// <summary>Returns the leader's report if the ensemble of the command line is a standby; otherwise null.</summary>
-    internal static async Task<StandbyReport?> FindStandbyAsync(
+    /// <summary>Connects to the ensemble of the command line if it is a detached standby; otherwise null.</summary>
+    internal static async Task<StandbyConnection?> OpenDetachedAsync(
         CommandContext context, ParseResult parsed, CancellationToken token)
     {
         try
         {
-            await using var own = await OpenAsync(context, parsed, token);
-            return own.Leader is { IsActive: false } leader ? leader : null;
+            var own = await OpenAsync(context, parsed, token);
+            if (own.Leader?.Role == PairRole.Detached)
+            {
+                return own;
+            }
+
+            await own.DisposeAsync();
+            return null;
         }
-        catch (GrainKeeperException)
+        catch (GrainKeeperException e) when (e is not ConnectionLossException)
         {
             return null;
         }

@@ -332,6 +332,7 @@ internal struct TreeStandingSurrogate
     [Id(4)] public long LastLogged;
     [Id(5)] public bool IsLoading;
     [Id(6)] public bool IsLeaderZero;
+    [Id(7)] public bool IsStandby;
 }
 
 [RegisterConverter]
@@ -340,6 +341,7 @@ internal sealed class TreeStandingConverter : IConverter<TreeStanding, TreeStand
     public TreeStanding ConvertFromSurrogate(in TreeStandingSurrogate surrogate) => new(surrogate.Tree ?? string.Empty, surrogate.Server, surrogate.Leader, surrogate.LeaderlessFor, surrogate.LastLogged, surrogate.IsLoading)
     {
         IsLeaderZero = surrogate.IsLeaderZero,
+        IsStandby = surrogate.IsStandby,
     };
 
     public TreeStandingSurrogate ConvertToSurrogate(in TreeStanding value) => new()
@@ -351,5 +353,6 @@ internal sealed class TreeStandingConverter : IConverter<TreeStanding, TreeStand
         LastLogged = value.LastLogged,
         IsLoading = value.IsLoading,
         IsLeaderZero = value.IsLeaderZero,
+        IsStandby = value.IsStandby,
     };
 }

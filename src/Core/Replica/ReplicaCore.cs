@@ -41,7 +41,7 @@ namespace GrainKeeper.Core.Replica;
 /// when it stops serving. When ZAB asks for a restart, this core ends, and the host builds another one from the disk.
 /// </para>
 /// </remarks>
-public sealed class ReplicaCore : IZabApplication
+public sealed class ReplicaCore : IZabApplication, IRestorableApplication
 {
     // Session ids must not repeat after a restart. The first id is firstChannel * 8, and the host sets firstChannel to 8,192 * the start time
     // in milliseconds. So each start has 65,536 ids for every millisecond until the next start.
@@ -222,6 +222,9 @@ public sealed class ReplicaCore : IZabApplication
     /// <summary>Whether clients have created nodes. Between steps only.</summary>
     public bool HasNodes => _state.HasNodes;
 
+    /// <summary>Whether a leader has synchronized this core with a tree that had no transaction yet.</summary>
+    public bool SawEmptyHistory { get; private set; }
+
     /// <summary>The id of the planned switch between ensembles, if that switch blocks writes to this tree; otherwise null. Between steps only.</summary>
     public long? ClosedForSwitch => _standby.ClosedForSwitch;
 
@@ -233,6 +236,8 @@ public sealed class ReplicaCore : IZabApplication
     IStateWriter IZabApplication.BeginRestore() => _state.BeginRestore();
 
     Epoch IZabApplication.ChooseEpoch(Epoch next) => _standby.ChooseEpoch(next);
+
+    Epoch IRestorableApplication.FindEpochAfterLoss() => _standby.FindEpochAfterLoss();
 
     bool IZabApplication.MayPromise(Epoch epoch) => _standby.MayPromise(epoch);
 
@@ -357,6 +362,7 @@ public sealed class ReplicaCore : IZabApplication
             return;
         }
 
+        SawEmptyHistory |= phase == ZabPhase.Broadcast && _peer.LastLogged == Zxid.Zero;
         if (_isServing && phase == ZabPhase.Broadcast && role != ReplicaRole.Leading && _clients.Leader?.Leader == leader)
         {
             // A follower became an observer, or the reverse: the channel to the leader is the same.
@@ -618,7 +624,7 @@ public sealed class ReplicaCore : IZabApplication
     private void ContinueStandby(List<Effect> effects)
     {
         _standby.Finish(_isServing, effects);
-        if (_standby.IsPaired && _leader?.Flush(effects) != false)
+        if ((_standby.IsPaired || _standby.IsStoringLineage) && _leader?.Flush(effects) != false)
         {
             _peer.Flush(_now, effects);
         }

@@ -5,27 +5,36 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>
-/// What the history of an ensemble may lack because of its present and earlier pairs. It applies to all trees. The
-/// default value describes an ensemble that has lost nothing.
+/// The identity of an ensemble's history, and what it may lack because of pairs and restores. It applies to all trees.
+/// The default value describes an ensemble that has never belonged to a pair, and has lost nothing.
 /// </summary>
 /// <param name="CompleteFrom">
-/// The first epoch after the last promotion or detachment. The other ensemble may have committed transactions of
-/// earlier epochs that are missing here.
+/// The first epoch after the last promotion, detachment or restore. Transactions of earlier epochs may have been
+/// committed, and be missing here.
 /// </param>
 /// <param name="AcceptorsFrom">
 /// Paxos Commit transactions of earlier epochs may have used the other ensemble's acceptors, which are not copied.
 /// </param>
 /// <param name="Copy">
-/// Distinguishes a detached standby from the ensemble that it has copied; 0 in the original. Names in external
-/// databases include it, so that neither ensemble fences the other or finishes its prepared transactions.
+/// Distinguishes a detached standby from the ensemble that it has copied; 0 in the original. Tickets and the ids
+/// of programs' transactions include it, so that neither ensemble finishes the other's transactions.
 /// </param>
 public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, long Copy)
 {
     /// <summary>The virtual node from which clients read the lineage, below any chroot.</summary>
     public const string Path = "/zookeeper/lineage";
 
-    /// <summary>The node of the root tree that stores the lineage after the end of a pair.</summary>
+    /// <summary>The node that stores the lineage after the end of a pair, and after a restore.</summary>
     public const string StoredPath = "/zookeeper/config/lineage";
+
+    /// <summary>More epochs than a history uses between a copy and its restore, and than a migration skips.</summary>
+    private const int EpochsOfRestore = 1 << 21;
+
+    /// <summary>
+    /// Names fences and prepared transactions in databases. Both ensembles of a pair have the same one, and the active
+    /// one keeps it. A detached standby gets a new one. 0 before the first pair.
+    /// </summary>
+    public long Id { get; init; }
 
     /// <summary>The lowest epoch for leaders after the end of the pair, also in new trees.</summary>
     public Epoch FirstEpoch => Epoch.Max(CompleteFrom, AcceptorsFrom);
@@ -35,6 +44,14 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
 
     /// <summary>Whether records of an epoch may be lost. If so, a missing decision does not prove an abort.</summary>
     public bool MayHaveLost(long epoch) => epoch < CompleteFrom.Value;
+
+    /// <summary>Returns the lowest epoch for a restored tree. It exceeds the epochs of the lost history.</summary>
+    /// <param name="last">The last epoch in the restored data.</param>
+    public static Epoch EpochAfterRestore(Epoch last) =>
+        new((int)Math.Min((long)last.Value + EpochsOfRestore, int.MaxValue - 1));
+
+    /// <summary>Adds that transactions before an epoch may be missing.</summary>
+    public Lineage WithLossBefore(Epoch epoch) => this with { CompleteFrom = Epoch.Max(CompleteFrom, epoch) };
 
     /// <summary>Adds the events that the record of a pair shows. Adding a record again changes nothing.</summary>
     public Lineage With(StandbyRecord? record)
@@ -50,19 +67,23 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
         return new Lineage(
             Epoch.Max(CompleteFrom, complete),
             record.IsSecond ? Epoch.Max(AcceptorsFrom, record.ActiveEpoch(1)) : AcceptorsFrom,
-            record.IsDetached ? record.Pair : Copy);
+            record.IsDetached ? record.Pair : Copy)
+        {
+            Id = record.IsDetached ? ~record.Pair : Id != 0 ? Id : record.Pair,
+        };
     }
 
-    /// <summary>Returns the data of the node: three decimal numbers.</summary>
+    /// <summary>Returns the data of the node: four decimal numbers.</summary>
     public byte[] Encode() => Encoding.ASCII.GetBytes(
-        string.Create(CultureInfo.InvariantCulture, $"{CompleteFrom.Value} {AcceptorsFrom.Value} {Copy}"));
+        string.Create(CultureInfo.InvariantCulture, $"{CompleteFrom.Value} {AcceptorsFrom.Value} {Copy} {Id}"));
 
     /// <summary>Parses the data of the node; null if it has another form. Later versions may append fields.</summary>
     public static Lineage? Decode(ReadOnlySpan<byte> data) =>
-        Encoding.ASCII.GetString(data).Split(' ', 4) is [var first, var second, var third, ..]
+        Encoding.ASCII.GetString(data).Split(' ', 5) is [var first, var second, var third, var fourth, ..]
             && int.TryParse(first, NumberStyles.None, CultureInfo.InvariantCulture, out var complete)
             && int.TryParse(second, NumberStyles.None, CultureInfo.InvariantCulture, out var acceptors)
             && long.TryParse(third, CultureInfo.InvariantCulture, out var copy)
-            ? new Lineage(new Epoch(complete), new Epoch(acceptors), copy)
+            && long.TryParse(fourth, CultureInfo.InvariantCulture, out var id)
+            ? new Lineage(new Epoch(complete), new Epoch(acceptors), copy) { Id = id }
             : null;
 }

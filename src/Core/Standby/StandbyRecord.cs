@@ -92,6 +92,9 @@ public sealed record StandbyRecord
     /// <summary>The generation of the last promotion; 0 if no promotion has occurred.</summary>
     public int LastPromotion => Forks.Count > 0 ? Forks[^1].Generation : 0;
 
+    /// <summary>The parts of the tree's history that promotions have replaced.</summary>
+    public IEnumerable<HistoryGap> Gaps => Forks.Select(f => new HistoryGap(f.Last, PromotionEpoch(f.Generation)));
+
     /// <summary>Whether this ensemble is the active one.</summary>
     public bool IsActive => (Generation % 2 == 1) != IsSecond;
 
@@ -134,18 +137,7 @@ public sealed record StandbyRecord
     public bool UsedOnlyTwoPhase(long epoch) => epoch >= ActiveEpoch(1).Value;
 
     /// <summary>Whether a transaction was removed from the history by a promotion, because only the replaced ensemble had it.</summary>
-    public bool IsCutOff(Zxid zxid)
-    {
-        foreach (var fork in Forks)
-        {
-            if (zxid > fork.Last && zxid.Epoch < PromotionEpoch(fork.Generation))
-            {
-                return true;
-            }
-        }
-
-        return false;
-    }
+    public bool IsCutOff(Zxid zxid) => Forks.Count > 0 && Gaps.Any(g => g.Contains(zxid));
 
     /// <summary>
     /// Checks that this ensemble's voting servers are still the servers in this record. Returns the problem and the remedy, or null if they match. No other

@@ -167,6 +167,14 @@ internal sealed class Discovery(
             return false;
         }
 
+        if (emptyVoters.MayHaveLostHistory && peer.Application is IRestorableApplication application
+            && application.FindEpochAfterLoss() is var later && History.AcceptedEpoch < later)
+        {
+            peer.NoteAcceptedEpoch(later);
+            peer.Leave("the servers with data may lack committed transactions, whose epochs must not be used again");
+            return false;
+        }
+
         // The leader's whole history is durable: the promise was written after it, and nothing has been appended since.
         Invariant.That(History.IsDiskIdle, $"server {peer.Self} ends discovery with disk effects in progress");
         origins.OnDiscoveryEnded(emptyVoters.IsFirstEpoch, effects);

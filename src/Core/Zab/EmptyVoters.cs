@@ -38,6 +38,12 @@ internal sealed class EmptyVoters
         && !_peer.History.Configurations.MeetsEveryQuorum([.. _choice.Promised.Except(_empty)])
         && Missing.Any();
 
+    /// <summary>Whether a quorum may have committed transactions that none of the promising servers has.</summary>
+    public bool MayHaveLostHistory =>
+        _historyExists
+        && _empty.Count > 0
+        && !_peer.History.Configurations.MeetsEveryQuorum([.. _choice.Promised.Except(_empty)]);
+
     private IEnumerable<ServerId> Missing =>
         _peer.History.Configurations.Voters.Except(_choice.Promised).Where(v => v != _emptyWitness);
 
@@ -80,4 +86,11 @@ internal sealed class EmptyVoters
         var witness = missing is [var only] && _peer.Configuration.IsWitness(only) ? only : (ServerId?)null;
         effects.Add(new ZabEffect.VotersAwaited(reason, witness, _peer.AcceptedEpoch));
     }
+}
+
+/// <summary>An application that must know when its history may have lost committed transactions.</summary>
+internal interface IRestorableApplication
+{
+    /// <summary>Returns the lowest epoch for a leader in that case.</summary>
+    Epoch FindEpochAfterLoss();
 }

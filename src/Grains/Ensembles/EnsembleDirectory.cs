@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 
@@ -48,6 +49,9 @@ public sealed class EnsembleDirectory
     /// <summary>The list of the last reconfiguration in the format of <c>/zookeeper/config</c>; empty while the configuration files are in force.</summary>
     public ReadOnlyMemory<byte> Text => _view.Text;
 
+    /// <summary>Reads the identity of the root tree's history from the disk. Lists belong to that history.</summary>
+    internal Func<HistoryId> ReadOrigin { get; set; } = static () => HistoryId.None;
+
     /// <summary>Completes with the next change.</summary>
     public Task NextChange
     {
@@ -88,6 +92,17 @@ public sealed class EnsembleDirectory
 
         changed.SetResult();
         Changed?.Invoke();
+    }
+
+    /// <summary>Applies a peer's list, unless it belongs to another history than this server's data.</summary>
+    /// <param name="membership">The list.</param>
+    /// <param name="origin">The identity of the peer's history; null if its version sends none.</param>
+    internal void LearnFromPeer(Membership membership, HistoryId? origin)
+    {
+        if (origin is null || ReadOrigin() is var own && (own == HistoryId.None || own == origin))
+        {
+            Learn(membership);
+        }
     }
 
     private static View Read(string file)

@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
@@ -9,6 +10,7 @@ using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Storage;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Logging;
@@ -37,6 +39,8 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton(ensemble);
         var migration = new MigrationStore(options.DataDirectory);
         services.AddSingleton(migration);
+        ensemble.ReadOrigin = () => OriginFiles.FindId(
+            TreeDirectories.Of(options.DataDirectory, TreeName.Root, migration.Root));
         var loading = new RootTreePreloader(options, ensemble, migration);
         if (options.LoadsAtOnce)
         {
@@ -79,7 +83,11 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton(s => s.GetServices<PostgresOptions>().Any() ? IPostgresPackage.Find()!.Open(s) : new NoDatabases());
         services.AddSingleton<ParticipantRegistry>();
         services.AddSingleton(new ParticipantCallSigner(options.Replica.Secret, options.ClusterId));
-        services.AddSingleton(new TransactionTicketSigner(options.Replica.Secret, options.ClusterId));
+        services.AddSingleton(s =>
+        {
+            var standby = s.GetRequiredService<TreeHosts>().Standby;
+            return new TransactionTicketSigner(options.Replica.Secret, options.ClusterId, () => standby.State);
+        });
         services.AddSingleton<SubmissionValidator>();
         services.AddSingleton<TransactionAudit>();
         services.AddSingleton<UnfinishedTransactionReader>();

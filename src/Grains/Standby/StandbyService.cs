@@ -129,6 +129,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         StandbyAction.SetRecord => replica.Standby.CommandAsync(new StandbyCommand.SetRecord(request.Record.Length == 0 ? null : StandbyRecord.Decode(request.Record)), CallTimeout),
         StandbyAction.LeavePair => replica.Standby.CommandAsync(
             new StandbyCommand.LeavePair(request.Number, request.From, request.To), CallTimeout),
+        StandbyAction.Reconfigure => replica.Standby.CommandAsync(
+            new StandbyCommand.Reconfigure(request.Joining, request.Leaving, request.Members), CallTimeout),
         StandbyAction.Switch when tree == TreeName.Root => SwitchAsync(replica, request.Number),
         StandbyAction.GiveTicket => replica.Standby.CommandAsync(new StandbyCommand.GiveTicket(request.Number), CallTimeout),
         StandbyAction.Promote => replica.Standby.CommandAsync(new StandbyCommand.Promote(request.Number, request.Generation, IsStated: true), CallTimeout),

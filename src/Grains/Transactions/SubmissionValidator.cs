@@ -4,6 +4,7 @@ using System.Text;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
@@ -89,7 +90,9 @@ internal sealed class SubmissionValidator(ParticipantRegistry kinds, EnsembleDir
 /// </summary>
 /// <param name="secret">The ensemble's secret.</param>
 /// <param name="clusterId">The ensemble's name.</param>
-internal sealed class TransactionTicketSigner(ReadOnlyMemory<byte> secret, string clusterId)
+/// <param name="ensemble">Returns the pair and the lineage of the ensemble.</param>
+internal sealed class TransactionTicketSigner(
+    ReadOnlyMemory<byte> secret, string clusterId, Func<RootStandbyState>? ensemble = null)
 {
     // The prefix is unique to this use of the secret.
     private const string Purpose = "GrainKeeper transaction id 1";
@@ -97,10 +100,20 @@ internal sealed class TransactionTicketSigner(ReadOnlyMemory<byte> secret, strin
     /// <summary>Creates the seal of an id.</summary>
     /// <param name="transaction">The id.</param>
     /// <param name="until">The deadline for submitting it, in milliseconds since the Unix epoch.</param>
-    public byte[] Seal(string transaction, long until) =>
-        HMACSHA256.HashData(secret.Span, Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"{Purpose}\0{clusterId}\0{transaction}\0{until}")));
+    public byte[] Seal(string transaction, long until) => Seal(clusterId, transaction, until);
 
-    /// <summary>Whether the seal matches the id and its deadline.</summary>
+    /// <summary>Whether this ensemble, or the other one of its pair, has sealed the id and its deadline.</summary>
     public bool IsSealed(string? transaction, long until, byte[]? seal) =>
-        transaction is not null && seal is { Length: HMACSHA256.HashSizeInBytes } && CryptographicOperations.FixedTimeEquals(Seal(transaction, until), seal);
+        transaction is not null && seal is { Length: HMACSHA256.HashSizeInBytes }
+        && (CryptographicOperations.FixedTimeEquals(Seal(transaction, until), seal)
+            || (ensemble?.Invoke().Record?.Remote.ClusterId is { } other
+                && CryptographicOperations.FixedTimeEquals(Seal(other, transaction, until), seal)));
+
+    private byte[] Seal(string name, string transaction, long until)
+    {
+        // A detached standby may have the name and the secret of its original, and allocates ids of its own.
+        var copy = ensemble?.Invoke().Lineage.Copy is { } number and not 0 ? $"\0{number:x}" : string.Empty;
+        var text = string.Create(CultureInfo.InvariantCulture, $"{Purpose}\0{name}\0{transaction}\0{until}{copy}");
+        return HMACSHA256.HashData(secret.Span, Encoding.UTF8.GetBytes(text));
+    }
 }

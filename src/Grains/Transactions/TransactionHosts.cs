@@ -129,6 +129,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         var context = Context("the acceptor", null) with { Options = _options.Transactions with { Commit = commit } };
         var acceptor = _acceptor = new TransactionHost(context);
         acceptor.Lead(log, incarnation, log.Stored);
+        _horizon.OnLeaderAvailable();
     }
 
     private async Task StopAsync(CancellationToken cancellationToken)

@@ -107,7 +107,9 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         }
 
         var role = incarnation.Find(new TransactionRoleKey(id, TransactionRole.Coordinator));
-        if (host.Context.NeedsTwoPhase?.Invoke() == true)
+
+        // A caller may repeat a transaction of a pair after the end of that pair.
+        if (host.Context.NeedsTwoPhase?.Invoke() == true || (role is not null && incarnation.Lineage.Id != 0))
         {
             request = SubmissionRules.AdaptToPair(id, request, role?.Protocol, ids.MayStart(id), incarnation.Pair);
         }

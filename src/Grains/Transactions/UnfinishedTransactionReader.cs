@@ -2,7 +2,9 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Placement;
@@ -65,7 +67,11 @@ internal sealed class UnfinishedTransactionReader(LocalServer local, TreeHosts t
         var status = view.Status;
         var leaderless = status.LeaderlessSince is { } since ? Math.Max(0, MonotonicClock.Milliseconds - since) : 0;
         var leader = status.Serving ? status.Leader?.Value : null;
-        return new TreeStanding(tree, local.Id.Value, leader ?? 0, leaderless, status.LastLogged.Value, IsLoading: false) { IsLeaderZero = leader == 0 };
+        return new(tree, local.Id.Value, leader ?? 0, leaderless, status.LastLogged.Value, IsLoading: false)
+        {
+            IsLeaderZero = leader == 0,
+            IsStandby = status is { Phase: ZabPhase.Broadcast, Standby.Mode: StandbyMode.Following },
+        };
     }
 
     private TransactionSummary Summary(string tree, ReplicaStatus status, UnfinishedTransaction role, bool withPaths)

@@ -180,9 +180,15 @@ public static class TransactionCallCodec
         writer.Long(standing.LastLogged);
         writer.Bool(standing.IsLoading);
         writer.Bool(standing.IsLeaderZero);
+        writer.Bool(standing.IsStandby);
     }
 
-    private static TreeStanding ReadStanding(ref CallReader reader) => new(reader.Text(), reader.Int(), reader.Int(), reader.Long(), reader.Long(), reader.Bool()) { IsLeaderZero = reader.Bool() };
+    private static TreeStanding ReadStanding(ref CallReader reader) =>
+        new(reader.Text(), reader.Int(), reader.Int(), reader.Long(), reader.Long(), reader.Bool())
+        {
+            IsLeaderZero = reader.Bool(),
+            IsStandby = reader.Bool(),
+        };
 
     private static void Write(CallWriter writer, PreparedInDatabase prepared)
     {

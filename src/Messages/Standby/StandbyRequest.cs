@@ -39,6 +39,9 @@ public enum StandbyAction
 
     /// <summary>Leave the pair with the given number. Sent to the leader of the root tree.</summary>
     LeavePair = 10,
+
+    /// <summary>Change the server list of a detached standby. Sent to the leader of the root tree.</summary>
+    Reconfigure = 11,
 }
 
 /// <summary>A request about a pair of ensembles. Only the administrator, or a server of the pair, may change anything.</summary>
@@ -68,6 +71,15 @@ public sealed record StandbyRequest
     /// <summary>For <see cref="StandbyAction.LeavePair"/>: its next role.</summary>
     public PairRole To { get; init; }
 
+    /// <summary>For <see cref="StandbyAction.Reconfigure"/>: the servers to add or change.</summary>
+    public byte[] Joining { get; init; } = [];
+
+    /// <summary>For <see cref="StandbyAction.Reconfigure"/>: the servers to remove.</summary>
+    public byte[] Leaving { get; init; } = [];
+
+    /// <summary>For <see cref="StandbyAction.Reconfigure"/>: the complete list, in place of the other two.</summary>
+    public byte[] Members { get; init; } = [];
+
     /// <summary>Encodes the request.</summary>
     public byte[] Encode()
     {
@@ -80,6 +92,9 @@ public sealed record StandbyRequest
         writer.Bytes(Signature);
         writer.Int((int)From);
         writer.Int((int)To);
+        writer.Bytes(Joining);
+        writer.Bytes(Leaving);
+        writer.Bytes(Members);
         return writer.Written.ToArray();
     }
 
@@ -98,6 +113,9 @@ public sealed record StandbyRequest
             Signature = reader.Bytes(),
             From = (PairRole)reader.Int(),
             To = (PairRole)reader.Int(),
+            Joining = reader.Bytes(),
+            Leaving = reader.Bytes(),
+            Members = reader.Bytes(),
         };
     }
 

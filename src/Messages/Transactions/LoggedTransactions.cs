@@ -19,6 +19,9 @@ internal sealed record MergedTransactionSummaries(IReadOnlyList<TransactionSumma
     /// <summary>The maximum number of parties that a server lists.</summary>
     private const int MaxListed = 10_000;
 
+    /// <summary>Whether the ensemble is a standby.</summary>
+    public bool IsStandby { get; init; }
+
     internal static MergedTransactionSummaries Of(IEnumerable<(TransactionSummary[] Hosted, LoggedTransactions? Logged)> answers, int limit)
     {
         var all = answers.ToList();
@@ -33,10 +36,15 @@ internal sealed record MergedTransactionSummaries(IReadOnlyList<TransactionSumma
         var roles = all.SelectMany(a => a.Hosted.Take(limit)).Select(p => WithLocks(p, logged[(p.Transaction, p.Party, p.Host)])).ToList();
         var hosted = roles.Select(p => (p.Transaction, p.Party, p.Host)).ToHashSet();
         roles.AddRange(logged.Where(g => !hosted.Contains(g.Key)).SelectMany(g => g).Where(p => sources.TryGetValue(p.Host, out var source) && source.Server == p.Server));
+        var copied = standings.Where(s => s.IsStandby).Select(s => s.Tree).ToHashSet(StringComparer.Ordinal);
+        var leaderless = sources.Values.Where(s => s.KnownLeader is null && !copied.Contains(s.Tree));
         return new MergedTransactionSummaries(
             roles,
-            [.. sources.Values.Where(s => s.KnownLeader is null).OrderBy(s => s.Tree, StringComparer.Ordinal)],
-            logs.Exists(l => l.IsCut) || all.Exists(a => a.Hosted.Length > limit || a.Hosted.Length == MaxListed));
+            [.. leaderless.OrderBy(s => s.Tree, StringComparer.Ordinal)],
+            logs.Exists(l => l.IsCut) || all.Exists(a => a.Hosted.Length > limit || a.Hosted.Length == MaxListed))
+        {
+            IsStandby = copied.Count > 0,
+        };
     }
 
     private static TransactionSummary WithLocks(TransactionSummary role, IEnumerable<TransactionSummary> logged) =>

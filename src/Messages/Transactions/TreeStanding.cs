@@ -20,6 +20,9 @@ public sealed record TreeStanding(
     /// <summary>Whether <see cref="Leader"/> means server 0.</summary>
     public bool IsLeaderZero { get; init; }
 
+    /// <summary>Whether the server follows a standby's leader, which copies the log but runs no transactions.</summary>
+    public bool IsStandby { get; init; }
+
     /// <summary>The leader; null if the server knows none.</summary>
     public int? KnownLeader => Leader > 0 || IsLeaderZero ? Leader : null;
 }

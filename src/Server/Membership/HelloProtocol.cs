@@ -89,7 +89,10 @@ internal enum HelloFrameType : byte
     /// <summary>The sender is about to stop.</summary>
     Leaving = 5,
 
-    /// <summary>A keep-alive.</summary>
+    /// <summary>
+    /// A keep-alive. Before a <see cref="ServerList"/> it contains the identity of the sender's history (8 bytes),
+    /// which version 0.3.0 neither sends nor reads.
+    /// </summary>
     Ping = 6,
 
     /// <summary>The sender refuses the connection. Contains the reason.</summary>

@@ -1,6 +1,7 @@
+using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Silo.Transport;
@@ -21,6 +22,7 @@ internal sealed class HelloSession
     private readonly PeerTracker _peers;
     private readonly HelloConnection _connection;
     private readonly PeerSocket _socket;
+    private HistoryId? _origin;
 
     private HelloSession(PeerTracker peers, HelloConnection connection, PeerSocket socket) => (_peers, _connection, _socket) = (peers, connection, socket);
 
@@ -107,10 +109,11 @@ internal sealed class HelloSession
             case HelloFrameType.Active:
                 throw Refuse(TooOld);
             case HelloFrameType.Ping:
+                _origin = BinaryPrimitives.TryReadInt64BigEndian(body.Span, out var id) ? new HistoryId(id) : _origin;
                 return null;
             case HelloFrameType.ServerList:
                 // Runs on another thread, because storing the server list writes a file, and the receiving thread must not block.
-                await Task.Run(() => Learn(_peers.Ensemble, body));
+                await Task.Run(() => Learn(body));
                 return null;
             case HelloFrameType.Leaving:
                 return "it is shutting down";
@@ -128,11 +131,12 @@ internal sealed class HelloSession
     }
 
     // The peer has proved that it belongs to the ensemble, and only sends the lists of committed reconfigurations.
-    private static void Learn(EnsembleDirectory ensemble, ReadOnlyMemory<byte> text)
+    private void Learn(ReadOnlyMemory<byte> text)
     {
         try
         {
-            ensemble.Learn(Core.Replica.State.Membership.Parse(Encoding.UTF8.GetString(text.Span)));
+            var membership = Core.Replica.State.Membership.Parse(Encoding.UTF8.GetString(text.Span));
+            _peers.Ensemble.LearnFromPeer(membership, _origin);
         }
         catch (FormatException e)
         {
@@ -166,6 +170,9 @@ internal sealed class HelloSession
                 if (_peers.Ensemble.List.Version > sentList)
                 {
                     sentList = _peers.Ensemble.List.Version;
+                    var origin = new byte[sizeof(long)];
+                    BinaryPrimitives.WriteInt64BigEndian(origin, _peers.Ensemble.ReadOrigin().Value);
+                    Send(HelloFrameType.Ping, origin);
                     Send(HelloFrameType.ServerList, _peers.Ensemble.Text.Span);
                 }
 

@@ -9,7 +9,11 @@ namespace GrainKeeper.Silo.Postgres;
 /// database's list, and they cannot add anything to it.
 /// </summary>
 /// <param name="participant">The key of the row, which identifies the ensemble and the participant.</param>
-internal sealed class PostgresFence(string participant)
+/// <param name="former">
+/// The key that this ensemble used before it joined a pair, and that servers of version 0.3.0 still use. The fence then
+/// consists of both rows and both locks.
+/// </param>
+internal sealed class PostgresFence(string participant, string? former = null)
 {
     private const string Schema = "CREATE SCHEMA IF NOT EXISTS grainkeeper";
     private const string Table = "CREATE TABLE IF NOT EXISTS grainkeeper.fence (participant text PRIMARY KEY, epoch bigint NOT NULL)";
@@ -20,7 +24,12 @@ internal sealed class PostgresFence(string participant)
     // repeated.
     private const int StandbyTimeout = 5_000;
 
+    private readonly string _former = former ?? participant;
     private readonly long _key = PostgresCommands.KeyOf(participant);
+    private readonly long _formerKey = PostgresCommands.KeyOf(former ?? participant);
+
+    /// <summary>The keys of the rows. They also begin the ids of the ensemble's prepared transactions.</summary>
+    public string[] Keys { get; } = former is null ? [participant] : [participant, former];
 
     /// <summary>Writes the epoch, after all preparations of earlier epochs have ended.</summary>
     /// <returns>The reason why the database cannot participate, or null.</returns>
@@ -64,20 +73,33 @@ internal sealed class PostgresFence(string participant)
             return PostgresErrors.NotReplicated;
         }
 
-        return rows == 1
+        return rows == Keys.Length
             ? null
-            : $"a later leader than that of epoch {epoch} has claimed the database. If no such leader exists, for example because the tree was recreated, delete the row '{participant}' from grainkeeper.fence";
+            : $"a later leader than that of epoch {epoch} has claimed the database. If no such leader exists, for "
+                + $"example because the tree was recreated, delete the row '{string.Join("' and '", Keys)}' from "
+                + "grainkeeper.fence";
     }
 
     /// <summary>Returns the epoch that has claimed the database; null before the first claim.</summary>
     public async Task<long?> EpochAsync(NpgsqlConnection connection, CancellationToken token) =>
-        await PostgresCommands.QueryScalarAsync<object>(connection, "SELECT epoch FROM grainkeeper.fence WHERE participant = $1", token, participant) as long?;
+        await PostgresCommands.QueryScalarAsync<object>(
+            connection,
+            "SELECT max(epoch) FROM grainkeeper.fence WHERE participant IN ($1, $2)",
+            token,
+            participant,
+            _former) as long?;
 
     /// <summary>Enters the fence, for a connection that is about to prepare a transaction.</summary>
     /// <returns>Whether the transaction's epoch is the newest.</returns>
     public async Task<bool> EnterAsync(NpgsqlConnection connection, PreparedTransactionId mark, CancellationToken token)
     {
-        await PostgresCommands.RunAsync(connection, "SELECT pg_advisory_lock_shared($1), pg_advisory_lock($2)", token, _key, PostgresCommands.KeyOf(mark.Gid));
+        await PostgresCommands.RunAsync(
+            connection,
+            "SELECT pg_advisory_lock_shared($1), pg_advisory_lock_shared($2), pg_advisory_lock($3)",
+            token,
+            _key,
+            _formerKey,
+            PostgresCommands.KeyOf(mark.Gid));
 
         // This is a separate statement, because it must see everything that was committed before the lock was acquired.
         return await EpochAsync(connection, token) == mark.Epoch;
@@ -87,14 +109,20 @@ internal sealed class PostgresFence(string participant)
     {
         try
         {
-            await PostgresCommands.LockExclusiveAsync(connection, _key, token);
+            foreach (var key in Keys)
+            {
+                await PostgresCommands.LockExclusiveAsync(connection, PostgresCommands.KeyOf(key), token);
+            }
+
             return await PostgresCommands.CommitAsync(
                 connection,
-                "INSERT INTO grainkeeper.fence AS f (participant, epoch) VALUES ($1, $2) ON CONFLICT (participant) DO UPDATE SET epoch = $2 WHERE f.epoch <= $2",
+                "INSERT INTO grainkeeper.fence AS f (participant, epoch) SELECT $1, $2 UNION SELECT $3, $2 "
+                    + "ON CONFLICT (participant) DO UPDATE SET epoch = $2 WHERE f.epoch <= $2",
                 StandbyTimeout,
                 token,
                 participant,
-                epoch);
+                epoch,
+                _former);
         }
         finally
         {

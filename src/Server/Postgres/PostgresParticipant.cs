@@ -1,4 +1,6 @@
 using System.Collections.Concurrent;
+using System.Security.Cryptography;
+using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
 using GrainKeeper.Grains.Transactions;
@@ -35,7 +37,6 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     public PostgresParticipant(PostgresOptions options, string identity, CommitOptions limits, ILogger logger)
     {
         (Options, _identity, _limits, _logger) = (options, identity, limits, logger);
-        Prefix = PreparedTransactionId.PrefixOf(identity);
         _preparing = new SemaphoreSlim(options.MaxPreparing);
         _connections = PostgresDataSourceFactory.Open(options);
         _fence = new PostgresFence(identity);
@@ -44,8 +45,8 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
 
     public PostgresOptions Options { get; }
 
-    /// <summary>The prefix of all ids of this ensemble and database.</summary>
-    public string Prefix { get; private set; }
+    /// <summary>The prefix of new ids of this ensemble and database.</summary>
+    public string Prefix => PreparedTransactionId.PrefixOf(_fence.Keys[0]);
 
     /// <summary>The leadership that uses the database on this server, or null.</summary>
     public PostgresLeadership? Leadership => Volatile.Read(ref _leadership);
@@ -61,9 +62,10 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     /// <summary>Starts a leadership: this server uses the database from now on.</summary>
     public void Lead(TransactionHost host, long epoch)
     {
-        // A detached standby may have the name and the secret of the ensemble that it has copied.
-        var identity = host.Incarnation?.Lineage.Copy is { } copy and not 0 ? $"{_identity}{copy:x16}" : _identity;
-        (Prefix, _fence) = (PreparedTransactionId.PrefixOf(identity), new PostgresFence(identity));
+        // A detached standby may have the name and the secret of its original, so it must not use its former key.
+        _fence = host.Incarnation?.Lineage is { Id: not 0 } lineage
+            ? new PostgresFence(KeyOf(lineage.Id), lineage.Copy == 0 ? _identity : null)
+            : new PostgresFence(_identity);
         var leadership = new PostgresLeadership(epoch, host);
         Interlocked.Exchange(ref _leadership, leadership)?.Dispose();
         _finisher.Begin();
@@ -283,6 +285,9 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
         var bytes = (mark with { Xid = xid }).Encode();
         return (new TransactionInput.ResourcePrepared(TransactionVote.Yes, bytes, bytes), false);
     }
+
+    private string KeyOf(long history) => Convert.ToHexStringLower(
+        SHA256.HashData(Encoding.UTF8.GetBytes($"{history:x16} {Options.Participant.Name}")).AsSpan(0, 10));
 
     private Task AtAsync(PostgresStep step, TransactionId id) => BeforeStep?.Invoke(step, id) ?? Task.CompletedTask;
 

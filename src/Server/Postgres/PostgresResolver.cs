@@ -105,22 +105,28 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
             leadership.SetClaimed();
         }
 
-        await ListAsync(connection, found, timeout.Token);
+        // The former key has the older transactions.
+        foreach (var key in Enumerable.Reverse(fence.Keys))
+        {
+            await ListAsync(connection, PreparedTransactionId.PrefixOf(key), found, timeout.Token);
+        }
+
         return null;
     }
 
-    private async Task ListAsync(NpgsqlConnection connection, List<PostgresPreparedTransaction> found, CancellationToken token)
+    private static async Task ListAsync(
+        NpgsqlConnection connection, string prefix, List<PostgresPreparedTransaction> found, CancellationToken token)
     {
         await using var command = new NpgsqlCommand(
             "SELECT gid, (extract(epoch FROM prepared) * 1000)::bigint, greatest(0, extract(epoch FROM clock_timestamp() - prepared) * 1000)::bigint FROM pg_prepared_xacts " +
             "WHERE database = current_database() AND starts_with(gid, $1) ORDER BY prepared LIMIT $2",
             connection);
-        command.Parameters.Add(new NpgsqlParameter { Value = database.Prefix });
+        command.Parameters.Add(new NpgsqlParameter { Value = prefix });
         command.Parameters.Add(new NpgsqlParameter { Value = MaxListed });
         await using var reader = await command.ExecuteReaderAsync(token);
         while (await reader.ReadAsync(token))
         {
-            if (PreparedTransactionId.Parse(database.Prefix, reader.GetString(0)) is { } mark)
+            if (PreparedTransactionId.Parse(prefix, reader.GetString(0)) is { } mark)
             {
                 found.Add(new PostgresPreparedTransaction(mark, reader.GetInt64(1), reader.GetInt64(2), string.Empty));
             }

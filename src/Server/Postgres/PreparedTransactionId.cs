@@ -8,7 +8,7 @@ namespace GrainKeeper.Silo.Postgres;
 /// Identifies a prepared transaction by its global id, <c>gk:ENSEMBLE:EPOCH:TRANSACTION</c>, and, after it has been prepared, by its number in the
 /// database. A transaction is prepared at most once per epoch, so no two attempts share a global id.
 /// </summary>
-/// <param name="Gid">The global id. It has at most 164 characters; PostgreSQL allows 199.</param>
+/// <param name="Gid">The global id. It has at most 148 characters; PostgreSQL allows 199.</param>
 /// <param name="Epoch">The epoch of the leadership that prepares it.</param>
 /// <param name="Id">The transaction.</param>
 /// <param name="Xid">Its number in the database (<c>xid8</c>); null until it is known.</param>

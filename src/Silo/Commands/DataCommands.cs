@@ -22,11 +22,16 @@ internal static class AcceptLossCommand
         var directory = new Argument<string>("DIR") { Description = "A damaged or empty replica: dataDir/trees/TREE" };
         var yes = new Option<bool>("--yes") { Description = "Confirms the loss" };
         var command = new Command("accept-loss", "Resets a damaged replica to an empty one that votes, for the case that a quorum of other servers can no longer be restored. Its damaged files are kept. " + Loss) { directory, yes };
-        command.SetAction(parse => Run(parse.GetValue(directory)!, parse.GetValue(yes)));
+        var restored = new Option<bool>("--restored")
+        {
+            Description = "Keeps an intact replica of a stopped server, and states that it is an older copy",
+        };
+        command.Add(restored);
+        command.SetAction(parse => Run(parse.GetValue(directory)!, parse.GetValue(yes), parse.GetValue(restored)));
         return command;
     }
 
-    private static int Run(string directory, bool isDecided)
+    private static int Run(string directory, bool isDecided, bool isRestored)
     {
         if (!Directory.Exists(directory))
         {
@@ -34,7 +39,7 @@ internal static class AcceptLossCommand
             return ExitCodes.BadConfiguration;
         }
 
-        if (!isDecided)
+        if (!isDecided && !isRestored)
         {
             Console.Error.WriteLine($"error: nothing was changed. {Loss} To accept the loss, add --yes");
             return ExitCodes.BadConfiguration;
@@ -42,6 +47,13 @@ internal static class AcceptLossCommand
 
         try
         {
+            if (isRestored)
+            {
+                RestoredReplica.Mark(Path.GetFullPath(directory));
+                Console.WriteLine($"The replica in {directory} is marked as restored.");
+                return ExitCodes.Stopped;
+            }
+
             DamagedReplicaQuarantine.AcceptLoss(Path.GetFullPath(directory), new ReplicaRecoveryTarget(), NullLogger.Instance);
             Console.WriteLine($"The replica in {directory} is now empty, and votes. Its damaged files are kept there as damaged-*. If the server is running, it continues automatically; otherwise start it.");
             return ExitCodes.Stopped;

@@ -123,18 +123,14 @@ internal static class TailInspector
 
     /// <summary>
     /// Whether the first valid record after the end of a reused file's log is old data whose checksum matches by
-    /// chance. That takes many false headers before it, and no other trace of a write: it is no durability mark, no
-    /// valid record follows it, and no record begins at the end of the log.
+    /// chance. That takes many false headers before it, and no other trace of a write: no valid record follows it, and
+    /// no record begins at the end of the log.
     /// </summary>
-    private static bool IsChanceMatch(IStorageFile file, ulong salt, long end, Zxid last, Epoch? maxEpoch, long found)
-    {
-        Span<byte> header = stackalloc byte[LogFormat.RecordHeaderSize];
-        return file.Read(found, header) == header.Length
-            && !LogRecordHeader.Read(header).IsMark
-            && !BeginsNextRecord(file, end, last)
-            && FindRecord(file, salt, end, last, onlyProof: false, maxEpoch, maxCandidates: TrustedCandidates) is null
-            && FindRecord(file, salt, end, last, onlyProof: false, maxEpoch, after: found) is null;
-    }
+    private static bool IsChanceMatch(
+        IStorageFile file, ulong salt, long end, Zxid last, Epoch? maxEpoch, long found) =>
+        !BeginsNextRecord(file, end, last)
+        && FindRecord(file, salt, end, last, onlyProof: false, maxEpoch, maxCandidates: TrustedCandidates) is null
+        && FindRecord(file, salt, end, last, onlyProof: false, maxEpoch, after: found) is null;
 
     /// <summary>
     /// Whether a record can have the zxid <paramref name="later"/>. That zxid must be greater than <paramref name="last"/>. The log has no gaps in

@@ -123,7 +123,12 @@ internal sealed class TransactionLog : IDisposable
             return;
         }
 
-        Write(LastAppended, LogFormat.MarkType, []);
+        // Among the old bytes of a reused file, a single valid record counts as chance. Two prove what precedes them.
+        for (var left = _active.Header.IsReused ? 2 : 1; left > 0; left--)
+        {
+            Write(LastAppended, LogFormat.MarkType, []);
+        }
+
         Sync();
         _marked = true;
     }

@@ -22,6 +22,14 @@ public sealed class TransactionListMergerTests
     }
 
     [Fact]
+    public void Standby_lists_its_copied_transactions_and_is_not_leaderless()
+    {
+        var tree = new TreeStanding("root", 1, 0, 4_000, 70, false) { IsStandby = true };
+        var list = TransactionListMerger.Merge([([], new([Logged("root:7:1", 1)], [tree], false))], 10, None);
+        Assert.Equal(("root:7:1", true, 0), (list.Transactions.Single().Id, list.IsStandby, list.Leaderless.Count));
+    }
+
+    [Fact]
     public void Leader_state_takes_precedence_and_logs_add_the_locks()
     {
         // The follower lags slightly: on the leader the second transaction has finished.

@@ -4,8 +4,10 @@ using GrainKeeper.Cluster.Tests.Transactions;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Transactions;
+using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
@@ -64,6 +66,7 @@ public sealed class ReplacedDataTests
         await cluster.WaitForLeaderAsync();
         await cluster.WaitForLeaderAsync("orders");
         Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(2, "/", "orders"));
+        Assert.Equal(["lineage"], await cluster.ChildrenAsync(2, "/zookeeper/config", "orders"));
     }
 
     [Fact]
@@ -114,6 +117,11 @@ public sealed class ReplacedDataTests
         await cluster.StartAsync(1);
         await cluster.WaitForLeaderAsync();
         Assert.Equal((true, false), (Abstains(older), Abstains(newer)));
+
+        // In the second ensemble of a pair, the votes of earlier transactions are in the other ensemble.
+        var standby = cluster[1].Services.GetRequiredService<TreeHosts>().Standby;
+        standby.Set(standby.State with { Lineage = new Lineage(default, new Epoch((int)newer.Incarnation + 1), 0) });
+        Assert.True(Abstains(newer));
 
         async Task<TransactionId> AllotAsync() =>
             TransactionId.Parse((await cluster.CallCoordinatorAsync(g => g.AllotTransaction())).Transaction!);

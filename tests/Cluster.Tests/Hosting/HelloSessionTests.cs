@@ -2,6 +2,7 @@ using System.IO.Pipelines;
 using System.Net;
 using GrainKeeper.Core;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Silo.Membership;
@@ -117,6 +118,28 @@ public sealed class HelloSessionTests
         Assert.True(peers.IsUp(new ServerId(2)));
         await sent.CompleteAsync();
         await session.WaitAsync(Timeout);
+    }
+
+    [Theory]
+    [InlineData(5, 5, true)]
+    [InlineData(5, 6, false)]
+    [InlineData(5, 0, false)]
+    [InlineData(0, 6, true)]
+    [InlineData(5, null, true)]
+    public async Task Server_list_of_another_history_is_ignored(int own, int? other, bool isLearned)
+    {
+        await using var peers = Peers();
+        peers.Ensemble.ReadOrigin = () => new HistoryId(own);
+        var (session, peer, sent) = StartSession(peers);
+        var list = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nversion=7"u8.ToArray();
+
+        byte[] origin = other is { } id ? [0, 0, 0, 0, 0, 0, 0, (byte)id] : [];
+        await peer.WriteAsync(HelloFrameType.Ping, origin, CancellationToken.None);
+        await peer.WriteAsync(HelloFrameType.ServerList, list, CancellationToken.None);
+        await sent.CompleteAsync();
+        await session.WaitAsync(Timeout);
+
+        Assert.Equal(isLearned ? 7 : 0, peers.Ensemble.List.Version.Value);
     }
 
     // Returns the session, the peer's end of its connection, and the pipe that the peer writes to.

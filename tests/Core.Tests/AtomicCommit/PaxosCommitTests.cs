@@ -297,32 +297,26 @@ public sealed class PaxosCommitTests
     }
 
     [Fact]
-    public void Acceptor_with_a_new_log_answers_only_unanimous_ballots_of_older_transactions()
+    public void Acceptor_with_a_new_log_abstains_from_older_transactions()
     {
         var a = new TransactionStateMachineProbe(new PaxosAcceptor(FailureFreeTransaction.Id, 3, WithNewLog, []));
         var ballot = new Ballot(1, 2, 4);
         Assert.All([0, 1, 2], participant => Assert.Empty(a.Receive("b", CreatePhase2A(participant))));
-        Assert.Empty(a.Receive("leader2", new TransactionMessage.Phase1A(ballot, All)));
+        Assert.Equal(["leader 2 ← Undecided"], a.Receive("leader2", new TransactionMessage.Phase1A(ballot, All)));
         Assert.Empty(a.Receive("leader2", new TransactionMessage.Phase2A(All, ballot, Votes(ballot, true))));
-
-        var unanimous = new TransactionMessage.Phase1A(ballot.ToUnanimous(), All);
-        Assert.Equal(Acceptor().Receive("leader2", unanimous), a.Receive("leader2", unanimous));
     }
 
     [Fact]
-    public void Leader_beside_a_new_log_needs_all_acceptors_in_both_phases()
+    public void Leader_reports_an_unknown_outcome_if_a_majority_of_the_acceptors_abstains()
     {
-        var l = new TransactionStateMachineProbe(new PaxosLeader(FailureFreeTransaction.Id, 2, 4, WithNewLog, false));
-        var ballot = new Ballot(1, 2, 4).ToUnanimous();
-        Assert.Contains($"acceptor 1 ← Phase1a {ballot}", l.Receive("b", Inquiry));
-        Assert.Empty(l.Receive("acceptor2", new TransactionMessage.Phase1B(ballot, [])));
-        Assert.Empty(l.Receive("acceptor3", new TransactionMessage.Phase1B(ballot, [])));
-        l.Receive("acceptor1", new TransactionMessage.Phase1B(ballot, Votes(Ballot.Zero, true, true, true)));
+        var l = Recovering();
+        Assert.Empty(l.Receive("acceptor1", new TransactionMessage.Phase1B(new Ballot(1, 2, 4), [])));
+        Assert.Empty(l.Receive("acceptor2", new TransactionMessage.Undecided()));
+        Assert.Empty(l.Receive("acceptor2", new TransactionMessage.Undecided()));
 
-        var accepted = CreatePhase2B(ballot, true, true, true);
-        Assert.Empty(l.Receive("acceptor2", accepted));
-        Assert.Empty(l.Receive("acceptor3", accepted));
-        Assert.Contains("decided Commit", l.Receive("acceptor1", accepted));
+        var report = Assert.Single(l.Receive("acceptor3", new TransactionMessage.Undecided()));
+
+        Assert.Contains("doubt", report, StringComparison.OrdinalIgnoreCase);
     }
 
     private static CommitOptions WithNewLog => FailureFreeTransaction.Options with { MayHaveLostVotes = _ => true };

@@ -150,6 +150,13 @@ internal sealed class TestServer : ReplicaHarness
         Core = Build(Ensemble.Options);
     }
 
+    /// <summary>Empties the disk of a server that is down.</summary>
+    public void Empty(EmptyReason reason)
+    {
+        _disk.Image.Replace();
+        _disk.Image.EmptyReason = reason;
+    }
+
     public override string ToString() => $"server {Id}";
 
     private ReplicaCore Build(ReplicaOptions options) =>

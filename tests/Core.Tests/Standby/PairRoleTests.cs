@@ -1,3 +1,5 @@
+using System.Text;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
@@ -75,9 +77,83 @@ public class PairRoleTests
 
         var complete = isPromoted ? _standby.PromotionEpoch(2) : _standby.FollowingEpoch(1);
         Assert.Equal(
-            new Lineage(complete, _standby.ActiveEpoch(1), isPromoted ? 0 : 7),
+            new Lineage(complete, _standby.ActiveEpoch(1), isPromoted ? 0 : 7) { Id = isPromoted ? 7 : ~7 },
             _server.StandbyEffects.OfType<ReplicaEffect.StandbyChanged>().Last().State.Lineage);
         Assert.Equal((PairRole.Alone, true), State);
+    }
+
+    [Fact]
+    public void Ensembles_of_a_pair_share_an_identity_that_the_active_one_keeps_in_later_pairs()
+    {
+        var active = default(Lineage).With(_standby with { IsSecond = false });
+
+        Assert.Equal((7, 7), (active.Id, default(Lineage).With(_standby).Id));
+        Assert.Equal(7, active.With(_standby with { Pair = 9 }).Id);
+        Assert.Equal(active, Lineage.Decode(active.Encode()));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Only_a_client_that_saw_lost_writes_loses_its_session_after_the_end_of_the_pair(bool isPromoted)
+    {
+        var client = new TestClient(_server).Connect();
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby)));
+        var copied = _server.State.LastApplied.Value;
+        if (isPromoted)
+        {
+            Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
+            Assert.Null(Command(new StandbyCommand.Promote(9, 2, IsStated: true)));
+        }
+
+        Assert.Null(Command(new StandbyCommand.SetRecord(null)));
+
+        Assert.Equal((client.SessionId, 0), (Attach(copied), Attach(copied + 1)));
+
+        long Attach(long seen) =>
+            new TestClient(_server).Connect(session: client.SessionId, password: client.Password, seen: seen).SessionId;
+    }
+
+    [Fact]
+    public void Promoted_ensemble_does_not_ask_the_lost_one_after_a_time_without_a_leader()
+    {
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby)));
+        Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
+        Assert.Null(Command(new StandbyCommand.Promote(9, 2, IsStated: true)));
+
+        _server.Step(new ReplicaInput.Zab(new ZabInput.StepDown("no quorum")));
+        _server.Ensemble.Advance(14_000);
+        Elect();
+        _server.Ensemble.Advance(2_000);
+
+        Assert.Equal((PairRole.Active, true), State);
+    }
+
+    [Fact]
+    public void Partial_promotion_obstructs_the_active_ensemble_for_five_seconds()
+    {
+        var ticket = new PromotionTicket();
+        ticket.Promote(2, 0);
+
+        Assert.Equal((true, false), (ticket.HasPriority(1, 4_999), ticket.HasPriority(1, 5_000)));
+    }
+
+    [Fact]
+    public void Detached_standby_changes_its_server_list_and_a_standby_does_not()
+    {
+        var list = string.Join('\n', Enumerable.Range(1, 3).Select(i => $"server.{i}=us{i}:1:2:participant;3"));
+        var options = new ReplicaOptions { Reconfiguration = true, Membership = Encoding.ASCII.GetBytes(list) };
+        var ensemble = new TestEnsemble(3, options);
+        var (leader, remove) = (ensemble.Leader, new StandbyCommand.Reconfigure(default, "1"u8.ToArray(), default));
+        var servers = new StandbyEnsemble("us", [.. ensemble.Servers.Select(s => new StandbyServer(s.Id, "us:1"))]);
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby with { Second = servers }), leader));
+        Assert.Contains("not a detached standby", Command(remove, leader), StringComparison.Ordinal);
+        Assert.Null(Command(new StandbyCommand.LeavePair(7, PairRole.Standby, PairRole.Detached), leader));
+
+        Assert.Null(Command(remove, leader));
+
+        Assert.Equal([new ServerId(2), new ServerId(3)], ensemble[2].Committed.Participants);
+        Assert.Equal((PairRole.Detached, false), (leader.Core.Status.Standby!.Role, leader.Core.Status.Serving));
     }
 
     [Fact]
@@ -116,22 +192,24 @@ public class PairRoleTests
     private void AssertRefused(string reason, StandbyCommand command) =>
         Assert.Contains(reason, Command(command), StringComparison.Ordinal);
 
-    private string? Command(StandbyCommand command)
+    private string? Command(StandbyCommand command, TestServer? leader = null)
     {
-        _server.StandbyEffects.Clear();
-        _server.Step(new ReplicaInput.StandbyCommanded(1, command));
-        _server.Ensemble.Run();
-        Elect();
-        return Assert.Single(_server.StandbyEffects.OfType<ReplicaEffect.StandbyCommandCompleted>()).Problem;
+        leader ??= _server;
+        leader.StandbyEffects.Clear();
+        leader.Step(new ReplicaInput.StandbyCommanded(1, command));
+        leader.Ensemble.Run();
+        Elect(leader);
+        return Assert.Single(leader.StandbyEffects.OfType<ReplicaEffect.StandbyCommandCompleted>()).Problem;
     }
 
     /// <summary>Elects the server if it has stepped down. A promotion needs two elections.</summary>
-    private void Elect()
+    private void Elect(TestServer? leader = null)
     {
-        for (var i = 0; i < 2 && _server.Core.Status.Phase == ZabPhase.Election; i++)
+        leader ??= _server;
+        for (var i = 0; i < 2 && leader.Core.Status.Phase == ZabPhase.Election; i++)
         {
-            _server.Step(new ReplicaInput.Zab(new ZabInput.Elected(_server.Id)));
-            _server.Ensemble.Run();
+            leader.Ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.Zab(new ZabInput.Elected(leader.Id))));
+            leader.Ensemble.Run();
         }
     }
 }

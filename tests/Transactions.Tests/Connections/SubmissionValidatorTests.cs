@@ -6,7 +6,9 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
@@ -105,6 +107,25 @@ public sealed class SubmissionValidatorTests
         receiver.Receive(isFromSilo);
         Assert.Equal(counts, receiver.Admit([]).IsSuper);
         Assert.Empty(Orleans.Runtime.RequestContext.Keys);
+    }
+
+    [Fact]
+    public void Ticket_is_valid_in_the_other_ensemble_of_a_pair_but_not_in_a_detached_copy()
+    {
+        var seal = new TransactionTicketSigner("secret"u8.ToArray(), "eu").Seal("root:7:1", 1_000);
+        var eu = new StandbyEnsemble("eu", []) { ClusterId = "eu" };
+        var pair = new StandbyRecord
+        {
+            Pair = 7, Generation = 2, IsSecond = true, Base = default, First = eu, Second = eu, Key = default,
+        };
+
+        Assert.Equal((true, false), (IsValid("us", pair), IsValid("eu", pair.Detach())));
+
+        bool IsValid(string name, StandbyRecord record) => new TransactionTicketSigner(
+            "secret"u8.ToArray(),
+            name,
+            () => new RootStandbyState(record, 2, 0) { Lineage = default(Lineage).With(record) })
+            .IsSealed("root:7:1", 1_000, seal);
     }
 
     [Fact]

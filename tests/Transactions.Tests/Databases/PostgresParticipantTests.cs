@@ -223,11 +223,37 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
     }
 
     [Fact]
+    public async Task Ensembles_of_a_pair_share_a_fence_that_also_excludes_leaders_from_before_the_pair()
+    {
+        await using var rig = await ReadyAsync();
+        var (before, lineage) = (rig.Database, default(Lineage) with { Id = Random.Shared.NextInt64() });
+        var orphan = $"{before.Prefix}{before.Leadership!.Epoch}:home:1:9";
+        await PrepareByHandAsync(orphan);
+        rig.Rig.LogOf("db").Lineage = lineage;
+        rig.Rig.Replace("db");
+        await rig.WaitUntilClaimedAsync();
+
+        await using var connection = await before.OpenAsync(default);
+        var epoch = rig.Database.Leadership!.Epoch;
+        Assert.Equal(epoch, await new PostgresFence(rig.Identity).EpochAsync(connection, default));
+        await Eventually.Is(() => rig.Database.Leadership!.Prepared.Any(p => p.Mark.Gid == orphan), "the older one");
+        await server.RunAsync($"ROLLBACK PREPARED '{orphan}'");
+        var answer = await rig.Rig.RunAsync(await rig.Rig.AllotAsync(), rig.Transfer(CommitProtocol.TwoPhase, 30));
+        Assert.Equal(TransactionStatus.Committed, answer.Status);
+
+        // The other ensemble has another name and another secret, and so another identity in its configuration.
+        await using var other = await PostgresTransactionHarness.OpenAsync(server);
+        other.Rig.LogOf("db").Lineage = lineage;
+        other.Rig.Replace("db");
+        await Eventually.Is(() => other.Database.Prefix == rig.Database.Prefix, "the same prefix");
+    }
+
+    [Fact]
     public async Task Detached_standby_does_not_take_the_fence_of_its_original()
     {
         await using var rig = await ReadyAsync();
         var original = rig.Database;
-        rig.Rig.LogOf("db").Lineage = new Lineage(default, default, Copy: -7);
+        rig.Rig.LogOf("db").Lineage = new Lineage(default, default, Copy: 7) { Id = ~7 };
 
         rig.Rig.Replace("db");
         await rig.WaitUntilClaimedAsync();

@@ -160,6 +160,20 @@ public sealed class TransactionHostTests
     }
 
     [Fact]
+    public async Task Paxos_request_that_a_pair_ran_by_two_phase_commit_can_be_repeated_after_the_pair()
+    {
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts);
+        var id = await rig.AllotAsync();
+        await rig.RunAsync(id, TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)));
+        rig.LogOf("home").Lineage = default(Lineage) with { Id = 7 };
+        rig.Replace("home");
+
+        var request = TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("a", -30), ("b", 30));
+
+        Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(id, request)).Status);
+    }
+
+    [Fact]
     public async Task Unallocated_transaction_id_is_not_executed()
     {
         await using var rig = new TransactionHostHarness();

@@ -368,7 +368,12 @@ internal static class TransactionListMerger
 {
     internal static TransactionList Merge(IEnumerable<(TransactionSummary[] Hosted, LoggedTransactions? Logged)> answers, int limit, IReadOnlyDictionary<int, string> problems)
     {
-        var (roles, leaderless, isCut) = MergedTransactionSummaries.Of(answers, limit);
-        return new TransactionList(TransactionInfo.Of(roles), problems) { Leaderless = leaderless, IsCut = isCut };
+        var merged = MergedTransactionSummaries.Of(answers, limit);
+        return new TransactionList(TransactionInfo.Of(merged.Parties), problems)
+        {
+            Leaderless = merged.Leaderless,
+            IsCut = merged.IsCut,
+            IsStandby = merged.IsStandby,
+        };
     }
 }

@@ -13,6 +13,9 @@ public sealed record TransactionList(IReadOnlyList<TransactionInfo> Transactions
     /// </summary>
     public IReadOnlyList<TreeStanding> Leaderless { get; init; } = [];
 
+    /// <summary>Whether the ensemble is a standby. It runs no transactions, and lists what it has copied.</summary>
+    public bool IsStandby { get; init; }
+
     /// <summary>Whether a server has omitted parties because of the limit.</summary>
     public bool IsCut { get; init; }
 }

@@ -1,8 +1,6 @@
 using System.CommandLine;
 using System.Globalization;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Console.Standby;
-using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
 using Spectre.Console;
 
@@ -27,7 +25,7 @@ internal static class TxListCommand
             await using var client = TxCommand.Client(context, parsed);
             await context.LimitAsync(parsed, async limited => list = await client.ListAsync(parsed.GetValue(limit), limited), token);
             var (enlisted, isEnlistedCut, isRead) = (default(IReadOnlyList<TransactionInfo>), false, true);
-            if (list!.Leaderless.All(t => t.Tree != context.Tree(parsed)))
+            if (!list!.IsStandby && list.Leaderless.All(t => t.Tree != context.Tree(parsed)))
             {
                 isRead = await EnlistedTransactionReader.TryAsync(
                     context, parsed, async (session, limited) => (enlisted, isEnlistedCut) = await EnlistedTransactionReader.ListAsync(session, parsed.GetValue(limit), parsed.GetValue(all), limited), token);
@@ -48,17 +46,13 @@ internal static class TxListCommand
             }
 
             await TxCommand.ReportProblemsAsync(context, list.Problems);
-            var leaderless = list.Leaderless;
-            if (leaderless.Any(t => t.Tree == TreeName.Root) && !leaderless.Any(t => t.IsLoading)
-                && await StandbyConnection.FindStandbyAsync(context, parsed, token) is { } standby)
+            if (list.IsStandby)
             {
-                // The leaders of a standby run no transactions, so its servers report them as missing.
-                leaderless = [];
                 await context.Terminal.Error.WriteLineAsync(
-                    $"gk: {standby.Name} is a standby: the list shows what it has copied from {standby.RemoteName}");
+                    "gk: this ensemble is a standby: the list shows what it has copied from the active one");
             }
 
-            foreach (var tree in leaderless)
+            foreach (var tree in list.Leaderless)
             {
                 await context.Terminal.Error.WriteLineAsync("gk: " + Describe(tree));
             }
@@ -68,7 +62,7 @@ internal static class TxListCommand
                 await context.Terminal.Error.WriteLineAsync($"gk: there are more than {parsed.GetValue(limit)} parties, and the list is incomplete: raise --limit");
             }
 
-            return list.Problems.Count == 0 && leaderless.Count == 0 && (isRead || parsed.GetValue(doubt))
+            return list.Problems.Count == 0 && list.Leaderless.Count == 0 && (isRead || parsed.GetValue(doubt))
                 ? ExitCode.Ok
                 : ExitCode.Failed;
         });

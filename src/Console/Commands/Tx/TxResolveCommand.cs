@@ -47,6 +47,11 @@ internal static class TxResolveCommand
             return ExitCode.Failed;
         }
 
+        if (list.IsStandby)
+        {
+            throw new UsageException("nothing was decided: this ensemble is a standby. Use the active one");
+        }
+
         if (list.Leaderless.FirstOrDefault(t => doubtful.Exists(p => p.IsFromLog && p.Host == t.Tree)) is { } leaderless)
         {
             await context.Terminal.Error.WriteLineAsync(

@@ -11,20 +11,11 @@ namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 /// <param name="Incarnation">The incarnation of the leader's state machine.</param>
 public readonly record struct Ballot(int Round, int Leader, long Incarnation) : IComparable<Ballot>
 {
-    // The incarnations of leaders beside acceptors stay below this bit, so earlier versions never set it.
-    private const long UnanimousBit = 1L << 62;
-
     /// <summary>The ballot of the participants.</summary>
     public static Ballot Zero => default;
 
     /// <summary>Whether all parts are within their ranges.</summary>
     public bool IsValid => this == Zero || (Round > 0 && Leader is >= 0 and <= TransactionDescriptor.MaxAcceptors && Incarnation > 0);
-
-    /// <summary>Whether the leader waits for all acceptors in both phases, instead of a majority.</summary>
-    public bool IsUnanimous => Leader > 0 && (Incarnation & UnanimousBit) != 0;
-
-    /// <summary>Returns the <see cref="IsUnanimous"/> ballot of the same round and leader.</summary>
-    public Ballot ToUnanimous() => this with { Incarnation = Incarnation | UnanimousBit };
 
     /// <inheritdoc/>
     public int CompareTo(Ballot other)

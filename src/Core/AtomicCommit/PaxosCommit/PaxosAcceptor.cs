@@ -36,6 +36,9 @@ public sealed class PaxosAcceptor : TransactionStateMachine
     /// <summary>The accepted values, by instance.</summary>
     public IReadOnlyList<AcceptedVote> Accepted => [.. _accepted.Where(v => v is not null).Select(v => v!.Value)];
 
+    /// <summary>An acceptor that may have lost promises and votes must not be part of a majority.</summary>
+    private bool Abstains => Options.MayHaveLostVotes?.Invoke(Id) == true;
+
     private protected override void OnStart()
     {
         foreach (var record in _records)
@@ -63,8 +66,10 @@ public sealed class PaxosAcceptor : TransactionStateMachine
             case TransactionMessage.Phase1A or TransactionMessage.Phase2A when Decision is { } decision:
                 Send(from, new TransactionMessage.Decide(decision));
                 break;
-            case TransactionMessage.Phase1A a when TryInitialize(a.Descriptor) && Abstains(a.Ballot):
-            case TransactionMessage.Phase2A b when TryInitialize(b.Descriptor) && Abstains(b.Ballot):
+            case TransactionMessage.Phase1A when Abstains:
+                Send(from, new TransactionMessage.Undecided());
+                break;
+            case TransactionMessage.Phase2A when Abstains:
                 Note("abstains: the transaction may be older than this acceptor's log");
                 break;
             case TransactionMessage.Phase1A m when TryInitialize(m.Descriptor) && m.Ballot.IsValid && m.Ballot != Ballot.Zero:
@@ -127,13 +132,6 @@ public sealed class PaxosAcceptor : TransactionStateMachine
     private bool Fits(TransactionMessage.Phase2A message) =>
         message.Ballot.IsValid && message.Votes.Count > 0
         && message.Votes.All(v => v.Ballot == message.Ballot && v.Participant >= 0 && v.Participant < _accepted.Length);
-
-    /// <summary>
-    /// An acceptor that may have lost promises and votes must not complete a majority. It still takes part in unanimous
-    /// ballots, which reach the other members of every majority that it has belonged to.
-    /// </summary>
-    private bool Abstains(Ballot ballot) =>
-        !ballot.IsUnanimous && Descriptor!.Acceptors > 1 && Options.MayHaveLostVotes?.Invoke(Id) == true;
 
     private void OnPhase1A(TransactionRole from, Ballot ballot)
     {

@@ -1,3 +1,5 @@
+using GrainKeeper.Core.AtomicCommit.TwoPhase;
+
 namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 
 /// <summary>
@@ -14,6 +16,7 @@ public sealed class PaxosLeader : CoordinatorStateMachine
     private readonly HashSet<int> _accepted = [];
     private readonly HashSet<int> _noted = [];
     private HashSet<int>[] _first = [];
+    private HashSet<int>? _abstaining;
     private IReadOnlyList<AcceptedVote>? _proposal;
     private Ballot _ballot;
     private int _highestRound;
@@ -103,6 +106,9 @@ public sealed class PaxosLeader : CoordinatorStateMachine
             case TransactionMessage.Phase2B m when IsFresh(from, m.Ballot) && _proposal is not null:
                 OnPhase2B(from.Number);
                 break;
+            case TransactionMessage.Undecided when IsFresh(from, _ballot):
+                OnAbstained(from.Number);
+                break;
             case TransactionMessage.Nack m:
                 _highestRound = Math.Max(_highestRound, m.Promised.Round);
                 break;
@@ -151,8 +157,6 @@ public sealed class PaxosLeader : CoordinatorStateMachine
     /// </summary>
     private bool IsTooLate => Now.Monotonic - _recoveringSince >= Options.Retention / 2;
 
-    private int Quorum => _ballot.IsUnanimous ? Descriptor!.Acceptors : Descriptor!.Majority;
-
     private bool IsFresh(TransactionRole from, Ballot ballot) =>
         State == CoordinatorState.Recovering && ballot == _ballot && !IsTooLate && from.Kind == TransactionRoleKind.Acceptor && from.Number >= 1 && from.Number <= Descriptor!.Acceptors;
 
@@ -194,23 +198,30 @@ public sealed class PaxosLeader : CoordinatorStateMachine
 
         _promises.Clear();
         _accepted.Clear();
-        _proposal = null;
+        (_proposal, _abstaining) = (null, null);
         _highestRound = checked(_highestRound + 1);
         _ballot = new Ballot(_highestRound, _number, _incarnation);
-        if (_number > 0 && Options.MayHaveLostVotes?.Invoke(Id) == true)
-        {
-            // The acceptor beside this leader abstains from other ballots, and the remaining ones may be too few.
-            _ballot = _ballot.ToUnanimous();
-        }
-
         SendToAcceptors(new TransactionMessage.Phase1A(_ballot, Descriptor!));
         Set(TransactionTimer.Termination, Options.Pause(Options.ResendInterval, _attempts++) + ((long)_number * Options.ResendInterval / 4));
+    }
+
+    /// <summary>If a majority may have lost its votes, any outcome may have been chosen. No ballot succeeds.</summary>
+    private void OnAbstained(int acceptor)
+    {
+        if ((_abstaining ??= []).Add(acceptor) && _abstaining.Count == Descriptor!.Majority)
+        {
+            Clear(TransactionTimer.Inquiry);
+            Emit(
+                new TransactionEffect.Completed(new SubmissionOutcome.InDoubt(Id, TwoPhaseCoordinator.LostDecision)),
+                TimelineKind.Noted,
+                "in doubt: a majority of the acceptors may have lost its votes");
+        }
     }
 
     private void OnPhase1B(int acceptor, TransactionMessage.Phase1B message)
     {
         _promises[acceptor] = message.Accepted;
-        if (_promises.Count < Quorum)
+        if (_promises.Count < Descriptor!.Majority)
         {
             return;
         }
@@ -236,7 +247,7 @@ public sealed class PaxosLeader : CoordinatorStateMachine
     private void OnPhase2B(int acceptor)
     {
         _accepted.Add(acceptor);
-        if (_accepted.Count >= Quorum)
+        if (_accepted.Count >= Descriptor!.Majority)
         {
             var missing = _proposal!.Where(v => !v.Prepared).Select(v => Descriptor!.Participants[v.Participant])
                 .ToList();

@@ -12,10 +12,10 @@ public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options,
     : CoordinatorStateMachine(id, TransactionRole.Coordinator, options, mayBegin)
 {
     /// <summary>The reason of an outcome that stays in doubt because of <see cref="MayHaveLostRecords"/>.</summary>
-    public const string LostDecision = "it began in another ensemble, or before a promotion, so its decision may be "
-        + "missing here: compare the participants' data";
+    public const string LostDecision = "it began in another ensemble, or before a promotion, a restore or the loss of "
+        + "disks, so its decision may be missing here: compare the participants' data";
 
-    /// <summary>Whether a promotion may have lost the decision. A missing record then proves no abort.</summary>
+    /// <summary>Whether a promotion or restore may have lost the decision. No record then proves no abort.</summary>
     public bool MayHaveLostRecords { get; init; }
 
     private protected override CommitProtocol Protocol => CommitProtocol.TwoPhase;
@@ -115,5 +115,5 @@ public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options,
     private void ReportLost() => Emit(
         new TransactionEffect.Completed(new SubmissionOutcome.InDoubt(Id, LostDecision)),
         TimelineKind.Noted,
-        "in doubt: a promotion may have lost the decision");
+        "in doubt: a promotion or restore may have lost the decision");
 }

@@ -421,7 +421,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
 
         // If the client has seen changes that were lost when a standby ensemble was promoted, any watched node may differ from what the client saw. So all
         // changes since zxid 0 count as missed.
-        var since = state.Standby?.IsCutOff(new Zxid(request.RelativeZxid)) == true ? Zxid.Zero : new Zxid(request.RelativeZxid);
+        var since = state.IsCutOff(new Zxid(request.RelativeZxid)) ? Zxid.Zero : new Zxid(request.RelativeZxid);
         return Resume(client, since, request.Data, ResumedWatchKind.Data)
             && Resume(client, since, request.Exist, ResumedWatchKind.Exist)
             && Resume(client, since, request.Child, ResumedWatchKind.Child)

@@ -78,11 +78,11 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
             return false;
         }
 
-        if (state.Standby?.IsCutOff(new Zxid(request.LastZxidSeen)) == true)
+        if (state.IsCutOff(new Zxid(request.LastZxidSeen)))
         {
-            // Expire the session: the changes were lost when this standby was promoted, so the client may believe that it holds a lock which does not
-            // exist here.
-            Refuse(client, "the client has seen changes that were lost with another ensemble: its session has expired");
+            // Expire the session: the changes were lost by a promotion or restore, so the client may believe that it
+            // holds a lock which does not exist here.
+            Refuse(client, "the client has seen changes that this ensemble has lost: its session has expired");
             return false;
         }
 

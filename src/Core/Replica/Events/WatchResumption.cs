@@ -119,7 +119,8 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
     private bool IsUpToDate(in ResumeWatchesRequest request) => request.Zxid < 0 || (PositionOf(request).LastCompleteZxid >= state.LastApplied && !IsCutOff(request));
 
     /// <summary>Whether the client has seen changes that were lost when a standby was promoted.</summary>
-    private bool IsCutOff(in ResumeWatchesRequest request) => state.Standby is { } pair && (pair.IsCutOff(new Zxid(request.Zxid)) || (request.LatestZxid is > 0 and var latest && pair.IsCutOff(new Zxid(latest))));
+    private bool IsCutOff(in ResumeWatchesRequest request) => state.IsCutOff(new Zxid(request.Zxid))
+        || (request.LatestZxid is > 0 and var latest && state.IsCutOff(new Zxid(latest)));
 
     /// <summary>Whether the request's position is not in this history, or its ACLs are no longer known. In the second case the client might get events that it must not see.</summary>
     private bool IsUnknown(ConnectedClient client, in ResumeWatchesRequest request) => IsCutOff(request) || (!SeesAll(client) && PositionOf(request).LastCompleteZxid < state.EventAclHistory.Since);

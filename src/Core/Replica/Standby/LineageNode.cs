@@ -1,6 +1,8 @@
 using System.Buffers;
+using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
@@ -8,26 +10,36 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// Stores the <see cref="Lineage"/> in the root tree. It is an ordinary node, so servers of earlier versions keep it.
-/// The ACL of its parent prevents clients from creating or deleting it.
+/// Stores a tree's <see cref="Lineage"/>, followed by its newest gaps as <c>ZXID:EPOCH</c>. It is an ordinary node, so
+/// servers of earlier versions keep it. The ACL of its parent prevents clients from creating or deleting it.
 /// </summary>
 internal static class LineageNode
 {
+    private const int MaxGaps = 64;
+
     private static readonly byte[] _stored = Encoding.ASCII.GetBytes(Lineage.StoredPath);
     private static readonly byte[] _virtual = Encoding.ASCII.GetBytes(Lineage.Path);
 
     /// <summary>Whether a path is <see cref="Lineage.Path"/> below some chroot.</summary>
     public static bool IsVirtual(ReadOnlySpan<byte> path) => path.EndsWith(_virtual);
 
-    /// <summary>Returns the lineage that earlier pairs have left.</summary>
+    /// <summary>Returns the lineage that earlier pairs and restores have left.</summary>
     public static Lineage Read(DataTree tree) =>
         tree.TryFind(_stored, out var node) ? Lineage.Decode(node.Data) ?? default : default;
 
-    /// <summary>Encodes the transaction that stores a lineage. All proposals must be applied to the tree.</summary>
-    public static byte[] Write(DataTree tree, Lineage lineage, long time)
+    /// <summary>Returns the stored gaps, oldest first.</summary>
+    public static IReadOnlyList<HistoryGap> ReadGaps(DataTree tree) => tree.TryFind(_stored, out var node)
+        ? [.. Encoding.ASCII.GetString(node.Data).Split(' ').Select(ParseGap).OfType<HistoryGap>()]
+        : [];
+
+    /// <summary>Encodes the transaction that stores a lineage. Earlier ones must be applied to the tree.</summary>
+    public static byte[] Write(DataTree tree, Lineage lineage, IEnumerable<HistoryGap> gaps, long time)
     {
+        var list = string.Concat(gaps.OrderBy(g => g.Next).TakeLast(MaxGaps)
+            .Select(g => string.Create(CultureInfo.InvariantCulture, $" {g.Last.Value}:{g.Next.Value}")));
+        byte[] data = [.. lineage.Encode(), .. Encoding.ASCII.GetBytes(list)];
         var output = new ArrayBufferWriter<byte>();
-        var (writer, data) = (new TxnWriter(output), lineage.Encode());
+        var writer = new TxnWriter(output);
         if (tree.TryFind(_stored, out var node))
         {
             writer.Begin(new TxnHeader(0, 0, time, OpCode.SetData));
@@ -44,4 +56,10 @@ internal static class LineageNode
         writer.End();
         return output.WrittenSpan.ToArray();
     }
+
+    private static HistoryGap? ParseGap(string text) => text.Split(':') is [var first, var second]
+        && long.TryParse(first, NumberStyles.None, CultureInfo.InvariantCulture, out var last)
+        && int.TryParse(second, NumberStyles.None, CultureInfo.InvariantCulture, out var next)
+        ? new HistoryGap(new Zxid(last), new Epoch(next))
+        : null;
 }

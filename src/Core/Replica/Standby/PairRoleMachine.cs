@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
@@ -10,9 +11,18 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// the leader of the root tree. Methods for commands return the refusal, or <see cref="PendingCommands.Pending"/>.
 /// </summary>
 internal sealed class PairRoleMachine(
-    StandbyCoordinator pair, ReplicaState state, ZabPeer peer, ReplicaHostInfo host, PendingCommands commands)
+    StandbyCoordinator pair,
+    ReplicaState state,
+    ZabPeer peer,
+    ReplicaHostInfo host,
+    PendingCommands commands,
+    LineageKeeper lineage)
 {
     private (long Ticket, PairRole From, PairRole To)? _leaving;
+
+    // The last transaction before the detachment. If another leader has detached the ensemble, it is unknown, and all
+    // earlier transactions count as lost.
+    private Zxid _lastShared;
 
     /// <summary>Whether the ensemble is leaving its pair. During that time it neither writes nor copies.</summary>
     public bool IsLeaving => _leaving is not null;
@@ -73,20 +83,17 @@ internal sealed class PairRoleMachine(
         }
         else if (from == PairRole.Standby || (from == PairRole.Active && to == PairRole.Detached))
         {
-            _leaving = (ticket, PairRole.Detached, to);
+            (_leaving, _lastShared) = ((ticket, PairRole.Detached, to), peer.LastProposed);
             pair.ProposeRecord(record.Detach(), 0);
         }
-        else if (LineageNode.Read(state.Tree) is var stored && stored.With(record) != stored)
+        else if (lineage.TryStore(pair.Propose, now.Wall, DetachmentOf(record)))
         {
-            pair.Propose(LineageNode.Write(state.Tree, stored.With(record), now.Wall));
-        }
-        else if (to == PairRole.Alone)
-        {
-            _leaving = null;
-            pair.ProposeRecord(null, ticket);
-        }
-        else
-        {
+            if (to == PairRole.Alone)
+            {
+                pair.ProposeRecord(null, ticket);
+                _leaving = null;
+            }
+
             End(null);
         }
     }
@@ -95,6 +102,9 @@ internal sealed class PairRoleMachine(
     public void End(string? problem)
     {
         commands.Complete(_leaving?.Ticket ?? 0, problem);
-        _leaving = null;
+        (_leaving, _lastShared) = (null, Zxid.Zero);
     }
+
+    private HistoryGap? DetachmentOf(StandbyRecord record) =>
+        record.IsDetached ? new HistoryGap(_lastShared, peer.CurrentEpoch) : null;
 }

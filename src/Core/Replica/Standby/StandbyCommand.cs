@@ -21,6 +21,10 @@ public abstract record StandbyCommand
     /// <param name="To"><see cref="PairRole.Alone"/> or <see cref="PairRole.Detached"/>.</param>
     public sealed record LeavePair(long Pair, PairRole From, PairRole To) : StandbyCommand;
 
+    /// <summary>On the root tree's leader in a detached standby: change the server list, as a client would.</summary>
+    public sealed record Reconfigure(
+        ReadOnlyMemory<byte> Joining, ReadOnlyMemory<byte> Leaving, ReadOnlyMemory<byte> Members) : StandbyCommand;
+
     /// <summary>On the leader of the root tree: set whether all other trees have a complete copy.</summary>
     /// <param name="AreCopied">Whether all other trees have a complete copy.</param>
     public sealed record SetTreesCopied(bool AreCopied) : StandbyCommand;

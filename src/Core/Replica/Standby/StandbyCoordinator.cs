@@ -49,6 +49,8 @@ internal sealed class StandbyCoordinator
     private readonly PromotionTicket _ticket = new();
     private readonly PlannedSwitch _switch;
     private readonly PairRoleMachine _roles;
+    private readonly LineageKeeper _lineage;
+    private readonly DetachedReconfiguration _reconfiguration;
     private readonly HashSet<int> _permittedBy = [];
     private Now _now;
     private List<Effect> _effects = [];
@@ -85,7 +87,9 @@ internal sealed class StandbyCoordinator
         _calls = new RemoteCalls(firstTicket);
         _lease = new StandbyLease(_calls);
         _switch = new PlannedSwitch(this, state, peer, _commands);
-        _roles = new PairRoleMachine(this, state, peer, host, _commands);
+        _lineage = new LineageKeeper(state, peer, _isRoot);
+        _roles = new PairRoleMachine(this, state, peer, host, _commands, _lineage);
+        _reconfiguration = new DetachedReconfiguration(options, state, peer, host, _commands);
         _knownRecord = state.Standby;
     }
 
@@ -105,7 +109,10 @@ internal sealed class StandbyCoordinator
         : Mode == StandbyMode.Following ? PairRole.Standby
         : PairRole.Active;
 
-    public Lineage Lineage { get; private set; }
+    public Lineage Lineage => _lineage.Lineage;
+
+    /// <summary>Whether this leader has proposed the lineage, and has not applied it yet.</summary>
+    public bool IsStoringLineage => _lineage.IsStoring;
 
     /// <summary>Whether this leader has ignored requests because it was not serving yet. If so, it must not start serving, because the learners expect an outcome for each request.</summary>
     public bool HasMissedRequests { get; private set; }
@@ -206,6 +213,8 @@ internal sealed class StandbyCoordinator
     /// <summary>Whether this leader's own transactions would count as possibly lost, because of their epoch.</summary>
     private bool NeedsLaterEpoch => _peer.CurrentEpoch < Lineage.FirstEpoch && !IsPaired && IsLeader;
 
+    private bool MustStoreLineage => IsLeader && !IsPaired && _lineage.HasNewGap;
+
     /// <summary>The monotonic ms until which this replica may serve the active ensemble's clients; 0 if it may not serve them.</summary>
     private long ServesUntil => !HasPermission ? 0
         : Math.Min(_permittedAt!.Value + PermissionLifetime, !_isRoot ? _root.ServesUntil : Record is { Lease: > 0, IsComplete: true, AwaitsReturn: false } ? _lease.End : long.MaxValue);
@@ -268,7 +277,8 @@ internal sealed class StandbyCoordinator
     public bool MayServe(bool isServing)
     {
         if (!isServing
-            && ((_awaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain || NeedsLaterEpoch))
+            && ((_awaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain || NeedsLaterEpoch
+                || MustStoreLineage))
         {
             return false;
         }
@@ -333,6 +343,11 @@ internal sealed class StandbyCoordinator
         {
             OnRecordChanged(isApplied: _peer.Phase == ZabPhase.Broadcast);
         }
+        else if (_state.LastApplied.Counter == 1)
+        {
+            // Outside a pair, the lineage changes only with the first transaction of an epoch.
+            _lineage.Refresh();
+        }
     }
 
     /// <summary>Handles a new record of the pair.</summary>
@@ -341,10 +356,11 @@ internal sealed class StandbyCoordinator
     {
         var (before, record) = (_knownRecord, _state.Standby);
         _knownRecord = record;
-        if (_isRoot && (!ReferenceEquals(before, record) || _restoresSeen != _state.Restores))
+        if (!ReferenceEquals(before, record) || _restoresSeen != _state.Restores)
         {
-            (Lineage, _restoresSeen) = (LineageNode.Read(_state.Tree).With(record), _state.Restores);
-            if (record?.Pair != before?.Pair || record is { IsDetached: true })
+            _restoresSeen = _state.Restores;
+            _lineage.Refresh();
+            if (_isRoot && (record?.Pair != before?.Pair || record is { IsDetached: true }))
             {
                 _ticket.Void();
                 (_higherGeneration, _treesCopied) = (0, false);
@@ -486,10 +502,11 @@ internal sealed class StandbyCoordinator
     private void OnRootChanged(RootStandbyState state)
     {
         var before = _root;
-        (_root, Lineage) = (state, state.Lineage);
-        if (IsLeader && before.Record is null && before.Lineage != Lineage && !IsPaired)
+        _root = state;
+        _lineage.SetRoot(state.Lineage);
+        if (IsLeader && before.Record is null && before.Lineage != state.Lineage && !IsPaired)
         {
-            Leave("this leader's transactions must know that the ensemble was promoted or detached");
+            Leave("this leader's transactions must know that the ensemble was promoted, detached or restored");
         }
 
         if (state.Record?.Pair != before.Record?.Pair)
@@ -525,11 +542,12 @@ internal sealed class StandbyCoordinator
             StandbyCommand.Promote promote => Promote(promote),
             _ when !IsLeader => $"server {_self} does not lead the tree",
             _ when _commands.IsFull => "too many commands are in progress",
-            StandbyCommand.SetRecord or StandbyCommand.LeavePair when !_isRoot || !CanPropose || IsChanging =>
-                "the root tree cannot change its record now: try again",
+            StandbyCommand.SetRecord or StandbyCommand.LeavePair or StandbyCommand.Reconfigure
+                when !_isRoot || !CanPropose || IsChanging => "the root tree cannot change its record now: try again",
             StandbyCommand.SetRecord { Record: { } record } => _roles.Join(ticket, record),
             StandbyCommand.SetRecord => IsPaired ? _roles.Leave(ticket, new(Record!.Pair, Role, PairRole.Alone)) : null,
             StandbyCommand.LeavePair leave => _roles.Leave(ticket, leave),
+            StandbyCommand.Reconfigure change => _reconfiguration.Propose(ticket, change, _now.Wall),
             StandbyCommand.SetTreesCopied copied => SetTreesCopied(copied),
             StandbyCommand.Switch change => _switch.Begin(ticket, change.Number, isServing, _now.Monotonic),
             StandbyCommand.SetTreesClosed closed => _switch.SetTreesClosed(closed),
@@ -553,6 +571,11 @@ internal sealed class StandbyCoordinator
             : Epoch.Max(next, Lineage.FirstEpoch);
     }
 
+    /// <summary>See <see cref="IRestorableApplication"/>. A pair detects losses by its permissions instead.</summary>
+    public Epoch FindEpochAfterLoss() => IsPaired || _state.Standby is not null || _peer.LastLogged == Zxid.Zero
+        ? Epoch.None
+        : Lineage.EpochAfterRestore(_peer.LastLogged.Epoch);
+
     /// <summary>Whether this server may promise an epoch. An epoch that is reserved for a promotion requires a valid ticket.</summary>
     public bool MayPromise(Epoch epoch) =>
         !_isRoot || Record?.PromotedGenerationOf(epoch) is not { } generation || generation <= Record.Generation || CurrentPromotion == generation;
@@ -562,7 +585,7 @@ internal sealed class StandbyCoordinator
     /// <param name="effects">Receives the effects.</param>
     public void Finish(bool isServing, List<Effect> effects)
     {
-        _wasPaired |= IsPaired || Lineage != default;
+        _wasPaired |= IsPaired || Lineage != default || MustStoreLineage;
         if (!_wasPaired && _reported is null && _commands.IsIdle && (_isRoot || _state.Standby is null))
         {
             return;
@@ -626,16 +649,17 @@ internal sealed class StandbyCoordinator
         _roles.Continue(isServing, _now);
         if (NeedsLaterEpoch)
         {
-            Leave("this ensemble was promoted or detached: a new epoch is needed");
+            Leave("this ensemble was promoted, detached or restored: a new epoch is needed");
         }
 
         if (Record is not { } record)
         {
             _source?.End(_effects);
             _source = null;
-            if (!_isRoot && _state.Standby is not null && isServing && !_commands.HasProposals && CanPropose)
+            var hasEnded = !_isRoot && _state.Standby is not null && isServing && !_commands.HasProposals;
+            if ((hasEnded || (MustStoreLineage && !IsUncertain && _stepDownReason is null)) && CanPropose
+                && _lineage.TryStore(Propose, _now.Wall) && hasEnded)
             {
-                // The pair has ended.
                 ProposeRecord(null, 0);
             }
 
@@ -980,6 +1004,7 @@ internal sealed class StandbyCoordinator
         _commands.End(_switch.Ticket);
         _switch.Reset();
         _roles.End(PendingCommands.Interrupted);
+        _lineage.EndLeadership();
         _permittedBy.Clear();
         _calls.Forget();
         _source?.End(_effects);

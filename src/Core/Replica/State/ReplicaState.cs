@@ -2,6 +2,7 @@ using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Events;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
@@ -40,6 +41,10 @@ public sealed class ReplicaState
 
     /// <summary>Whether clients have created nodes, beside <c>/zookeeper</c>.</summary>
     public bool HasNodes => Tree.Root.Stat.NumChildren > 1;
+
+    /// <summary>Whether a zxid belongs to transactions that a promotion, detachment or restore has lost.</summary>
+    internal bool IsCutOff(Zxid zxid) => Standby?.IsCutOff(zxid) == true
+        || (zxid.Counter != 0 && LineageNode.ReadGaps(Tree).Any(g => g.Contains(zxid)));
 
     /// <summary>The sessions.</summary>
     public SessionTable Sessions { get; private set; } = new();

@@ -23,9 +23,9 @@ internal sealed class AcceptorHorizonTracker(
     private Task _learning = Task.CompletedTask;
     private bool _isLearning;
 
-    /// <summary>Whether the acceptor may have lost records of the transaction.</summary>
-    public bool MayHaveLostVotes(TransactionId id) =>
-        _horizon.MayBeOlder(id, trees.Find(id.Home) is { } home ? CreationOf(home) : null);
+    /// <summary>Whether the acceptor may have lost records of the transaction, or never had them.</summary>
+    public bool MayHaveLostVotes(TransactionId id) => trees.Standby.State.Lineage.MayLackVotes(id.Incarnation)
+        || _horizon.MayBeOlder(id, trees.Find(id.Home) is { } home ? CreationOf(home) : null);
 
     /// <summary>Asks the leaders of the trees for what the horizon lacks, until they have answered.</summary>
     public void OnLeaderAvailable()
@@ -102,13 +102,14 @@ internal sealed class AcceptorHorizonTracker(
 
         if (tree.Context.IsRoot && _horizon.Root is null)
         {
-            var status = await replica.InspectAsync(core => core.Status).WaitAsync(CallTimeout, _stopping.Token);
-            if (status?.Phase != ZabPhase.Broadcast)
+            var seen = await replica.InspectAsync(core => Tuple.Create(core.Status, core.SawEmptyHistory))
+                .WaitAsync(CallTimeout, _stopping.Token);
+            if (seen is not ({ Phase: ZabPhase.Broadcast } status, var isNew))
             {
                 return;
             }
 
-            Store(_horizon with { Root = status.LastLogged });
+            Store(_horizon with { Root = isNew ? Zxid.Zero : status.LastLogged });
         }
 
         if (_horizon.NeedsId(CreationOf(tree)))

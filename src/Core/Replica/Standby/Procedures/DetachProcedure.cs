@@ -10,6 +10,12 @@ namespace GrainKeeper.Core.Replica.Standby.Procedures;
 /// <param name="staysClosed">Whether an ensemble that serves no clients now must continue to refuse them.</param>
 public sealed class DetachProcedure(bool staysClosed) : PairProcedure
 {
+    /// <summary>
+    /// At <see cref="PairStep.Confirm"/>: whether the operator must state that the standby is stopped. One that is only
+    /// cut off would still trust the lease, and could be promoted without a statement.
+    /// </summary>
+    public bool NeedsStatement { get; private set; }
+
     /// <summary>From <see cref="PairStep.Confirm"/> on: the result of the command, for the operator.</summary>
     public string Consequence { get; private set; } = string.Empty;
 
@@ -53,6 +59,7 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
             detachesOther = Problem is null;
         }
 
+        NeedsStatement = own.Lease > 0 && Other.Leader is null;
         Consequence = $"{own.Name} continues without a standby" + (
             detachesOther ? $". {DescribeClosed(own.RemoteName)}"
             : Other.Leader is not null && Partner is null ? string.Empty

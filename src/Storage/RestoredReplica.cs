@@ -1,0 +1,31 @@
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Storage.Files;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace GrainKeeper.Storage;
+
+/// <summary>Marks a replica as an older copy, if the servers cannot detect that because a quorum has data.</summary>
+public static class RestoredReplica
+{
+    /// <summary>Raises the accepted epoch, so that the next leader recognizes a restore. Can be repeated.</summary>
+    /// <param name="directory">The replica's directory, which must not be open.</param>
+    /// <exception cref="StorageException">The replica is in use, is damaged, or belongs to a pair.</exception>
+    public static void Mark(string directory)
+    {
+        var files = DiskFileSystem.Instance;
+        using var held = files.Lock(directory);
+        var options = ServerIdentity.Read(files, directory)
+            ?? throw new StorageException($"{directory} has no valid file '{FileNames.Identity}': name a replica");
+        var loaded = new ReplicaRecoveryTarget();
+        var history = StorageRecovery.Run(files, options, loaded, NullLogger.Instance).History;
+        if (loaded.State.Standby is not null)
+        {
+            throw new StorageException(
+                $"{directory} belongs to a pair: use 'gk standby promote' instead. Nothing was changed");
+        }
+
+        var later = Lineage.EpochAfterRestore(history.LastLogged.Epoch);
+        var epoch = history.AcceptedEpoch > later ? history.AcceptedEpoch : later;
+        EpochFile.Write(files, directory, FileNames.AcceptedEpoch, epoch);
+    }
+}

@@ -1,0 +1,51 @@
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Replica.Standby.Procedures;
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>Tests <c>detach</c> in the active ensemble. The test plays both ensembles.</summary>
+public class DetachProcedureTests
+{
+    [Theory]
+    [InlineData(0, false)]
+    [InlineData(10_000, true)]
+    public void Lease_ends_without_the_standby_only_if_the_operator_states_that_it_is_stopped(int lease, bool isAsked)
+    {
+        var (procedure, changes) = Run(lease, standbyAnswers: false);
+
+        Assert.Equal(isAsked, procedure.NeedsStatement);
+        Assert.Equal([(PairSide.Own, PairRole.Alone)], changes);
+    }
+
+    [Fact]
+    public void Standby_is_detached_before_the_active_ensemble_stops_obeying_the_lease()
+    {
+        var (procedure, changes) = Run(10_000, standbyAnswers: true);
+
+        Assert.False(procedure.NeedsStatement);
+        Assert.Equal([(PairSide.Other, PairRole.Detached), (PairSide.Own, PairRole.Alone)], changes);
+    }
+
+    private static (DetachProcedure, List<(PairSide, PairRole)>) Run(int lease, bool standbyAnswers)
+    {
+        var server = new PairServerView(1, "host", IsVoter: true) { Leads = true, Pair = 7, Lease = lease };
+        var (procedure, changes) = (new DetachProcedure(staysClosed: false), new List<(PairSide, PairRole)>());
+        for (var step = procedure.Next(); step is not PairStep.End;)
+        {
+            if (step is PairStep.Send { Command: StandbyCommand.LeavePair leave } send)
+            {
+                changes.Add((send.Side, leave.To));
+            }
+
+            step = procedure.Next(view: step switch
+            {
+                PairStep.Read { Side: PairSide.Own } => new([server with { Role = PairRole.Active, Serves = true }]),
+                PairStep.Read when standbyAnswers => new([server with { Role = PairRole.Standby }]),
+                _ => null,
+            });
+        }
+
+        return (procedure, changes);
+    }
+}

@@ -1,0 +1,76 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>Tests an ensemble of three whose server 1 lacks the last write, after other disks were emptied.</summary>
+public class RestoreTests
+{
+    private readonly TestEnsemble _ensemble =
+        new(3, new ReplicaOptions { Zab = new ZabOptions { NewHistoryId = new HistoryId(7) } });
+
+    private readonly TestClient _idle;
+    private readonly TestClient _writer;
+    private readonly Zxid _copied;
+    private readonly Zxid _last;
+
+    public RestoreTests()
+    {
+        (_idle, _writer) = (new TestClient(_ensemble[3]).Connect(), new TestClient(_ensemble[3]).Connect());
+        _copied = _ensemble[1].State.LastApplied;
+        _ensemble.Kill(_ensemble[1]);
+        _writer.Create("/lock");
+        _last = _ensemble[3].State.LastApplied;
+        _ensemble.Kill(_ensemble[2]);
+        _ensemble.Kill(_ensemble[3]);
+    }
+
+    [Theory]
+    [InlineData(EmptyReason.Unknown)]
+    [InlineData(EmptyReason.JoinedLater)]
+    public void Restored_tree_knows_what_it_may_have_lost_and_expires_the_clients_that_saw_it(EmptyReason reason)
+    {
+        _ensemble[2].Empty(reason);
+        _ensemble[3].Empty(reason);
+
+        var (lineage, epoch) = Lead(1);
+
+        Assert.True(lineage.MayHaveLost(_last.Epoch.Value + 1_000));
+        Assert.False(lineage.MayHaveLost(epoch.Value));
+        Assert.Equal((_idle.SessionId, 0), (Attach(_idle, _copied), Attach(_writer, _last)));
+        _ensemble.Servers.ForEach(_ensemble.Kill);
+        Assert.Equal(lineage, Lead(2).Lineage);
+    }
+
+    [Fact]
+    public void Replacing_a_minority_of_the_disks_loses_nothing()
+    {
+        _ensemble[2].Empty(EmptyReason.Unknown);
+
+        var (lineage, epoch) = Lead(3);
+
+        Assert.Equal((default(Lineage), _last.Epoch.Next()), (lineage, epoch));
+        Assert.Equal(_writer.SessionId, Attach(_writer, _last));
+    }
+
+    private long Attach(TestClient before, Zxid seen) => new TestClient(_ensemble[2])
+        .Connect(session: before.SessionId, password: before.Password, seen: seen.Value).SessionId;
+
+    /// <summary>Starts all servers. A restore needs a second election, for its epoch.</summary>
+    private (Lineage Lineage, Epoch Epoch) Lead(int leader)
+    {
+        _ensemble.Servers.ForEach(s => s.Restart());
+        for (var i = 0; i < 2 && !_ensemble[leader].Core.Status.Serving; i++)
+        {
+            _ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.Zab(new ZabInput.Elected(new ServerId(leader)))));
+            _ensemble.Run();
+        }
+
+        var started = _ensemble.Leader.TransactionLogEvents.OfType<TransactionLogEvent.LeadershipStarted>().Last();
+        return (started.Lineage, started.Epoch);
+    }
+}
