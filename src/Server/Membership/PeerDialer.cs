@@ -1,6 +1,5 @@
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Client.Connections;
 using GrainKeeper.Contracts.Network;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Transport;

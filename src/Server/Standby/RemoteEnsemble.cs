@@ -67,11 +67,9 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
     private static readonly TimeSpan ConnectTimeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(10);
 
-    private readonly ConcurrentDictionary<int, TaskCompletionSource<byte[]>> _pending = [];
-    private readonly SemaphoreSlim _sending = new(1);
     private readonly CancellationTokenSource _ending = new();
-    private Stream? _stream;
-    private int _last;
+    private readonly Lock _gate = new();
+    private Task<(Stream Stream, CallConnection Calls)>? _opening;
 
     /// <summary>Sends a request and waits for the response.</summary>
     public async Task<ReadOnlyMemory<byte>> AskAsync(int server, string tree, ReadOnlyMemory<byte> question)
@@ -80,42 +78,35 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         body.Int(server);
         body.Text(tree);
         body.Bytes(question.Span);
-        var xid = Interlocked.Increment(ref _last) & int.MaxValue;
-        var frame = new ArrayBufferWriter<byte>(body.Written.Length + 16);
-        var writer = new JuteWriter(frame);
-        writer.WriteInt(RequestHeader.Size + body.Written.Length);
-        new RequestHeader(xid, OpCode.AskStandby).Write(writer);
-        writer.WriteRaw(body.Written.Span);
-        var answered = new TaskCompletionSource<byte[]>(TaskCreationOptions.RunContinuationsAsynchronously);
-        _pending[xid] = answered;
-        try
+        Task<(Stream, CallConnection)> opening;
+        lock (_gate)
         {
-            await _sending.WaitAsync(_ending.Token);
-            try
-            {
-                _stream ??= await OpenAsync();
-                await _stream.WriteAsync(frame.WrittenMemory, _ending.Token);
-            }
-            finally
-            {
-                _sending.Release();
-            }
+            _ending.Token.ThrowIfCancellationRequested();
+            opening = _opening ??= Task.Run(OpenAsync);
+        }
 
-            return Read(await answered.Task.WaitAsync(AnswerTimeout, _ending.Token));
-        }
-        finally
-        {
-            _pending.TryRemove(xid, out _);
-        }
+        var (_, calls) = await opening;
+        var call = calls.CallAsync(OpCode.AskStandby, body.Written);
+        call.Ignore();
+        return Read(await call.WaitAsync(AnswerTimeout));
     }
 
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
     {
         await _ending.CancelAsync();
-        if (_stream is not null)
+        Task<(Stream Stream, CallConnection Calls)>? opening;
+        lock (_gate)
         {
-            await _stream.DisposeAsync();
+            (opening, _opening) = (_opening, null);
+        }
+
+        await ((Task?)opening ?? Task.CompletedTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (opening is { IsCompletedSuccessfully: true })
+        {
+            var (stream, calls) = await opening;
+            await calls.DisposeAsync();
+            await stream.DisposeAsync();
         }
     }
 
@@ -127,7 +118,7 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         return error == Core.Jute.ErrorCode.Ok ? answer.Bytes() : throw new RemoteRefusalException(answer.Text());
     }
 
-    private static async Task<byte[]> ReadFrameAsync(Stream stream, CancellationToken cancellationToken)
+    private static async ValueTask<byte[]> ReadFrameAsync(Stream stream, CancellationToken cancellationToken)
     {
         var prefix = new byte[sizeof(int)];
         await stream.ReadExactlyAsync(prefix, cancellationToken);
@@ -142,39 +133,18 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         return frame;
     }
 
-    /// <summary>Tries the addresses of a host in turn, each with its own socket, because a socket with raw options can connect only once.</summary>
-    private static async Task<Socket> ConnectAsync(string host, int port, CancellationToken cancellationToken)
-    {
-        var addresses = await Dns.GetHostAddressesAsync(host, cancellationToken);
-        for (var i = 0; i < addresses.Length; i++)
-        {
-            var socket = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-            TcpMssClamp.BeforeConnecting(socket);
-            try
-            {
-                await socket.ConnectAsync(addresses[i], port, cancellationToken);
-                return socket;
-            }
-            catch (Exception e)
-            {
-                socket.Dispose();
-                if (e is not SocketException || i == addresses.Length - 1)
-                {
-                    throw;
-                }
-            }
-        }
-
-        throw new IOException($"{host} has no address");
-    }
-
-    private async Task<Stream> OpenAsync()
+    private async Task<(Stream Stream, CallConnection Calls)> OpenAsync()
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(_ending.Token);
         limit.CancelAfter(ConnectTimeout);
         var colon = address.LastIndexOf(':');
         var host = address[..colon].Trim('[', ']');
-        var socket = await ConnectAsync(host, int.Parse(address.AsSpan(colon + 1), System.Globalization.CultureInfo.InvariantCulture), limit.Token);
+        var port = int.Parse(address.AsSpan(colon + 1), System.Globalization.CultureInfo.InvariantCulture);
+        var addresses = await Dns.GetHostAddressesAsync(host, limit.Token);
+        var endpoints = addresses.Length > 0
+            ? Array.ConvertAll(addresses, a => new IPEndPoint(a, port))
+            : throw new IOException($"{host} has no address");
+        var socket = await CallConnection.ConnectAsync(endpoints, limit.Token);
         Stream? stream = null;
         try
         {
@@ -191,8 +161,7 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
                 throw new IOException(refusal);
             }
 
-            _ = ReceiveAsync(stream);
-            return stream;
+            return (stream, new CallConnection(stream.WriteAsync, token => ReadFrameAsync(stream, token)));
         }
         catch
         {
@@ -241,31 +210,6 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         {
             await secure.DisposeAsync();
             throw new IOException($"the certificate of {address} is not accepted: {problem ?? e.Message}", e);
-        }
-    }
-
-    private async Task ReceiveAsync(Stream stream)
-    {
-        try
-        {
-            while (true)
-            {
-                var frame = await ReadFrameAsync(stream, _ending.Token);
-                if (_pending.TryGetValue(BinaryPrimitives.ReadInt32BigEndian(frame), out var answered))
-                {
-                    answered.TrySetResult(frame);
-                }
-            }
-        }
-        catch (Exception e) when (e is IOException or OperationCanceledException or ObjectDisposedException)
-        {
-            foreach (var answered in _pending.Values)
-            {
-                answered.TrySetException(new IOException($"the connection to {address} is broken", e));
-            }
-
-            // Further requests on this connection fail at once, which makes the caller replace the connection.
-            await _ending.CancelAsync();
         }
     }
 }

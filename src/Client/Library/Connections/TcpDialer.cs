@@ -1,6 +1,5 @@
 using System.Buffers;
 using System.Diagnostics.CodeAnalysis;
-using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
@@ -15,9 +14,6 @@ namespace GrainKeeper.Client.Connections;
 /// <summary>Opens connections over sockets to a server's ZooKeeper port.</summary>
 internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDialer
 {
-    /// <summary>The connect timeout of each address but the last.</summary>
-    private static readonly TimeSpan AddressTimeout = TimeSpan.FromSeconds(2);
-
     /// <summary>How long a peer that accepts connections may leave the handshake unanswered before the client probes what kind of server it is.</summary>
     private static readonly TimeSpan Silence = TimeSpan.FromSeconds(1);
 
@@ -141,37 +137,13 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     private static async Task<Socket> ConnectSocketAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
         var addresses = await EndpointResolver.FindAsync(endpoint, cancellationToken).ConfigureAwait(false);
-        for (var i = 0; ; i++)
-        {
-            try
-            {
-                return await ConnectAsync(addresses[i], i < addresses.Length - 1 ? AddressTimeout : Timeout.InfiniteTimeSpan, cancellationToken).ConfigureAwait(false);
-            }
-            catch (Exception e) when (e is SocketException || (e is OperationCanceledException && !cancellationToken.IsCancellationRequested))
-            {
-                if (i == addresses.Length - 1)
-                {
-                    throw new ServerConnectionException(ServerConnectionException.OneLine(e.Message), e);
-                }
-            }
-        }
-    }
-
-    private static async Task<Socket> ConnectAsync(IPEndPoint address, TimeSpan timeout, CancellationToken cancellationToken)
-    {
-        var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-        TcpMssClamp.BeforeConnecting(socket);
-        using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        limit.CancelAfter(timeout);
         try
         {
-            await socket.ConnectAsync(address, limit.Token).ConfigureAwait(false);
-            return socket;
+            return await CallConnection.ConnectAsync(addresses, cancellationToken).ConfigureAwait(false);
         }
-        catch
+        catch (SocketException e)
         {
-            socket.Dispose();
-            throw;
+            throw new ServerConnectionException(ServerConnectionException.OneLine(e.Message), e);
         }
     }
 }

@@ -1,10 +1,10 @@
-using System.Collections.Concurrent;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Calls;
 using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Contracts.Network;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
@@ -14,23 +14,19 @@ namespace GrainKeeper.Client.Connections;
 /// <summary>Makes remote calls over a socket. Many calls may be in flight; the server answers each one when it is done.</summary>
 internal sealed class TcpRpcClient : IServerRpcClient
 {
-    private readonly ConcurrentDictionary<int, TaskCompletionSource<byte[]>> _inFlight = [];
-    private readonly SemaphoreSlim _sending = new(1);
-    private readonly CancellationTokenSource _stop = new();
     private readonly IServerConnection _connection;
-    private readonly Task _reading;
-    private volatile ServerConnectionException? _lost;
-    private int _last;
+    private readonly CallConnection _calls;
+    private ReadOnlyMemory<byte> _received;
 
     private TcpRpcClient(IServerConnection connection)
     {
         _connection = connection;
-        _reading = Task.Run(ReadAsync);
+        _calls = new CallConnection(connection.SendAsync, ReceiveAsync);
     }
 
     public ServerInfo Info { get; private set; } = null!;
 
-    public bool IsLost => _lost is not null;
+    public bool IsLost => _calls.IsLost;
 
     /// <summary>Opens a connection for calls.</summary>
     /// <returns>Null when the server does not support such connections.</returns>
@@ -69,8 +65,7 @@ internal sealed class TcpRpcClient : IServerRpcClient
 
     public async ValueTask DisposeAsync()
     {
-        await _stop.CancelAsync().ConfigureAwait(false);
-        await _reading.ConfigureAwait(false);
+        await _calls.DisposeAsync().ConfigureAwait(false);
         await _connection.DisposeAsync().ConfigureAwait(false);
     }
 
@@ -87,17 +82,13 @@ internal sealed class TcpRpcClient : IServerRpcClient
     {
         var body = new CallWriter();
         write(body);
-        var answered = new TaskCompletionSource<byte[]>(TaskCreationOptions.RunContinuationsAsynchronously);
-        var xid = Interlocked.Increment(ref _last) & int.MaxValue;
-        _inFlight[xid] = answered;
         try
         {
-            await SendAsync(xid, type, body.Written).ConfigureAwait(false);
-            return Read(type, await answered.Task.ConfigureAwait(false), read);
+            return Read(type, await _calls.CallAsync(type, body.Written).ConfigureAwait(false), read);
         }
-        finally
+        catch (IOException e)
         {
-            _inFlight.TryRemove(xid, out _);
+            throw new ServerConnectionException(e.Message, e);
         }
     }
 
@@ -122,57 +113,15 @@ internal sealed class TcpRpcClient : IServerRpcClient
         }
     }
 
-    private async Task SendAsync(int xid, OpCode type, ReadOnlyMemory<byte> body)
+    private async ValueTask<byte[]> ReceiveAsync(CancellationToken cancellationToken)
     {
-        var frames = new FrameWriter();
-        frames.Request(xid, type, body.Span);
-        await _sending.WaitAsync().ConfigureAwait(false);
-        try
+        ReadOnlyMemory<byte> frame;
+        while (!FrameWriter.TryRead(ref _received, out frame))
         {
-            if (_lost is { } lost)
-            {
-                throw new ServerConnectionException(lost.Message, lost);
-            }
-
-            await _connection.SendAsync(frames.Written, _stop.Token).ConfigureAwait(false);
-        }
-        catch (OperationCanceledException)
-        {
-            throw new ServerConnectionException("the connection was closed locally");
-        }
-        finally
-        {
-            _sending.Release();
-        }
-    }
-
-    private async Task ReadAsync()
-    {
-        try
-        {
-            while (true)
-            {
-                var frames = await _connection.ReceiveAsync(_stop.Token).ConfigureAwait(false);
-                while (FrameWriter.TryRead(ref frames, out var frame))
-                {
-                    var reader = new JuteReader(frame.Span);
-                    if (_inFlight.TryGetValue(ReplyHeader.Read(ref reader).Xid, out var answered))
-                    {
-                        answered.TrySetResult(frame.ToArray());
-                    }
-                }
-            }
-        }
-        catch (Exception e) when (e is ServerConnectionException or FormatException or OperationCanceledException)
-        {
-            _lost = e as ServerConnectionException ?? new ServerConnectionException(e.Message, e);
+            _received = await _connection.ReceiveAsync(cancellationToken).ConfigureAwait(false);
         }
 
-        // Calls that are added after this point see the loss before they send.
-        foreach (var answered in _inFlight.Values)
-        {
-            answered.TrySetException(new ServerConnectionException(_lost.Message, _lost));
-        }
+        return frame.ToArray();
     }
 }
 

@@ -1,12 +1,12 @@
 using System.Net;
 using System.Net.Sockets;
 
-namespace GrainKeeper.Client.Connections;
+namespace GrainKeeper.Contracts.Network;
 
 /// <summary>
 /// Resolves the addresses of a host. It asks the operating system each time, because the host may move to another address. A lookup takes 5 s or longer while
 /// the machine's first name server is down, and fails when all name servers are down. In both cases this class returns the last known addresses. If none are
-/// known yet, the call fails, but a slow lookup continues and a later call uses its result. This file is compiled into both the client and the server.
+/// known yet, the call fails, but a slow lookup continues and a later call uses its result.
 /// </summary>
 /// <param name="resolve">Asks the system, and blocks until it answers.</param>
 /// <param name="freshness">How long to wait for a new answer when an older one exists.</param>
