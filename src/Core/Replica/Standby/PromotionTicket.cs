@@ -19,7 +19,7 @@ internal sealed class PromotionTicket
     private const int PriorityTime = 5_000;
 
     /// <summary>The lifetime of a permission in ms, with a margin for clock drift.</summary>
-    private const int PermissionWait = StandbyCoordinator.PermissionLifetime * 5 / 4;
+    private const int PermissionWait = StandbyPermission.Lifetime * 5 / 4;
 
     private (long Pair, int Promotion)? _leasedRecord;
     private long _leasedSince;

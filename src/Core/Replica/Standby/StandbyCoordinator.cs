@@ -21,20 +21,11 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// </remarks>
 internal sealed class StandbyCoordinator
 {
-    /// <summary>Milliseconds for which a server may serve clients after it last received the permission.</summary>
-    public const int PermissionLifetime = 10_000;
-
     /// <summary>Milliseconds between messages that renew the learners' permission, and between the requests by which an active ensemble detects that the other ensemble has replaced it.</summary>
     private const int PermissionInterval = 2_000;
 
     /// <summary>Milliseconds between messages that report the age of the copy to the learners of a standby.</summary>
     private const int CopyInterval = 1_000;
-
-    /// <summary>Milliseconds between two attempts to get the permission.</summary>
-    private const int AskInterval = 250;
-
-    /// <summary>Milliseconds for which a learner waits for its leader's permission before it offers its own.</summary>
-    private const int OfferInterval = 1_000;
 
     private readonly ServerId _self;
     private readonly string _tree;
@@ -45,13 +36,12 @@ internal sealed class StandbyCoordinator
     private readonly RemoteCalls _calls;
     private readonly PendingCommands _commands = new();
     private readonly CopyAges _ages = new();
-    private readonly StandbyLease _lease;
-    private readonly PromotionTicket _ticket = new();
+    private readonly Promotion _promotion;
+    private readonly StandbyPermission _permission;
     private readonly PlannedSwitch _switch;
     private readonly PairRoleMachine _roles;
     private readonly LineageKeeper _lineage;
     private readonly DetachedReconfiguration _reconfiguration;
-    private readonly HashSet<int> _permittedBy = [];
     private Now _now;
     private List<Effect> _effects = [];
     private StandbyRecord? _knownRecord;
@@ -60,17 +50,11 @@ internal sealed class StandbyCoordinator
     private StandbySource? _source;
     private StandbyCopier? _copier;
     private bool _treesCopied;
-    private bool _awaitsLeader;
     private bool _wasPaired;
     private bool _wasServing;
-    private long? _permittedAt;
-    private int _higherGeneration;
     private long? _certainAt;
     private Epoch _remoteEpoch;
-    private string _problem = string.Empty;
     private long _nextMessage;
-    private long _nextAsk;
-    private long _asks;
     private int _restoresSeen = -1;
     private string? _stepDownReason;
 
@@ -85,7 +69,8 @@ internal sealed class StandbyCoordinator
         (_self, _tree, _isRoot, _state, _peer, _rangeBytes) =
             (self, options.Tree, options.Tree == SystemPaths.RootTree, state, peer, options.StandbyRangeBytes);
         _calls = new RemoteCalls(firstTicket);
-        _lease = new StandbyLease(_calls);
+        _promotion = new Promotion(this, peer, _commands, _ages);
+        _permission = new StandbyPermission(this, peer, _calls, _promotion);
         _switch = new PlannedSwitch(this, state, peer, _commands);
         _lineage = new LineageKeeper(state, peer, _isRoot);
         _roles = new PairRoleMachine(this, state, peer, host, _commands, _lineage);
@@ -102,7 +87,15 @@ internal sealed class StandbyCoordinator
     /// <summary>Whether this leader is changing the record.</summary>
     public bool IsChanging => _switch.Number is not null || _roles.IsLeaving || _commands.HasProposals;
 
-    public bool IsRoot => _tree == SystemPaths.RootTree;
+    public bool IsRoot => _isRoot;
+
+    public string Tree => _tree;
+
+    /// <summary>The time of this step.</summary>
+    public Now Now => _now;
+
+    /// <summary>In another tree: the last state of the root tree's replica.</summary>
+    public RootStandbyState Root => _root;
 
     public PairRole Role => Record is not { } record ? PairRole.Alone
         : record.IsDetached ? PairRole.Detached
@@ -141,18 +134,11 @@ internal sealed class StandbyCoordinator
 
             // The root tree's replica runs periodic steps even without a leader, so a long gap between steps means that the server was suspended.
             var next = Math.Min(_calls.NextDeadline, _isRoot ? _now.Monotonic + PermissionInterval : long.MaxValue);
-            if (Mode is StandbyMode.Active or StandbyMode.Closed && _now.Monotonic < ServesUntil)
-            {
-                next = Math.Min(next, ServesUntil);
-            }
-
-            next = Math.Min(next, NextOffer);
-            next = Math.Min(next, NeedsLease ? _lease.NextRenewal : long.MaxValue);
+            next = Math.Min(next, _permission.NextDeadline);
             if (IsLeader)
             {
                 next = Math.Min(Math.Min(next, _nextMessage), _switch.NextDeadline);
                 next = Math.Min(next, Math.Min(_source?.NextDeadline ?? long.MaxValue, _copier?.NextDeadline ?? long.MaxValue));
-                next = Math.Min(next, Mode == StandbyMode.Active && !HasPermission && (_isRoot || _now.Monotonic < _root.ServesUntil) ? _nextAsk : long.MaxValue);
             }
 
             return next == long.MaxValue ? null : next;
@@ -163,7 +149,7 @@ internal sealed class StandbyCoordinator
     public StandbyStatus? Status => Record is not { } record ? null : new StandbyStatus(record, Mode, _now.Monotonic < ServesUntil)
     {
         Role = Role,
-        LeaseWait = TrustsLease ? _ticket.GetLeaseWait(record, _now.Monotonic) : 0,
+        LeaseWait = _promotion.LeaseWait,
         CompleteUntil = CopyAges.WallOf(_ages.CompleteAt, _now),
         CompleteAt = _ages.CompleteAt,
         ContactAt = _ages.ContactAt,
@@ -178,7 +164,7 @@ internal sealed class StandbyCoordinator
         StandbyCommitted = _source?.StandbyCommitted ?? Zxid.Zero,
         IsStandbyConnected = _source?.LastQuestionAt is { } at && _now.Monotonic - at < PermissionInterval,
         ServerListProblem = _isRoot ? record.FindServerListProblem(_peer.Configuration) ?? string.Empty : string.Empty,
-        Problem = _copier?.Problem ?? _problem,
+        Problem = _copier?.Problem ?? _permission.Problem,
     };
 
     public StandbyRecord? Record => _isRoot ? _state.Standby : _root.Record;
@@ -190,45 +176,27 @@ internal sealed class StandbyCoordinator
     /// </summary>
     private bool IsUncertain => !_isRoot && !IsPaired && _state.Standby is not null && _now.Monotonic < _certainAt;
 
-    private int Generation => Math.Max(Record?.Generation ?? 0, Math.Max(_higherGeneration, _isRoot ? 0 : _root.Generation));
+    /// <summary>The highest known generation.</summary>
+    public int Generation =>
+        Math.Max(Record?.Generation ?? 0, Math.Max(_permission.HigherGeneration, _isRoot ? 0 : _root.Generation));
 
     /// <summary>Whether the leader may propose. It proposes nothing after a reconfiguration until that is committed, as in <see cref="ProposalFlowControl.CanPropose"/>.</summary>
     public bool CanPropose => _peer.CanPropose && !_peer.IsReconfiguring;
-
-    private bool HasPermission => _permittedAt is { } at && _now.Monotonic - at < PermissionLifetime;
-
-    /// <summary>
-    /// Whether this server of a promoted ensemble has run without interruption since it had the permission. Then the
-    /// ensemble was never stopped, so it cannot have been replaced, and need not ask the lost ensemble.
-    /// </summary>
-    private bool KeepsPermission =>
-        _permittedAt is not null && Record is { AwaitsReturn: true } && Mode == StandbyMode.Active;
-
-    /// <summary>Monotonic ms at which this learner passes its permission to a leader that has none.</summary>
-    private long NextOffer => _awaitsLeader && KeepsPermission ? _nextAsk + OfferInterval : long.MaxValue;
-
-    private bool TrustsLease => Record is { Lease: > 0, IsActive: false, AwaitsReturn: false }
-        && _ages.ContactAt is not null && !_ages.IsAbandoned;
 
     /// <summary>Whether this leader's own transactions would count as possibly lost, because of their epoch.</summary>
     private bool NeedsLaterEpoch => _peer.CurrentEpoch < Lineage.FirstEpoch && !IsPaired && IsLeader;
 
     private bool MustStoreLineage => IsLeader && !IsPaired && _lineage.HasNewGap;
 
-    /// <summary>The monotonic ms until which this replica may serve the active ensemble's clients; 0 if it may not serve them.</summary>
-    private long ServesUntil => !HasPermission ? 0
-        : Math.Min(_permittedAt!.Value + PermissionLifetime, !_isRoot ? _root.ServesUntil : Record is { Lease: > 0, IsComplete: true, AwaitsReturn: false } ? _lease.End : long.MaxValue);
+    private long ServesUntil => _permission.ServesUntil;
 
     /// <summary>The generation of this tree's own record; 0 if the tree has no record of this pair.</summary>
-    private int OwnGeneration => _state.Standby is { } own && own.Pair == Record?.Pair ? own.Generation : 0;
+    public int OwnGeneration => _state.Standby is { } own && own.Pair == Record?.Pair ? own.Generation : 0;
 
     /// <summary>Whether this tree has written the current record. That record is the first transaction of a generation, so the promotions listed in it mark exactly where the histories of the two ensembles diverge.</summary>
     public bool HasPresentRecord => Record is { } record && OwnGeneration >= record.Generation;
 
-    /// <summary>Whether this server requests a lease. It starts before the first copy is complete, so that it already holds a lease when the lease becomes required.</summary>
-    private bool NeedsLease => _isRoot && Record is { Lease: > 0 } && Mode == StandbyMode.Active && _peer.Phase == ZabPhase.Broadcast;
-
-    private bool IsLeader => _peer.Role == ReplicaRole.Leading && _peer.Phase == ZabPhase.Broadcast;
+    public bool IsLeader => _peer.Role == ReplicaRole.Leading && _peer.Phase == ZabPhase.Broadcast;
 
     public StandbyMode Mode
     {
@@ -253,7 +221,7 @@ internal sealed class StandbyCoordinator
     {
         var before = _now.Monotonic;
         (_now, _effects) = (now, effects);
-        _certainAt ??= now.Monotonic + PermissionLifetime;
+        _certainAt ??= now.Monotonic + StandbyPermission.Lifetime;
         OnRecordChanged(isApplied: false);
         _copier?.Begin(now, effects);
         if (!IsPaired)
@@ -262,12 +230,12 @@ internal sealed class StandbyCoordinator
         }
 
         _calls.Tick(now.Monotonic);
-        _ticket.Observe(Record!, now.Monotonic);
-        if (_isRoot && before != 0 && now.Monotonic - before > PermissionLifetime)
+        _promotion.Observe(Record!);
+        if (_isRoot && before != 0 && now.Monotonic - before > StandbyPermission.Lifetime)
         {
             // Treat a suspension like a restart: this server's ticket and queued messages may predate a promotion of the other ensemble.
-            _permittedAt = null;
-            _ticket.Void();
+            _permission.Revoke();
+            _promotion.Cancel();
             _stepDownReason = Suspended;
         }
     }
@@ -277,8 +245,8 @@ internal sealed class StandbyCoordinator
     public bool MayServe(bool isServing)
     {
         if (!isServing
-            && ((_awaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain || NeedsLaterEpoch
-                || MustStoreLineage))
+            && ((_permission.AwaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain
+                || NeedsLaterEpoch || MustStoreLineage))
         {
             return false;
         }
@@ -300,12 +268,13 @@ internal sealed class StandbyCoordinator
         EndLeadership();
         OnRecordChanged(isApplied: false);
         _wasPaired = IsPaired;
-        _awaitsLeader = IsPaired && phase == ZabPhase.Broadcast && _peer.Role != ReplicaRole.Leading;
-        _nextMessage = _nextAsk = _now.Monotonic;
+        _permission.AwaitsLeader = IsPaired && phase == ZabPhase.Broadcast && _peer.Role != ReplicaRole.Leading;
+        _nextMessage = _now.Monotonic;
+        _permission.AskSoon();
         if (IsLeader && Mode == StandbyMode.Active && !Record!.IsComplete)
         {
             // No permission is needed: the standby has no complete copy yet, so it cannot have replaced this ensemble.
-            Permit();
+            _permission.Grant();
         }
     }
 
@@ -317,8 +286,8 @@ internal sealed class StandbyCoordinator
             case ForwardingMessageKind.Permitted:
                 if (_stepDownReason is null && (!IsLeader || Record is { AwaitsReturn: true, IsActive: true }))
                 {
-                    _awaitsLeader = false;
-                    OnPermitted();
+                    _permission.AwaitsLeader = false;
+                    _permission.OnReceived();
                 }
 
                 return true;
@@ -362,8 +331,8 @@ internal sealed class StandbyCoordinator
             _lineage.Refresh();
             if (_isRoot && (record?.Pair != before?.Pair || record is { IsDetached: true }))
             {
-                _ticket.Void();
-                (_higherGeneration, _treesCopied) = (0, false);
+                _promotion.Cancel();
+                (_permission.HigherGeneration, _treesCopied) = (0, false);
             }
         }
 
@@ -373,16 +342,20 @@ internal sealed class StandbyCoordinator
         }
 
         BeginGeneration();
-        _permittedAt = null;
-        _higherGeneration = record is null || record.Generation >= _higherGeneration ? 0 : _higherGeneration;
+        _permission.Revoke();
+        if (record is null || record.Generation >= _permission.HigherGeneration)
+        {
+            _permission.HigherGeneration = 0;
+        }
+
         if (record is { IsActive: true } && before is null && isApplied)
         {
             // An ensemble that served without a standby continues to serve.
-            Permit();
+            _permission.Grant();
         }
-        else if (record is not null && _ticket.TryComplete(record.Generation))
+        else if (record is not null && _promotion.TryComplete(record.Generation))
         {
-            Permit();
+            _permission.Grant();
             if (IsLeader)
             {
                 Leave("the promotion is complete: the next leader serves clients");
@@ -393,7 +366,8 @@ internal sealed class StandbyCoordinator
     private void BeginGeneration()
     {
         _switch.Reset();
-        _nextMessage = _nextAsk = _now.Monotonic;
+        _nextMessage = _now.Monotonic;
+        _permission.AskSoon();
         _ages.Reset();
     }
 
@@ -446,8 +420,7 @@ internal sealed class StandbyCoordinator
         }
         else if (question is StandbyQuestion.Permission permission)
         {
-            // The root tree decides which ensemble is active. Other trees only check whether the requester lacks transactions.
-            AnswerPermission(ticket, _isRoot ? FindObjection(record, permission, isServing) : FindMissing(permission, OwnGeneration));
+            AnswerPermission(ticket, _permission.FindObjection(record, permission, isServing));
         }
         else if (record.IsDetached)
         {
@@ -512,7 +485,7 @@ internal sealed class StandbyCoordinator
         if (state.Record?.Pair != before.Record?.Pair)
         {
             // One pair may directly replace another pair. The copier's state belongs to the old pair, so discard it.
-            _higherGeneration = 0;
+            _permission.HigherGeneration = 0;
             DropCopier();
         }
 
@@ -525,11 +498,14 @@ internal sealed class StandbyCoordinator
         if (state.Record is { IsActive: true } record && state.Generation == record.Generation)
         {
             // A tree that served without a standby continues to serve.
-            _permittedAt = before.Record is null && _peer.Phase == ZabPhase.Broadcast ? _now.Monotonic : _permittedAt;
+            if (before.Record is null && _peer.Phase == ZabPhase.Broadcast)
+            {
+                _permission.Grant();
+            }
         }
         else
         {
-            _permittedAt = null;
+            _permission.Revoke();
         }
     }
 
@@ -538,8 +514,9 @@ internal sealed class StandbyCoordinator
     {
         var problem = command switch
         {
-            StandbyCommand.GiveTicket give => GiveTicket(give, isServing),
-            StandbyCommand.Promote promote => Promote(promote),
+            StandbyCommand.GiveTicket give =>
+                _promotion.GiveTicket(give.Number, isServing || (Mode == StandbyMode.Active && _permission.IsHeld)),
+            StandbyCommand.Promote promote => _promotion.Begin(promote),
             _ when !IsLeader => $"server {_self} does not lead the tree",
             _ when _commands.IsFull => "too many commands are in progress",
             StandbyCommand.SetRecord or StandbyCommand.LeavePair or StandbyCommand.Reconfigure
@@ -565,9 +542,9 @@ internal sealed class StandbyCoordinator
     /// <summary>Chooses the epoch of a prospective leader.</summary>
     public Epoch ChooseEpoch(Epoch next)
     {
-        _ticket.OnElected(_now.Monotonic);
+        _promotion.OnElected();
         return Record is { } record
-            ? StandbyRecordRules.ChooseEpoch(record, next, CurrentPromotion, Mode, Generation, _remoteEpoch)
+            ? StandbyRecordRules.ChooseEpoch(record, next, _promotion.Generation, Mode, Generation, _remoteEpoch)
             : Epoch.Max(next, Lineage.FirstEpoch);
     }
 
@@ -576,9 +553,8 @@ internal sealed class StandbyCoordinator
         ? Epoch.None
         : Lineage.EpochAfterRestore(_peer.LastLogged.Epoch);
 
-    /// <summary>Whether this server may promise an epoch. An epoch that is reserved for a promotion requires a valid ticket.</summary>
-    public bool MayPromise(Epoch epoch) =>
-        !_isRoot || Record?.PromotedGenerationOf(epoch) is not { } generation || generation <= Record.Generation || CurrentPromotion == generation;
+    /// <inheritdoc cref="Promotion.MayPromise"/>
+    public bool MayPromise(Epoch epoch) => _promotion.MayPromise(epoch);
 
     /// <summary>Advances the operations in progress. Call it at the end of each step, when all proposals are in the log.</summary>
     /// <param name="isServing">Whether this replica serves clients.</param>
@@ -601,17 +577,7 @@ internal sealed class StandbyCoordinator
             }
         }
 
-        if (NeedsLease && _now.Monotonic >= _lease.NextRenewal)
-        {
-            _lease.Renew(Record!, _now.Monotonic, generation => Record?.Generation == generation, OnProbed);
-        }
-
-        if (_now.Monotonic >= NextOffer)
-        {
-            _nextAsk = _now.Monotonic;
-            _peer.SendApplication(_peer.Leader!.Value, new[] { (byte)ForwardingMessageKind.Permitted }, effects);
-        }
-
+        _permission.Continue(effects);
         var until = Mode == StandbyMode.Active ? ServesUntil : 0;
         var state = new RootStandbyState(Record, Generation, until) { Lineage = Lineage };
         if (_isRoot && state != _reported)
@@ -634,8 +600,6 @@ internal sealed class StandbyCoordinator
     }
 
     private const string Suspended = "this server was suspended";
-
-    private int? CurrentPromotion => _ticket.GetPromotion(_now.Monotonic);
 
     private void ContinueLeading(bool isServing)
     {
@@ -667,17 +631,11 @@ internal sealed class StandbyCoordinator
         }
 
         _source ??= new StandbySource(_state, _peer);
-        if (_isRoot && CurrentPromotion is { } generation && record.PromotedGenerationOf(_peer.CurrentEpoch) == generation && record.Generation < generation && !_commands.HasProposals && CanPropose)
+        if (_promotion.Continue(record) is { } promoted)
         {
             DropCopier();
-            ProposeRecord(record.Promote(generation, _peer.LastProposed), 0);
+            ProposeRecord(promoted, 0);
             return;
-        }
-
-        if (_isRoot && record.PromotedGenerationOf(_peer.CurrentEpoch) > record.Generation && CanPropose && !IsChanging)
-        {
-            // The servers refuse the other ensemble until they follow a leader with an ordinary epoch.
-            Leave("the promotion for which this leader was elected has ended");
         }
 
         switch (Mode)
@@ -732,7 +690,7 @@ internal sealed class StandbyCoordinator
         _copier ??= new StandbyCopier(_tree, _rangeBytes, _state, _peer, _calls);
         _copier.Continue(record, Generation, _treesCopied && _copier.IsCaughtUp, _now, _effects);
         _ages.Update(_copier);
-        _higherGeneration = Math.Max(_higherGeneration, _copier.HigherGeneration);
+        _permission.HigherGeneration = Math.Max(_permission.HigherGeneration, _copier.HigherGeneration);
         _remoteEpoch = Epoch.Max(_remoteEpoch, _copier.RemoteEpoch);
         _stepDownReason ??= _copier.MustStepDown;
     }
@@ -751,22 +709,8 @@ internal sealed class StandbyCoordinator
             return;
         }
 
-        if (!HasPermission && isPromoted)
+        if (!_permission.TryAcquire(record, isPromoted))
         {
-            // No permission is needed, because the promotion has replaced the other ensemble's data.
-            Permit();
-        }
-        else if (!HasPermission && KeepsPermission)
-        {
-            OnPermitted();
-        }
-        else if (!HasPermission)
-        {
-            if (_now.Monotonic >= _nextAsk)
-            {
-                AskForPermission(record);
-            }
-
             return;
         }
 
@@ -778,7 +722,8 @@ internal sealed class StandbyCoordinator
                 // The record is the first transaction of a generation, and the first in its active epochs. It shows the standby that its own earlier transactions are replaced.
                 ProposeRecord(RecordOfTree(record), 0);
             }
-            else if (_isRoot && (!record.IsComplete || record.AwaitsReturn) && _source!.IsStandbyComplete && (record.Lease == 0 || _now.Monotonic < _lease.End))
+            else if (_isRoot && (!record.IsComplete || record.AwaitsReturn) && _source!.IsStandbyComplete
+                && _permission.HasLease)
             {
                 // From now on this ensemble needs a lease, if the pair uses leases.
                 ProposeRecord(record with { IsComplete = true, AwaitsReturn = false }, 0);
@@ -800,14 +745,9 @@ internal sealed class StandbyCoordinator
 
         var isStandby = Mode == StandbyMode.Following;
         _nextMessage = _now.Monotonic + (isStandby ? CopyInterval : PermissionInterval);
-        if (!isStandby && HasPermission)
+        if (!isStandby && _permission.IsHeld)
         {
-            Permit();
-            if (_isRoot && Record is { IsComplete: true, Remote.Servers.Count: > 0 and var count } record)
-            {
-                // This request detects whether the operator has promoted the other ensemble without stopping this ensemble.
-                _calls.Ask((int)(_asks++ % count), new StandbyQuestion.Position(record.Pair, record.Generation), _now.Monotonic, OnProbed);
-            }
+            _permission.Renew();
         }
 
         if (!isServing && !isStandby)
@@ -836,82 +776,6 @@ internal sealed class StandbyCoordinator
     public StandbyRecord RecordOfTree(StandbyRecord record) =>
         _isRoot ? record : StandbyRecordRules.ForTree(record, _state.Standby, OwnGeneration, _peer.LastProposed);
 
-    private void OnProbed(StandbyAnswer? answer)
-    {
-        if (answer is StandbyAnswer.Refused refused && refused.Generation > Generation)
-        {
-            _higherGeneration = refused.Generation;
-            _permittedAt = null;
-        }
-    }
-
-    private void AskForPermission(StandbyRecord record)
-    {
-        _nextAsk = _now.Monotonic + AskInterval;
-        _permittedBy.Clear();
-        for (var i = 0; i < record.Remote.Servers.Count; i++)
-        {
-            var server = i;
-            _calls.Ask(server, new StandbyQuestion.Permission(record.Pair, record.Generation, _peer.LastLogged, record.LastPromotion), _now.Monotonic, answer => OnPermissionAnswered(answer, server, record));
-        }
-    }
-
-    private void OnPermissionAnswered(StandbyAnswer? answer, int server, StandbyRecord record)
-    {
-        if (answer is StandbyAnswer.Refused refused)
-        {
-            _problem = refused.Reason;
-            _higherGeneration = _isRoot && refused.Generation > record.Generation ? Math.Max(_higherGeneration, refused.Generation) : _higherGeneration;
-        }
-
-        // A tree that was just created here does not exist in the other ensemble yet. So for an empty tree, a missing response counts as permission.
-        var isPermitted = answer is StandbyAnswer.Permitted || (answer is null && !_isRoot && _peer.LastLogged == Zxid.Zero);
-
-        // Late responses to earlier requests count too, because a server never withdraws a permission that it has granted. A new leadership ignores responses to the requests of earlier leaderships.
-        if (isPermitted && Record?.Generation == record.Generation && Generation == record.Generation
-            && _permittedBy.Add(server) && _permittedBy.Count > record.Remote.Servers.Count / 2 && !HasPermission)
-        {
-            _problem = string.Empty;
-            OnPermitted();
-        }
-    }
-
-    /// <summary>Returns why this server does not permit the other ensemble to serve clients, or null if it does. Granting permission revokes this server's own permission, and cancels any promotion in progress.</summary>
-    private string? FindObjection(StandbyRecord record, StandbyQuestion.Permission question, bool isServing)
-    {
-        var known = Math.Max(Generation, StandbyTranslation.LastGenerationOf(_peer.GetUnappliedTransactions()));
-        var isPromoting = _ticket.HasPriority(question.Generation, _now.Monotonic)
-            || (record.GenerationOf(_peer.AcceptedEpoch) > question.Generation && !IsPromotionOver(record));
-        var problem = question.Generation < known ? $"generation {known} has begun"
-            : isServing || (Mode == StandbyMode.Active && HasPermission) ? "this ensemble is active"
-            : record.FindServerListProblem(_peer.Configuration) is { } changed ? changed
-            : isPromoting ? "this ensemble is being promoted"
-            : record.IsDetached ? null
-            : FindMissing(question, record.Generation);
-        if (problem is not null)
-        {
-            if (isServing && IsLeader && question.Generation > known && !_commands.HasProposals && CanPropose)
-            {
-                // Both ensembles were promoted while they had no contact. The ensemble that is serving stays active.
-                ProposeRecord(record.Promote(record.NextOwnGeneration(question.Generation), _peer.LastProposed), 0);
-                Leave("a new generation begins, which needs a later epoch");
-            }
-
-            return problem;
-        }
-
-        _ticket.Void();
-        _permittedAt = null;
-        _higherGeneration = Math.Max(_higherGeneration, question.Generation > record.Generation ? question.Generation : 0);
-        return null;
-    }
-
-    /// <summary>
-    /// Whether a promotion that has used later epochs can no longer succeed. That is the case once a quorum follows a leader whose epoch is not reserved
-    /// for a promotion, and the record of the promotion was not written.
-    /// </summary>
-    private bool IsPromotionOver(StandbyRecord record) => _peer.Phase == ZabPhase.Broadcast && record.PromotedGenerationOf(_peer.CurrentEpoch) is null;
-
     private void AnswerPermission(long ticket, string? problem)
     {
         if (problem is null)
@@ -922,49 +786,6 @@ internal sealed class StandbyCoordinator
         {
             Refuse(ticket, problem);
         }
-    }
-
-    /// <summary>Returns a description of the transactions that the other ensemble lacks; null if it lacks nothing, or only transactions that a promotion has replaced.</summary>
-    /// <param name="question">The other ensemble's request.</param>
-    /// <param name="generation">The generation of this tree's last transactions; 0 if they do not belong to the pair.</param>
-    private string? FindMissing(StandbyQuestion.Permission question, int generation) => generation == 0 || question.Promotion > generation || _peer.LastLogged <= question.Last ? null
-        : $"tree {_tree} of the other ensemble ends with {question.Last}, but had been written up to {_peer.LastLogged}: its data is older, so stop its servers and promote this ensemble";
-
-    private string? GiveTicket(StandbyCommand.GiveTicket command, bool isServing)
-    {
-        if (!_isRoot || Record is not { IsComplete: true } record)
-        {
-            return "this ensemble has no complete copy of another one";
-        }
-
-        if (isServing || (Mode == StandbyMode.Active && HasPermission))
-        {
-            return "this ensemble is active";
-        }
-
-        if (record.FindServerListProblem(_peer.Configuration) is { } problem)
-        {
-            return problem;
-        }
-
-        _ticket.Give(command.Number, _now.Monotonic);
-        return null;
-    }
-
-    private string? Promote(StandbyCommand.Promote command)
-    {
-        if (_ticket.FindProblem(command, Record, Generation, TrustsLease, _now.Monotonic) is { } problem)
-        {
-            return problem;
-        }
-
-        _ticket.Promote(command.Generation, _now.Monotonic);
-        if (IsLeader)
-        {
-            Leave("the administrator promotes this ensemble");
-        }
-
-        return null;
     }
 
     private string? SetTreesCopied(StandbyCommand.SetTreesCopied command)
@@ -982,15 +803,6 @@ internal sealed class StandbyCoordinator
         return zxid;
     }
 
-    /// <summary>Handles a received permission to serve clients. The permission invalidates the operator's earlier statement that the other ensemble is stopped, because that ensemble has responded since.</summary>
-    private void OnPermitted()
-    {
-        _ticket.Void();
-        Permit();
-    }
-
-    private void Permit() => _permittedAt = _now.Monotonic;
-
     private void Refuse(long ticket, string reason) =>
         _effects.Add(new ReplicaEffect.AnswerRemote(ticket, new StandbyAnswer.Refused(Generation, _peer.Leader is { } leader && leader != _self ? leader : null, reason).Encode()));
 
@@ -1005,7 +817,7 @@ internal sealed class StandbyCoordinator
         _switch.Reset();
         _roles.End(PendingCommands.Interrupted);
         _lineage.EndLeadership();
-        _permittedBy.Clear();
+        _permission.EndLeadership();
         _calls.Forget();
         _source?.End(_effects);
         (_source, _copier, _treesCopied, _wasServing, HasMissedRequests) = (null, null, false, false, false);

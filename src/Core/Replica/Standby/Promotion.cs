@@ -1,0 +1,121 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Replica.Standby;
+
+/// <summary>
+/// This server's part in the promotion of its ensemble: the commands, the election and the record. Methods for commands
+/// return the refusal, or null.
+/// </summary>
+internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCommands commands, CopyAges ages)
+{
+    private readonly PromotionTicket _ticket = new();
+
+    /// <summary>The generation that the promotion in progress would begin; null if there is none.</summary>
+    public int? Generation => _ticket.GetPromotion(Now);
+
+    /// <summary>See <see cref="StandbyStatus.LeaseWait"/>.</summary>
+    public long LeaseWait => TrustsLease ? _ticket.GetLeaseWait(pair.Record!, Now) : 0;
+
+    private long Now => pair.Now.Monotonic;
+
+    private bool CanPropose => !commands.HasProposals && pair.CanPropose;
+
+    private bool TrustsLease => pair.Record is { Lease: > 0, IsActive: false, AwaitsReturn: false }
+        && ages.ContactAt is not null && !ages.IsAbandoned;
+
+    /// <inheritdoc cref="PromotionTicket.Observe"/>
+    public void Observe(StandbyRecord record) => _ticket.Observe(record, Now);
+
+    /// <inheritdoc cref="PromotionTicket.OnElected"/>
+    public void OnElected() => _ticket.OnElected(Now);
+
+    /// <inheritdoc cref="PromotionTicket.Void"/>
+    public void Cancel() => _ticket.Void();
+
+    /// <inheritdoc cref="PromotionTicket.TryComplete"/>
+    public bool TryComplete(int generation) => _ticket.TryComplete(generation);
+
+    /// <summary>Issues a ticket.</summary>
+    /// <param name="number">The number of the promotion.</param>
+    /// <param name="mayServe">Whether this server serves, or has the permission.</param>
+    public string? GiveTicket(long number, bool mayServe)
+    {
+        var problem = !pair.IsRoot || pair.Record is not { IsComplete: true } record
+            ? "this ensemble has no complete copy of another one"
+            : mayServe ? "this ensemble is active" : record.FindServerListProblem(peer.Configuration);
+        if (problem is null)
+        {
+            _ticket.Give(number, Now);
+        }
+
+        return problem;
+    }
+
+    /// <summary>Begins the promotion with an election.</summary>
+    public string? Begin(StandbyCommand.Promote command)
+    {
+        if (_ticket.FindProblem(command, pair.Record, pair.Generation, TrustsLease, Now) is { } problem)
+        {
+            return problem;
+        }
+
+        _ticket.Promote(command.Generation, Now);
+        if (pair.IsLeader)
+        {
+            pair.Leave("the administrator promotes this ensemble");
+        }
+
+        return null;
+    }
+
+    /// <summary>Whether this server may promise an epoch. One that is reserved for promotions needs a ticket.</summary>
+    public bool MayPromise(Epoch epoch) => !pair.IsRoot
+        || pair.Record?.PromotedGenerationOf(epoch) is not { } generation
+        || generation <= pair.Record.Generation || Generation == generation;
+
+    /// <summary>
+    /// On the leader of the root tree: returns the record that completes the promotion for which it was elected, when
+    /// that can be proposed. Steps down if the promotion has ended without it.
+    /// </summary>
+    public StandbyRecord? Continue(StandbyRecord record)
+    {
+        if (!pair.IsRoot || record.PromotedGenerationOf(peer.CurrentEpoch) is not { } elected
+            || elected <= record.Generation)
+        {
+            return null;
+        }
+
+        if (Generation == elected && CanPropose)
+        {
+            return record.Promote(elected, peer.LastProposed);
+        }
+
+        if (pair.CanPropose && !pair.IsChanging)
+        {
+            // The servers refuse the other ensemble until they follow a leader with an ordinary epoch.
+            pair.Leave("the promotion for which this leader was elected has ended");
+        }
+
+        return null;
+    }
+
+    /// <summary>
+    /// Whether a promotion forbids a permission for a generation. One that has used later epochs can succeed until a
+    /// quorum follows a leader whose epoch is not reserved for a promotion.
+    /// </summary>
+    public bool Obstructs(StandbyRecord record, int generation) => _ticket.HasPriority(generation, Now)
+        || (record.GenerationOf(peer.AcceptedEpoch) > generation
+            && !(peer.Phase == ZabPhase.Broadcast && record.PromotedGenerationOf(peer.CurrentEpoch) is null));
+
+    /// <summary>Both ensembles were promoted while they had no contact. This one serves, so it stays active.</summary>
+    public void Outbid(StandbyRecord record, int generation)
+    {
+        if (pair.IsLeader && CanPropose)
+        {
+            pair.ProposeRecord(record.Promote(record.NextOwnGeneration(generation), peer.LastProposed), 0);
+            pair.Leave("a new generation begins, which needs a later epoch");
+        }
+    }
+}
