@@ -129,10 +129,10 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         _clients = new ClientRequestProcessor(self, options, state, _peer.History.RecentLog, _connections, _features, _audit, firstChannel << SessionBits);
         _reports = new ReplicaReportBuilder(options.Tree, state, _connections);
         Queries = new ReplicaQueries(state, _connections, options.SkipAcl);
-        _clients.Refusal = Refusal;
-        if (options.Standby)
+        _followsZooKeeper = options.Standby;
+        _clients.Service = Service;
+        if (_followsZooKeeper)
         {
-            _followsZooKeeper = _clients.IsStandby = true;
             state.Tree.BeginHashing();
         }
     }
@@ -203,11 +203,8 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
 
     QuorumConfiguration? IZabApplication.CommittedConfiguration => _state.CommittedMembership?.Quorum;
 
-    /// <summary>Why this replica refuses all clients, even read-only ones; null if it does not.</summary>
-    private string? Refusal => _isShuttingDown ? "this server is shutting down; try another server"
-        : _options.Zab.IsWitness ? "this server is a witness, which serves no clients; connect to another server"
-        : _standby.Role == PairRole.Detached ? "this ensemble is a detached standby; connect to the active ensemble"
-        : null;
+    private ServiceState Service => ServiceState.Of(
+        _followsZooKeeper ? PairRole.Migrating : _standby.Role, _isServing, _options.Zab.IsWitness, _isShuttingDown);
 
     /// <summary>For tests that simulate a faulty server.</summary>
     internal ZabPeer Peer => _peer;
@@ -288,7 +285,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         ReportConfiguration(effects);
         if (_treesChanged || _restoresSeen != _state.Restores)
         {
-            if (_clients.IsStandby && _restoresSeen != _state.Restores)
+            if (_clients.Service.Mode == ServiceMode.ReadOnlyCopy && _restoresSeen != _state.Restores)
             {
                 _clients.Stop("this server has received another copy of the tree", now);
             }
@@ -545,7 +542,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         }
 
         _isShuttingDown = true;
-        _clients.Refusal = Refusal;
+        _clients.Service = Service;
         _connections.CloseAll("this server is shutting down");
         if (_peer.Role != ReplicaRole.Looking)
         {
@@ -608,15 +605,14 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
             }
         }
 
-        var refusal = Refusal;
-        if (refusal is not null && _clients.Refusal is null)
+        var service = Service;
+        if (service.Refusal is { } refusal && _clients.Service.Refusal is null)
         {
             _connections.CloseAll(refusal);
         }
 
-        _clients.Refusal = refusal;
+        _clients.Service = service;
         _clients.SetLineage(_standby.Lineage);
-        _clients.IsStandby = _followsZooKeeper || _standby.IsStandby;
         _clients.CopyAge = _standby.CopyAge;
         _leader?.Hold(_standby.IsHolding);
     }

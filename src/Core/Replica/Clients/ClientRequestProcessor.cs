@@ -69,16 +69,15 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     /// <summary>The link to the leader; null without a leader.</summary>
     public LeaderLink? Leader { get; private set; }
 
-    /// <summary>Whether the replica follows another ensemble. Then it serves only new read-only sessions.</summary>
-    public bool IsStandby { get; set; }
+    /// <summary>Which clients are accepted.</summary>
+    public ServiceState Service { get; set; }
 
     /// <summary>
     /// In a standby, which offers read-only sessions: the age of its copy in ms. The copy has everything that the active ensemble had acknowledged that long ago. −1 if the age is unknown. Null for any other replica.
     /// </summary>
     public long? CopyAge { get; set; }
 
-    /// <summary>Why new clients are refused; null while they are accepted.</summary>
-    public string? Refusal { get; set; }
+    private bool IsStandby => Service.Mode == ServiceMode.ReadOnlyCopy;
 
     /// <summary>Sets the lineage that clients read.</summary>
     public void SetLineage(Lineage lineage) => _reads.Lineage = lineage;
@@ -339,8 +338,8 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
         switch (client.Phase)
         {
-            case ClientPhase.Connecting when Refusal is not null:
-                _connections.Close(client, Refusal, CloseCause.Unavailable);
+            case ClientPhase.Connecting when Service.Refusal is { } refusal:
+                _connections.Close(client, refusal, CloseCause.Unavailable);
                 break;
             case ClientPhase.Connecting:
                 OpenSession(client, frame, now);
