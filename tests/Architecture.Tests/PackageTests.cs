@@ -1,3 +1,5 @@
+using System.Reflection.Metadata;
+using System.Reflection.PortableExecutable;
 using System.Xml.Linq;
 
 namespace GrainKeeper.Architecture.Tests;
@@ -27,5 +29,17 @@ public sealed class PackageTests
         }
 
         Assert.Empty(offences);
+    }
+
+    [Theory]
+    [InlineData("GrainKeeper.Client.Npgsql")]
+    [InlineData("GrainKeeper.Server.Postgres")]
+    public void Package_does_not_use_the_property_Multiplexing_which_Npgsql_11_lacks(string package)
+    {
+        using var file = new PEReader(File.OpenRead(Path.Combine(AppContext.BaseDirectory, package + ".dll")));
+        var metadata = file.GetMetadataReader();
+        Assert.DoesNotContain(
+            metadata.MemberReferences.Select(m => metadata.GetString(metadata.GetMemberReference(m).Name)),
+            name => name.EndsWith("_Multiplexing", StringComparison.Ordinal));
     }
 }

@@ -77,11 +77,10 @@ internal static class PostgresDataSourceFactory
     {
         var text = new NpgsqlConnectionStringBuilder(Normalize(options.ConnectionString))
         {
-            // No command timeout, because commands are cancelled by tokens. No multiplexing, because locks belong to sessions. No enlisting, because
-            // ambient transactions of Orleans or of a caller must not be joined.
+            // No command timeout, because commands are cancelled by tokens. No enlisting, because ambient transactions
+            // of Orleans or of a caller must not be joined.
             CommandTimeout = 0,
             CancellationTimeout = 1_000,
-            Multiplexing = false,
             Enlist = false,
             NoResetOnClose = false,
             IncludeFailedBatchedCommand = true,
@@ -95,6 +94,13 @@ internal static class PostgresDataSourceFactory
             TcpKeepAliveTime = 10,
             TcpKeepAliveInterval = 5,
         };
+
+        // No multiplexing, because locks belong to sessions. Npgsql 11 has no such setting.
+        if (text.ContainsKey("Multiplexing"))
+        {
+            text["Multiplexing"] = false;
+        }
+
         text.ApplicationName ??= $"GrainKeeper {options}";
         text.Remove(TargetSession);
         return new PrimaryConnectionPool([.. text.Host!.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries).Select(host =>

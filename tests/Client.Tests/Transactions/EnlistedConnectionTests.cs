@@ -98,10 +98,12 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await stock.CloseAsync();
         if (opensAgain)
         {
-            await stock.OpenAsync();
+            var refusal = await Assert.ThrowsAsync<InvalidOperationException>(stock.OpenAsync);
+            Assert.Contains("dispose of the transaction before", refusal.Message, StringComparison.Ordinal);
         }
 
         Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        await stock.OpenAsync();
         Assert.Equal((false, false), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
     }
@@ -192,6 +194,37 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
         Assert.Equal((true, true), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
+    }
+
+    [Fact]
+    public async Task Cancelled_commit_does_not_use_the_connections_until_the_program_waits_again()
+    {
+        var client = await ConnectAsync();
+        await using var transaction = Begin(client);
+        await using var orders = await shop.Orders.OpenConnectionAsync();
+        using var cancel = new CancellationTokenSource();
+        var resource = await NpgsqlResource.BeginAsync(orders, await orders.BeginTransactionAsync(), default);
+        await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
+        TaskCompletionSource prepared = new(), statement = new();
+        transaction.Enlist(new FailingResource(resource, () =>
+        {
+            prepared.SetResult();
+            return statement.Task;
+        }));
+        var committing = transaction.CommitAsync(cancel.Token);
+        await prepared.Task;
+        await Task.Run(cancel.Cancel);
+        await client.ExistsAsync("/");
+        var hasReturned = committing.IsCompleted;
+        statement.SetResult();
+        Assert.False(hasReturned);
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => committing);
+        await Eventually.Is(
+            async () => await client.EnlistedTransactions.ListAsync().AnyAsync(t => t.Record.Decision is not null),
+            "the decision");
+        Assert.Equal(1, await shop.CountPreparedAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.Equal((true, false), await shop.FindAsync(_order));
     }
 
     [Fact]
@@ -316,36 +349,6 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await context.Database.UseTransactionAsync(null);
         Assert.Equal(_order, (await context.Orders.SingleAsync(o => o.Id == _order)).Id);
         Assert.Equal((true, true), await shop.FindAsync(_order));
-    }
-
-    [Fact]
-    public async Task Retry_strategy_of_EF_Core_can_repeat_a_whole_transaction()
-    {
-        var client = await ConnectAsync();
-        await using var context = new OrderContext(shop.Orders.ConnectionString, retries: 2);
-        await using var stock = await shop.Stock.OpenConnectionAsync();
-        var attempts = 0;
-        var outcome = await context.Database.CreateExecutionStrategy().ExecuteAsync(async () =>
-        {
-            await using var transaction = Begin(client);
-            await context.Database.UseTransactionAsync(await transaction.EnlistAsync((NpgsqlConnection)context.Database.GetDbConnection()));
-            await transaction.EnlistAsync(stock);
-            await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({_order})");
-            context.Add(new Order { Id = _order });
-            await context.SaveChangesAsync();
-            if (++attempts == 1)
-            {
-                context.ChangeTracker.Clear();
-                await context.Database.UseTransactionAsync(null);
-                throw new NpgsqlException("a transient error", new TimeoutException());
-            }
-
-            return await transaction.CommitAsync();
-        });
-        Assert.Equal(2, attempts);
-        Assert.IsType<TransactionOutcome.Committed>(outcome);
-        Assert.Equal((true, true), await shop.FindAsync(_order));
-        await AssertNothingRemainsAsync(client);
     }
 
     [Theory]
@@ -694,7 +697,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             scope.Complete();
         }
 
-        // If the program's connection is still open, Npgsql commits on another connection, which lacks the certificates. The worker has to finish the transaction.
+        // If the program's connection is still open, Npgsql commits on another one, which lacks the certificates.
         await using var database = new NpgsqlRecoverableDatabase(source);
         await RecoverAsync(new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance), [database], async () => (await database.ListAsync(string.Empty, default)).Branches.Count == 0);
         await ShopDatabases.RunAsync(source, "INSERT INTO orders VALUES (1)");

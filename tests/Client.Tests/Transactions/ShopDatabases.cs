@@ -18,6 +18,8 @@ public sealed class ShopDatabases : IAsyncLifetime
 
     internal NpgsqlDataSource Stock { get; private set; } = null!;
 
+    internal int Port => _server.Port;
+
     public async Task InitializeAsync()
     {
         _server = await ExternalStoreProcess.StartPostgresAsync(_settings);
@@ -106,6 +108,10 @@ public sealed class ShopDatabases : IAsyncLifetime
 
     /// <summary>Returns a connection string for the stock that names only the primary: Npgsql asks for a password for each host.</summary>
     internal string TextOfPrimary(string user) => $"Host=127.0.0.1:{_server.Port};Username={user};Database=stock;Gss Encryption Mode=Disable";
+
+    /// <summary>Returns the settings to append to a connection string, so that it leads through PgBouncer.</summary>
+    internal static string SettingsOf(ExternalStoreProcess proxy) =>
+        $";Host=127.0.0.1:{proxy.Port};Target Session Attributes=;Username=pooled;No Reset On Close=true";
 
     /// <summary>Creates a superuser who needs a password.</summary>
     internal async Task CreateRoleAsync(string name, string password)

@@ -3,7 +3,7 @@ using System.Net.Sockets;
 
 namespace GrainKeeper.Testing.Shared;
 
-/// <summary>A PostgreSQL or Redis server in a directory of its own, which changes nothing else on the system.</summary>
+/// <summary>A database server or proxy in a directory of its own, which changes nothing else on the system.</summary>
 public sealed class ExternalStoreProcess : IDisposable
 {
     // Child processes of a killed PostgreSQL server may run a moment longer. Until they have ended, a restart fails with this message.
@@ -45,6 +45,39 @@ public sealed class ExternalStoreProcess : IDisposable
         return AnswersAsync(new ExternalStoreProcess(directory, ["redis-server", "--port", $"{port}", "--bind", "127.0.0.1", "--dir", directory.Path, "--save", string.Empty], port, "Ready to accept connections"));
     }
 
+    /// <summary>Starts PgBouncer, which pools transactions and logs in to PostgreSQL as <c>gk</c>.</summary>
+    /// <param name="postgres">The port of the PostgreSQL server.</param>
+    /// <param name="password">The password of its only user, <c>pooled</c>.</param>
+    public static async Task<ExternalStoreProcess> StartPgBouncerAsync(int postgres, string password)
+    {
+        var directory = new TemporaryDirectory();
+        var port = LoopbackPorts.Take();
+        var settings = directory.Below("pgbouncer.ini");
+        await File.WriteAllTextAsync(directory.Below("users"), $"\"pooled\" \"{password}\"\n");
+        await File.WriteAllTextAsync(settings, $"""
+            [databases]
+            * = host=127.0.0.1 port={postgres} user=gk
+            [pgbouncer]
+            listen_addr = 127.0.0.1
+            listen_port = {port}
+            unix_socket_dir =
+            pool_mode = transaction
+            auth_type = md5
+            auth_file = {directory.Below("users")}
+
+            """);
+        string[] run = [.. await UserAsync("postgres", directory), "/usr/sbin/pgbouncer", settings];
+        return await AnswersAsync(new ExternalStoreProcess(directory, run, port, "process up"));
+    }
+
+    /// <summary>Restarts PgBouncer with another password.</summary>
+    /// <param name="password">The password.</param>
+    public async Task ChangePasswordAsync(string password)
+    {
+        await File.WriteAllTextAsync(_directory.Below("users"), $"\"pooled\" \"{password}\"\n");
+        await StartAgainAsync();
+    }
+
     /// <summary>Kills all its processes with SIGKILL.</summary>
     public void Kill() => _process.Kill();
 
@@ -67,18 +100,23 @@ public sealed class ExternalStoreProcess : IDisposable
         var directory = new TemporaryDirectory();
         var data = directory.Below("data");
         var port = LoopbackPorts.Take();
-
-        // PostgreSQL refuses to run as root.
-        string[] user = Environment.IsPrivilegedProcess ? ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--"] : [];
-        if (user.Length > 0)
-        {
-            await ChildProcess.RunAsync("chown", ["postgres", directory.Path]);
-        }
-
+        var user = await UserAsync("postgres", directory);
         string[] make = [.. user, Tool(maker), .. arguments, "-D", data];
         await ChildProcess.RunAsync(make[0], make[1..]);
         string[] run = [.. user, Tool("postgres"), "-D", data, "-h", "127.0.0.1", "-p", $"{port}", "-k", directory.Path, "-c", "fsync=off"];
         return await AnswersAsync(new ExternalStoreProcess(directory, [.. run, .. settings.SelectMany(s => new[] { "-c", s })], port, readyLine));
+    }
+
+    // The servers refuse to run as root. Returns the beginning of a command that runs as a user who owns the directory.
+    private static async Task<string[]> UserAsync(string name, TemporaryDirectory directory)
+    {
+        if (!Environment.IsPrivilegedProcess)
+        {
+            return [];
+        }
+
+        await ChildProcess.RunAsync("chown", ["-R", name, directory.Path]);
+        return ["setpriv", $"--reuid={name}", $"--regid={name}", "--clear-groups", "--"];
     }
 
     private static async Task<ExternalStoreProcess> AnswersAsync(ExternalStoreProcess store)

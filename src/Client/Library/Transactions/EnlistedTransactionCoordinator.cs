@@ -22,6 +22,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private static readonly TimeSpan ScopeLifetime = TimeSpan.FromSeconds(15);
     private readonly EnlistedTransactionStore _store = client.EnlistedTransactions;
     private readonly List<ITransactionResource> _resources = [];
+    private readonly ResourceGate _gate = new();
     private readonly CancellationTokenSource _disposing = new();
     private readonly TimeProvider _time = BootTimeProvider.For(client.Time);
     private Task<string>? _creating;
@@ -35,6 +36,9 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
     /// <summary>Whether the outcome can no longer be determined, because the record was deleted. In that case no database has the transaction prepared.</summary>
     public bool IsForgotten { get; private set; }
+
+    /// <summary>The client's logger.</summary>
+    public ILogger? Logger => client.Logger;
 
     private string Id => transaction ?? (_creating is { IsCompletedSuccessfully: true } ? _creating.Result : string.Empty);
 
@@ -95,7 +99,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             { IsCompletedSuccessfully: true, Result: TransactionOutcome.InDoubt } => DecideAgainAsync(operations, submit),
             _ => _committing,
         };
-        return _committing.WaitAsync(cancellationToken);
+        return transaction is null ? _committing : WaitAsync(_committing, cancellationToken);
     }
 
     /// <summary>Rolls back what is not committed.</summary>
@@ -107,6 +111,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         }
 
         await _disposing.CancelAsync().ConfigureAwait(false);
+        _gate.Open();
         if (_committing is null)
         {
             // In a TransactionScope, Npgsql prepares the connections itself, so some may already be prepared when another connection fails.
@@ -123,6 +128,19 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     }
 
     private static string BranchOf(string id, int index) => $"{id}/{index + 1}";
+
+    private async Task<TransactionOutcome> WaitAsync(Task<TransactionOutcome> committing, CancellationToken token)
+    {
+        _gate.Open();
+        try
+        {
+            return await committing.WaitAsync(token).ConfigureAwait(false);
+        }
+        finally
+        {
+            await _gate.CloseAsync().ConfigureAwait(false);
+        }
+    }
 
     private async Task WriteAsync(Task<string> creating, Task before, EnlistedTransactionRecord record)
     {
@@ -148,9 +166,13 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             return await AbortAsync([_refusal], isPrepared: transaction is null).ConfigureAwait(false);
         }
 
-        using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
-        limit.CancelAfter(timeout);
-        var votes = await Task.WhenAll(_resources.Select((r, i) => PrepareAsync(r, BranchOf(id, i), limit.Token))).ConfigureAwait(false);
+        var votes = await _gate.RunAsync(async () =>
+        {
+            using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
+            limit.CancelAfter(timeout);
+            return await Task.WhenAll(_resources.Select((r, i) => PrepareAsync(r, BranchOf(id, i), limit.Token)))
+                .ConfigureAwait(false);
+        }).ConfigureAwait(false);
         var refusals = votes.Where(v => v.No is not null).Select(v => v.No!).ToList();
         if (refusals.Count > 0 || _disposing.IsCancellationRequested)
         {
@@ -251,7 +273,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     /// <summary>Commits the databases.</summary>
     private async Task<TransactionOutcome> FinishAsync(string id)
     {
-        await UnlessScopeAsync(FinishAllAsync()).ConfigureAwait(false);
+        await UnlessScopeAsync(FinishAllAsync).ConfigureAwait(false);
         return new TransactionOutcome.Committed(Id);
 
         async Task FinishAllAsync()
@@ -268,7 +290,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private async Task<TransactionOutcome> AbortAsync(IReadOnlyList<TransactionNo> votes, bool isPrepared)
     {
         var id = _creating is { IsCompletedSuccessfully: true } ? _creating.Result : null;
-        await UnlessScopeAsync(AbortAllAsync()).ConfigureAwait(false);
+        await UnlessScopeAsync(AbortAllAsync).ConfigureAwait(false);
         return new TransactionOutcome.Aborted(
             Id, votes, votes.Count > 0 ? string.Join("; ", votes.Select(v => $"{v.Participant}: {v.Reason}")) : "the transaction was disposed of");
 
@@ -302,7 +324,15 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         }
     }
 
-    private Task UnlessScopeAsync(Task finishing) => transaction is null ? Task.CompletedTask : finishing;
+    private Task UnlessScopeAsync(Func<Task> finish)
+    {
+        var finishing = _gate.RunAsync(async () =>
+        {
+            await finish().ConfigureAwait(false);
+            return true;
+        });
+        return transaction is null ? Task.CompletedTask : finishing;
+    }
 
     /// <returns>Whether all succeeded.</returns>
     private async Task<bool> AllAsync(Func<ITransactionResource, int, Task> finish, string what)

@@ -111,7 +111,10 @@ public sealed class TransactionBuilder : IAsyncDisposable
     }
 
     /// <summary>Submits the transaction and waits for the outcome. May be called again, even after it has failed or was cancelled: the transaction runs once under its id.</summary>
-    /// <param name="cancellationToken">Cancels the wait, not the transaction.</param>
+    /// <param name="cancellationToken">
+    /// Cancels the wait, not the transaction. A statement on an enlisted connection ends first, and no further one runs
+    /// until this method or <see cref="DisposeAsync"/> is called.
+    /// </param>
     /// <returns>Committed, aborted or in doubt. An unknown outcome does not throw.</returns>
     /// <exception cref="TransactionRefusedException">The servers reject the transaction because something is invalid or not permitted. It has not started, unless it was continued from a ticket:
     /// then another process may have started it, so query its outcome.</exception>

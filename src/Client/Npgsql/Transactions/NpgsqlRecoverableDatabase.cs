@@ -36,8 +36,16 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
         // time. Also disable the loading of the database's types, which can take long.
         var settings = new NpgsqlConnectionStringBuilder(source.ConnectionString)
         {
-            Pooling = false, Multiplexing = false, Enlist = false, HostRecheckSeconds = 0, ["Server Compatibility Mode"] = nameof(ServerCompatibilityMode.NoTypeLoading),
+            Pooling = false, Enlist = false, HostRecheckSeconds = 0,
+            ["Server Compatibility Mode"] = nameof(ServerCompatibilityMode.NoTypeLoading),
         };
+
+        // Multiplexing needs a pool. Npgsql 11 has no such setting.
+        if (settings.ContainsKey("Multiplexing"))
+        {
+            settings["Multiplexing"] = false;
+        }
+
         Name = $"{settings.Host}/{settings.Database ?? settings.Username}";
         var original = (source is NpgsqlMultiHostDataSource hosts ? hosts.WithTargetSession(TargetSessionAttributes.Primary) : source).CreateConnection();
         if (settings.Host?.Contains(',', StringComparison.Ordinal) == true)

@@ -12,12 +12,14 @@ internal sealed class NpgsqlResource : ITransactionResource
     private readonly string _begun;
     private string? _xid;
     private bool _mayBePrepared;
+    private bool _wasClosed;
 
     private NpgsqlResource(NpgsqlConnection connection, NpgsqlTransaction transaction, string databaseId, string server, string begun)
     {
         (_connection, _transaction, DatabaseId, Server, _begun) = (connection, transaction, databaseId, server, begun);
         _session = connection.ProcessID;
         Name = PreparedTransactionCommands.NameOf(connection);
+        connection.StateChange += Observe;
     }
 
     public string Name { get; }
@@ -27,7 +29,8 @@ internal sealed class NpgsqlResource : ITransactionResource
     public string? Server { get; }
 
     /// <summary>The connection still has its session with the server. Otherwise the pool has replaced it, and the transaction was rolled back.</summary>
-    private bool IsSameSession => _connection.State == ConnectionState.Open && _connection.ProcessID == _session;
+    private bool IsSameSession =>
+        !_wasClosed && _connection.State == ConnectionState.Open && _connection.ProcessID == _session;
 
     /// <summary>Creates the resource. Queries the values that identify the database, its server and the connection's current transaction.</summary>
     public static async Task<NpgsqlResource> BeginAsync(NpgsqlConnection connection, NpgsqlTransaction transaction, CancellationToken cancellationToken)
@@ -36,8 +39,12 @@ internal sealed class NpgsqlResource : ITransactionResource
         return new NpgsqlResource(connection, transaction, (string)row[0], (string)row[1], (string)row[2]);
     }
 
+    /// <summary>Allows the program to open the connection again.</summary>
+    public void Release() => _connection.StateChange -= Observe;
+
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
     {
+        Release();
         if (!IsSameSession)
         {
             throw new InvalidOperationException("the connection was closed before the commit, which rolled back its changes: keep it open until the outcome is known");
@@ -90,6 +97,7 @@ internal sealed class NpgsqlResource : ITransactionResource
 
     public async Task RollbackAsync(string? branch, CancellationToken cancellationToken)
     {
+        Release();
         if (!IsSameSession)
         {
             // When its session ends, PostgreSQL rolls back a transaction that was not prepared.
@@ -110,5 +118,18 @@ internal sealed class NpgsqlResource : ITransactionResource
         // ROLLBACK ends the transaction if it could not be prepared. If it was prepared, ROLLBACK only causes a warning.
         await PreparedTransactionCommands.RunAsync(_connection, "ROLLBACK", cancellationToken).ConfigureAwait(false);
         await PreparedTransactionCommands.RollbackAsync(_connection, branch, cancellationToken).ConfigureAwait(false);
+    }
+
+    // The statements of a new session would commit by themselves, although the transaction aborts. A TransactionScope
+    // may have enlisted the session, and an exception would return it to the pool while in use.
+    private void Observe(object sender, StateChangeEventArgs change)
+    {
+        _wasClosed = true;
+        if (change.CurrentState == ConnectionState.Open && System.Transactions.Transaction.Current is null)
+        {
+            throw new InvalidOperationException(
+                $"the connection to {Name} was closed within a transaction, which cannot commit any longer: "
+                + "dispose of the transaction before you open the connection again");
+        }
     }
 }

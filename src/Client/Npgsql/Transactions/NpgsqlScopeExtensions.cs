@@ -1,6 +1,8 @@
 using System.Collections.Concurrent;
-using System.Data;
+using System.Diagnostics;
+using System.Globalization;
 using System.Transactions;
+using Microsoft.Extensions.Logging;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;
@@ -12,6 +14,9 @@ public static class NpgsqlScopeExtensions
     /// Makes the current <see cref="TransactionScope"/> a distributed transaction, on every platform. Call it first in the scope, and name all connections that the scope uses. The scope's end waits for the decision.
     /// For new code prefer <see cref="NpgsqlTransactionExtensions.EnlistAsync"/>, which returns the reason of an abort and can also change nodes.
     /// </summary>
+    /// <remarks>
+    /// If the transaction aborts before the scope ends, as after a timeout, the connections are closed.
+    /// </remarks>
     /// <example>
     /// <code>
     /// using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
@@ -58,10 +63,9 @@ public static class NpgsqlScopeExtensions
                 isPromoted = true;
             }
 
-            // Npgsql enlists a connection only when it is opened. Without this, its statements would commit at once.
-            foreach (var connection in connections.Where(c => c.State == ConnectionState.Open))
+            foreach (var connection in connections)
             {
-                connection.EnlistTransaction(scope);
+                committer.EnlistIfOpen(connection);
             }
         }
         catch (Exception e) when (isPromoted)
@@ -89,9 +93,14 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     private static readonly ConcurrentDictionary<Transaction, ScopeCommitter> _active = new();
     private readonly Transaction _transaction;
     private readonly EnlistedTransactionCoordinator _coordinator;
-    private readonly ConcurrentDictionary<NpgsqlConnection, bool> _connections = new();
+    private readonly ConcurrentDictionary<NpgsqlConnection, ScopeConnection> _connections = new();
+    private readonly ConcurrentQueue<ScopeConnection> _withNewPasswords = new();
     private readonly HashSet<(string Server, string Database)> _named = [];
     private Guid _id;
+    private volatile bool _isPreparing;
+
+    // The transaction has aborted while the program was still within the scope.
+    private volatile bool _isScopeAborted;
 
     public ScopeCommitter(Transaction transaction, EnlistedTransactionCoordinator coordinator) =>
         (_transaction, _coordinator) = (transaction, coordinator);
@@ -102,17 +111,29 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     /// <summary>Adds a connection, unless it was added before. Nested scopes may call this concurrently.</summary>
     public async Task AddAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
     {
-        if (_connections.TryAdd(connection, true))
+        var observed = new ScopeConnection(connection, _transaction);
+        if (!_connections.TryAdd(connection, observed))
         {
-            var resource = await NpgsqlScopeResource.CreateAsync(connection, _named, cancellationToken)
-                .ConfigureAwait(false);
-            lock (_named)
-            {
-                _coordinator.Enlist(resource);
-                resource.Attach(_transaction);
-            }
+            return;
+        }
+
+        var resource = await NpgsqlScopeResource.CreateAsync(connection, _named, cancellationToken)
+            .ConfigureAwait(false);
+        if (await resource.HasNewPasswordsAsync(cancellationToken).ConfigureAwait(false))
+        {
+            _withNewPasswords.Enqueue(observed);
+        }
+
+        lock (_named)
+        {
+            _coordinator.Enlist(resource);
+            resource.Connection = observed;
+            observed.Attach();
         }
     }
+
+    /// <summary>Enlists a connection that was added, if it is open.</summary>
+    public void EnlistIfOpen(NpgsqlConnection connection) => _connections[connection].EnlistIfOpen();
 
     /// <summary>Ends a transaction that will not commit, and removes its record.</summary>
     public ValueTask AbandonAsync()
@@ -120,6 +141,11 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         // A rollback must not miss a connection that is being added.
         lock (_named)
         {
+            if (!_isScopeAborted)
+            {
+                ForEach(_connections.Values, c => c.Detach());
+            }
+
             return _coordinator.DisposeAsync();
         }
     }
@@ -136,6 +162,11 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         }
 
         _transaction.GetPromotedToken();
+
+        // .NET notifies the first of these enlistments before those of Npgsql.
+        _transaction.EnlistVolatile(new Notification(Park, Abort), EnlistmentOptions.EnlistDuringPrepareRequired);
+        _transaction.EnlistVolatile(new Notification(BeginPreparing, null), EnlistmentOptions.None);
+        _transaction.TransactionCompleted += (_, _) => ForEach(_withNewPasswords, c => c.Unpark());
     }
 
     public void Initialize() => _active[_transaction] = this;
@@ -152,7 +183,6 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         _active.TryRemove(_transaction, out _);
         _ = AbandonAsync().AsTask();
         singlePhaseEnlistment.Aborted();
-        _transaction.Dispose();
     }
 
     // This method must not throw, because an exception would end the process. Reporting an outcome in doubt would make
@@ -180,8 +210,58 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
                 singlePhaseEnlistment.InDoubt(new TransactionInDoubtException(((TransactionOutcome.InDoubt)outcome).Reason));
                 break;
         }
+    }
 
-        _transaction.Dispose();
+    // Npgsql commits for an open connection on another one, and creates a pool for each password that it receives.
+    private void Park() => ForEach(_withNewPasswords, c => c.Park());
+
+    private void BeginPreparing()
+    {
+        _isPreparing = true;
+        ForEach(_connections.Values, c => c.Detach());
+    }
+
+    private void Abort()
+    {
+        _isScopeAborted = !_isPreparing && (_connections.Values.Any(c => c.IsScopeActive) || HasTimedOut());
+
+        // Do not wait for Npgsql's rollback, which may wait for a connection of a full pool.
+        _ = AbandonAsync().AsTask();
+        if (_isScopeAborted)
+        {
+            ForEach(_connections.Values, c => c.Abort());
+        }
+    }
+
+    // An aborted transaction reveals its cause only in the exception with which it refuses a clone.
+    private bool HasTimedOut()
+    {
+        try
+        {
+            using var clone = _transaction.DependentClone(DependentCloneOption.RollbackIfNotComplete);
+            return false;
+        }
+        catch (TransactionException e)
+        {
+            return e.InnerException is TimeoutException;
+        }
+    }
+
+    // An exception in a notification would skip the other enlistments, or end the process on a timer's thread.
+    private void ForEach(IEnumerable<ScopeConnection> connections, Action<ScopeConnection> action)
+    {
+        foreach (var connection in connections)
+        {
+            try
+            {
+                action(connection);
+            }
+            catch (Exception e) when (e is not OutOfMemoryException)
+            {
+                _coordinator.Logger?.LogWarning(
+                    "A connection of transaction {Id} could not be closed or opened again: {Reason}", _id, e.Message);
+            }
+        }
     }
 
     private async Task<TransactionOutcome> CommitAsync()
@@ -196,26 +276,51 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
             return new TransactionOutcome.Aborted(_id.ToString(), [], e.Message);
         }
     }
+
+    /// <summary>An enlistment that only observes the transaction.</summary>
+    private sealed class Notification(Action preparing, Action? aborting) : IEnlistmentNotification
+    {
+        public void Prepare(PreparingEnlistment preparingEnlistment)
+        {
+            preparing();
+            preparingEnlistment.Prepared();
+        }
+
+        public void Commit(Enlistment enlistment) => enlistment.Done();
+
+        public void Rollback(Enlistment enlistment)
+        {
+            aborting?.Invoke();
+            enlistment.Done();
+        }
+
+        public void InDoubt(Enlistment enlistment) => enlistment.Done();
+    }
 }
 
 /// <summary>
 /// A connection in a <see cref="TransactionScope"/>. Npgsql prepares and finishes the connection's transaction itself.
-/// This class only observes the transaction, through a separate connection.
+/// This class observes the transaction through a separate connection, and finishes it if Npgsql does not.
 /// </summary>
 internal sealed class NpgsqlScopeResource : ITransactionResource
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
-    private readonly NpgsqlConnection _connection;
+
+    // Npgsql logs an error if its transaction was already finished, so it gets this much time.
+    private static readonly TimeSpan HeadStart = TimeSpan.FromMilliseconds(500);
     private readonly SeparateConnections _observers;
     private readonly IReadOnlySet<(string Server, string Database)> _named;
-    private readonly HashSet<int> _sessions = [];
     private IReadOnlyList<string> _xids = [];
-    private Transaction? _scope;
 
-    private NpgsqlScopeResource(NpgsqlConnection connection, SeparateConnections observers, IReadOnlySet<(string Server, string Database)> named, string name, string databaseId, string server)
-    {
-        (_connection, _observers, _named, Name, DatabaseId, Server) = (connection, observers, named, name, databaseId, server);
-    }
+    private NpgsqlScopeResource(
+        SeparateConnections observers,
+        IReadOnlySet<(string Server, string Database)> named,
+        string name,
+        string databaseId,
+        string server) => (_observers, _named, Name, DatabaseId, Server) = (observers, named, name, databaseId, server);
+
+    /// <summary>The program's connection; set when it is added to a scope.</summary>
+    public ScopeConnection? Connection { get; set; }
 
     public string Name { get; }
 
@@ -231,7 +336,11 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     {
         // Clone the connection, because the program may dispose of it before the end of the scope.
         var original = (NpgsqlConnection)((ICloneable)connection).Clone();
-        var observers = new SeparateConnections(original, new NpgsqlConnectionStringBuilder(connection.ConnectionString) { Enlist = false });
+        var settings = new NpgsqlConnectionStringBuilder(connection.ConnectionString) { Enlist = false };
+
+        // Equal settings would select the program's pool, which may be full.
+        settings.MaxPoolSize += settings.MaxPoolSize < int.MaxValue ? 1 : -1;
+        var observers = new SeparateConnections(original, settings);
         return await observers.UseAsync(
             async observer =>
             {
@@ -241,25 +350,19 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
                     named.Add(((string)row[1], (string)row[2]));
                 }
 
-                return new NpgsqlScopeResource(connection, observers, named, PreparedTransactionCommands.NameOf(observer), (string)row[0], (string)row[1]);
+                var name = PreparedTransactionCommands.NameOf(observer);
+                return new NpgsqlScopeResource(observers, named, name, (string)row[0], (string)row[1]);
             },
             cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Enlists the connection each time it is opened, until the scope is prepared or rolled back.</summary>
-    public void Attach(Transaction scope)
-    {
-        _scope = scope;
-        _connection.StateChange += Observe;
-        if (_connection.State == ConnectionState.Open)
-        {
-            AddSession();
-        }
-    }
+    /// <inheritdoc cref="SeparateConnections.HasNewPasswordsAsync"/>
+    public Task<bool> HasNewPasswordsAsync(CancellationToken cancellationToken) =>
+        _observers.HasNewPasswordsAsync(cancellationToken);
 
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
     {
-        _connection.StateChange -= Observe;
+        var sessions = Connection?.Sessions ?? [];
         return await _observers.UseAsync(
             async observer =>
             {
@@ -272,18 +375,18 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
 
                 await PreparedTransactionCommands.ConfirmAsync(observer, cancellationToken).ConfigureAwait(false);
                 _xids = [.. prepared.Values];
-                lock (_sessions)
-                {
-                    return _sessions.All(prepared.ContainsKey) ? _sessions.Select(s => prepared[s]).FirstOrDefault() : throw new InvalidOperationException(
-                        "a statement on the connection has failed, or it was not opened in the scope, so PostgreSQL has rolled back its changes");
-                }
+                return sessions.All(prepared.ContainsKey)
+                    ? sessions.Select(s => prepared[s]).FirstOrDefault()
+                    : throw new InvalidOperationException(
+                        "a statement on the connection has failed, or it was not opened in the scope, "
+                        + "so PostgreSQL has rolled back its changes");
             },
             cancellationToken).ConfigureAwait(false);
     }
 
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)
     {
-        await WaitAsync(branch, cancellationToken).ConfigureAwait(false);
+        await FinishAsync(branch, PreparedTransactionCommands.CommitAsync, cancellationToken).ConfigureAwait(false);
         await _observers.UseAsync(
             async observer =>
             {
@@ -293,48 +396,49 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
             cancellationToken).ConfigureAwait(false);
     }
 
-    public Task RollbackAsync(string? branch, CancellationToken cancellationToken)
-    {
-        _connection.StateChange -= Observe;
-        return branch is null ? Task.CompletedTask : WaitAsync(branch, cancellationToken);
-    }
+    public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => branch is null
+        ? Task.CompletedTask
+        : FinishAsync(branch, PreparedTransactionCommands.RollbackAsync, cancellationToken);
 
-    // A connection can be opened several times in a scope.
-    private void Observe(object sender, StateChangeEventArgs change)
+    private static string PrefixOf(string branch) => branch[..(branch.IndexOf('/', StringComparison.Ordinal) + 1)];
+
+    /// <summary>
+    /// Waits until the scope has no prepared transaction in this database, and finishes those that Npgsql leaves. It
+    /// needs another connection for each open one, which may wait for the pool, or lack a certificate or a role.
+    /// </summary>
+    private async Task FinishAsync(
+        string branch, Func<NpgsqlConnection, string, CancellationToken, Task> finish, CancellationToken token)
     {
-        if (change.CurrentState != ConnectionState.Open)
+        var began = Stopwatch.GetTimestamp();
+        while (!await _observers.UseAsync(TryAsync, token).ConfigureAwait(false))
         {
-            return;
+            await Task.Delay(Pause, token).ConfigureAwait(false);
         }
 
-        AddSession();
-        try
+        async Task<bool> TryAsync(NpgsqlConnection observer)
         {
-            // Has no effect if Npgsql has enlisted the connection. It does not with Enlist=false.
-            _connection.EnlistTransaction(_scope);
-        }
-        catch (Exception e) when (e is InvalidOperationException or TransactionException or NotSupportedException)
-        {
-            // The scope has just ended, or another scope has the connection. Without a prepared transaction of this
-            // session, this scope cannot commit. An exception here would return the session to the pool while in use.
-            return;
-        }
-    }
+            var (prepared, _) = await ListAsync(observer, branch, token).ConfigureAwait(false);
+            if (Stopwatch.GetElapsedTime(began) < HeadStart)
+            {
+                return prepared.Count == 0;
+            }
 
-    private void AddSession()
-    {
-        lock (_sessions)
-        {
-            _sessions.Add(_connection.ProcessID);
-        }
-    }
+            try
+            {
+                foreach (var session in prepared.Keys)
+                {
+                    var name = PrefixOf(branch) + session.ToString(CultureInfo.InvariantCulture);
+                    await finish(observer, name, token).ConfigureAwait(false);
+                }
 
-    /// <summary>Waits until Npgsql has committed or rolled back all transactions that the scope has prepared in this database.</summary>
-    private async Task WaitAsync(string branch, CancellationToken cancellationToken)
-    {
-        while ((await _observers.UseAsync(observer => ListAsync(observer, branch, cancellationToken), cancellationToken).ConfigureAwait(false)).Own.Count > 0)
-        {
-            await Task.Delay(Pause, cancellationToken).ConfigureAwait(false);
+                return true;
+            }
+            catch (PostgresException e) when (
+                e.SqlState is PostgresErrorCodes.UndefinedObject or PostgresErrorCodes.ObjectNotInPrerequisiteState)
+            {
+                // Npgsql or a worker is finishing it.
+                return false;
+            }
         }
     }
 
@@ -345,7 +449,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     /// </summary>
     private static async Task<(Dictionary<int, string> Own, List<string> Others)> ListAsync(NpgsqlConnection observer, string branch, CancellationToken cancellationToken)
     {
-        var id = branch[..(branch.IndexOf('/', StringComparison.Ordinal) + 1)];
+        var id = PrefixOf(branch);
         var results = await PreparedTransactionCommands.QueryAsync(
             observer,
             [

@@ -37,13 +37,16 @@ public static class NpgsqlTransactionExtensions
         }
 
         var local = await connection.BeginTransactionAsync(isolation, cancellationToken).ConfigureAwait(false);
+        NpgsqlResource? resource = null;
         try
         {
-            transaction.Enlist(await NpgsqlResource.BeginAsync(connection, local, cancellationToken).ConfigureAwait(false));
+            resource = await NpgsqlResource.BeginAsync(connection, local, cancellationToken).ConfigureAwait(false);
+            transaction.Enlist(resource);
             return local;
         }
         catch
         {
+            resource?.Release();
             await local.DisposeAsync().ConfigureAwait(false);
             throw;
         }

@@ -18,7 +18,31 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
     private const string InvalidAuthorization = "28";
     private static readonly TimeSpan RenewalInterval = TimeSpan.FromMinutes(1);
     private static readonly ConcurrentDictionary<string, Template> _templates = new(StringComparer.Ordinal);
-    private readonly string _text = settings.ConnectionString;
+    private static readonly TimeSpan RotationInterval = TimeSpan.FromMinutes(10);
+    private static readonly ConcurrentDictionary<string, PasswordHistory> _passwords = new(StringComparer.Ordinal);
+    private readonly string _text =
+        new NpgsqlConnectionStringBuilder(settings.ConnectionString) { Password = null }.ConnectionString;
+
+    /// <summary>
+    /// Returns whether the password has ever changed twice within ten minutes, as with a token for each login.
+    /// </summary>
+    public async Task<bool> HasNewPasswordsAsync(CancellationToken cancellationToken)
+    {
+        if (_passwords.GetValueOrDefault(_text) is { IsFrequent: true })
+        {
+            return true;
+        }
+
+        // The connection string of a clone contains the current password.
+        using var clone = await original.CloneWithAsync(_text, cancellationToken).ConfigureAwait(false);
+        var (text, now) = (clone.ConnectionString, Environment.TickCount64);
+        return _passwords.AddOrUpdate(
+            _text,
+            new PasswordHistory(text, null, IsFrequent: false),
+            (_, last) => last.Text == text || last.IsFrequent
+                ? last
+                : new PasswordHistory(text, now, now - last.ChangedAt < RotationInterval.TotalMilliseconds)).IsFrequent;
+    }
 
     /// <summary>
     /// Runs queries on a pooled connection. If the connection was broken, clears the pool and repeats the queries once,
@@ -98,10 +122,16 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
     {
         null => false,
         AuthenticationException => true,
+
+        // PgBouncer uses this code for a wrong password.
+        PostgresException { SqlState: PostgresErrorCodes.ProtocolViolation } => true,
         PostgresException e => e.SqlState.StartsWith(InvalidAuthorization, StringComparison.Ordinal),
         AggregateException e => e.InnerExceptions.Any(IsRefused),
         _ => IsRefused(error.InnerException),
     };
+
+    /// <summary>The last connection string with a password, and the tick count of its last change.</summary>
+    private sealed record PasswordHistory(string Text, long? ChangedAt, bool IsFrequent);
 
     /// <summary>A connection that is never opened and is only cloned. Its connection string contains the password.</summary>
     private sealed class Template(NpgsqlConnection connection)

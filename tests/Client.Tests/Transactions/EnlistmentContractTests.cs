@@ -1,0 +1,103 @@
+using System.Reflection;
+using GrainKeeper.Client.Transactions;
+using Microsoft.EntityFrameworkCore;
+using Npgsql;
+using Xunit.Abstractions;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>
+/// The contract of every way to enlist: all databases agree with each other and with the reported outcome, and no
+/// transaction stays open or prepared.
+/// </summary>
+[Collection(nameof(ShopDatabases))]
+public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers workers, ITestOutputHelper output)
+    : IClassFixture<ShopWorkers>
+{
+    private static readonly int Seeds = TestDepth.Of(gate: 24, whole: 300);
+
+    public static TheoryData<string> Ways => new([.. ShopProgram.Ways, "enlisted, PgBouncer", "scope, PgBouncer"]);
+
+    [Theory]
+    [MemberData(nameof(Ways))]
+    public async Task Databases_agree_with_the_outcome_whatever_the_program_does(string way)
+    {
+        using var proxy = way.EndsWith("PgBouncer", StringComparison.Ordinal)
+            ? await ExternalStoreProcess.StartPgBouncerAsync(shop.Port, "secret")
+            : null;
+        ContractDatabase[] databases = [Postgres("orders", shop.Orders, proxy), Postgres("taken", shop.Stock, proxy)];
+        var programs = Enumerable.Range(1, Seeds).Select(s => new RandomProgram(s, databases, shop.NextOrder)).ToList();
+        foreach (var program in programs)
+        {
+            await using var client = await GrainKeeperClient.ConnectAsync(workers.Server.ClientOptions);
+            var usesScope = way.StartsWith("scope", StringComparison.Ordinal);
+            var usesContext = way.EndsWith("EF Core", StringComparison.Ordinal);
+            var running = Task.Run(() => program.RunAsync(client, usesScope, usesContext));
+            var failure = await Record.ExceptionAsync(() => running.WaitAsync(TimeSpan.FromMinutes(1)));
+            Assert.True(failure is null, $"{program}: {failure}");
+        }
+
+        var rows = new Dictionary<ContractDatabase, HashSet<int>>();
+        foreach (var database in databases)
+        {
+            await Eventually.Is(async () => await database.CountUnfinishedAsync() == 0, $"the end in {database.Table}");
+            rows[database] = await database.ReadRowsAsync();
+        }
+
+        foreach (var program in programs)
+        {
+            var stored = program.Writes.Where(w => rows[w.Database].Contains(w.Row)).ToList();
+            var isCommitted = program.IsCommitted ?? stored.Count > 0;
+            Assert.True(
+                stored.SequenceEqual(program.Writes.Where(w => isCommitted && w.Succeeded)),
+                $"{program}; stored: {string.Join(", ", stored.Select(w => w.Row))}");
+            Assert.True(!program.IsFaultless || (isCommitted && program.Writes.All(w => w.Succeeded)), $"{program}");
+        }
+
+        NpgsqlConnection.ClearAllPools();
+        output.WriteLine($"{way}: {programs.Count(p => p.IsCommitted == true)} of {Seeds} committed");
+        Assert.Contains(programs, p => p.IsFaultless);
+    }
+
+    [Fact]
+    public async Task Recipe_for_retries_in_the_manual_commits_the_changes_of_EF_Core_after_a_failure()
+    {
+        var (order, attempts) = (shop.NextOrder(), 0);
+        var recipe = typeof(ShopProgram).Assembly.GetTypes().Single(t => t.Name == "Retries").GetMethod("RunAsync")!;
+        Func<DbContext> create = () => new OrderContext(shop.Orders.ConnectionString, retries: 2);
+        var entity = new Order { Id = order };
+        Func<DbContext, NpgsqlConnection, Task> work = async (context, stock) =>
+        {
+            // A context that has saved the entity before would not insert it again.
+            if (await context.FindAsync<Order>(order) is null)
+            {
+                context.Add(entity);
+            }
+
+            await context.SaveChangesAsync();
+            await ShopDatabases.RunAsync(stock, ++attempts == 1
+                ? "DO $$ BEGIN RAISE serialization_failure; END $$"
+                : $"INSERT INTO taken VALUES ({order})");
+        };
+        var outcome = await (Task<TransactionOutcome>)recipe.Invoke(
+            null, BindingFlags.DoNotWrapExceptions, null, [workers.Client, create, shop.Stock, work], null)!;
+        Assert.IsType<TransactionOutcome.Committed>(outcome);
+        Assert.Equal((2, (true, true)), (attempts, await shop.FindAsync(order)));
+    }
+
+    // The pools are small, so that programs fail if sessions do not return to them.
+    private ContractDatabase Postgres(string table, NpgsqlDataSource source, ExternalStoreProcess? proxy)
+    {
+        var name = Guid.NewGuid().ToString();
+        var text = $"{source.ConnectionString};Application Name={name};Maximum Pool Size=8"
+            + (proxy is null ? string.Empty : ShopDatabases.SettingsOf(proxy) + ";Password=secret");
+        return new ContractDatabase(
+            table,
+            enlists => new NpgsqlConnection($"{text};Enlist={enlists}"),
+            async (transaction, connection) => await transaction.EnlistAsync((NpgsqlConnection)connection),
+            source,
+            "SELECT pg_terminate_backend(pg_backend_pid())",
+            "SELECT pg_sleep(0.05)",
+            async () => await shop.CountConnectionsAsync(name, "state <> 'idle'") + await shop.CountPreparedAsync());
+    }
+}

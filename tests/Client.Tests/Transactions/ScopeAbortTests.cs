@@ -1,0 +1,129 @@
+using System.Data;
+using System.Transactions;
+using GrainKeeper.Client.Tests.Recipes;
+using GrainKeeper.Client.Transactions;
+using Npgsql;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>Tests what happens to connections and locks when the transaction of a scope aborts.</summary>
+[Collection(nameof(ShopDatabases))]
+public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
+{
+    private readonly int _order = shop.NextOrder();
+
+    [Theory]
+    [InlineData(true, true)]
+    [InlineData(true, false)]
+    [InlineData(false, true)]
+    [InlineData(false, false)]
+    public async Task Statements_fail_after_an_abort_until_the_scope_ends(bool enlists, bool isOnAnotherThread)
+    {
+        var client = await ConnectAsync();
+        await using var stock = new NpgsqlConnection($"{shop.TextOfPrimary("gk")};Enlist={enlists}");
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock]);
+            await stock.OpenAsync();
+            await TakeAsync(stock);
+            if (isOnAnotherThread)
+            {
+                await RollBackWithoutContextAsync(null);
+            }
+            else
+            {
+                new TransactionScope(TransactionScopeAsyncFlowOption.Enabled).Dispose();
+            }
+
+            await Assert.ThrowsAsync<InvalidOperationException>(() => TakeAsync(stock));
+            await Assert.ThrowsAnyAsync<TransactionException>(stock.OpenAsync);
+        }
+
+        Assert.Equal((false, false), await shop.FindAsync(_order));
+        await stock.OpenAsync();
+        await TakeAsync(stock);
+        Assert.Equal((false, true), await shop.FindAsync(_order));
+    }
+
+    [Fact]
+    public async Task Timeout_closes_a_connection_that_only_an_ended_inner_scope_has_named()
+    {
+        var client = await ConnectAsync();
+        await using var stock = await shop.Stock.OpenConnectionAsync();
+        using var outer = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+        using (var inner = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock]);
+            inner.Complete();
+        }
+
+        // The timer of .NET aborts a transaction with this exception.
+        await RollBackWithoutContextAsync(new TimeoutException());
+        await Assert.ThrowsAsync<InvalidOperationException>(() => TakeAsync(stock));
+    }
+
+    [Fact]
+    public async Task Abort_cancels_a_running_statement_and_closes_its_connection()
+    {
+        var client = await ConnectAsync();
+        await using var stock = new NpgsqlConnection($"{shop.TextOfPrimary("gk")};Application Name=busy");
+        using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+        await client.Transactions.EnlistScopeAsync([stock]);
+        await stock.OpenAsync();
+        var sleeping = ShopDatabases.RunAsync(stock, "SELECT pg_sleep(600)");
+        using (new TransactionScope(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await Eventually.Is(
+                async () => await shop.CountConnectionsAsync("busy", "wait_event = 'PgSleep'") == 1, "the statement");
+        }
+
+        await RollBackWithoutContextAsync(null);
+        await Assert.ThrowsAsync<OperationCanceledException>(() => SoonAsync(sleeping));
+        Assert.Equal(ConnectionState.Closed, stock.State);
+    }
+
+    [Theory]
+    [InlineData("SELECT 1 / 0", true)]
+    [InlineData("LISTEN news", true)]
+    [InlineData("SELECT 1 / 0", false)]
+    public async Task No_vote_releases_the_locks_although_the_pool_is_full(string statement, bool enlists)
+    {
+        var client = await ConnectAsync();
+
+        // Npgsql waits without a limit for a second connection, with which it wants to roll back.
+        var text = $"{shop.Orders.ConnectionString};Enlist={enlists};Maximum Pool Size=2;Timeout=0";
+        await using var orders = new NpgsqlConnection(text);
+        await using var other = new NpgsqlConnection(text);
+        await using var stock = shop.Stock.CreateConnection();
+        await other.OpenAsync();
+        await orders.OpenAsync();
+        var written = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var ordering = Task.Run(async () =>
+        {
+            using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+            await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await stock.OpenAsync();
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
+            await Record.ExceptionAsync(() => ShopDatabases.RunAsync(stock, statement));
+            written.SetResult();
+            scope.Complete();
+        });
+        await SoonAsync(written.Task);
+        await ShopDatabases.RunAsync(other, $"INSERT INTO orders VALUES ({_order})");
+        await other.CloseAsync();
+        await Assert.ThrowsAsync<TransactionAbortedException>(() => SoonAsync(ordering));
+        Assert.Equal((0, ConnectionState.Open), (await shop.CountPreparedAsync(), orders.State));
+    }
+
+    private static Task RollBackWithoutContextAsync(Exception? cause)
+    {
+        var transaction = Transaction.Current!;
+        using (ExecutionContext.SuppressFlow())
+        {
+            return Task.Run(() => transaction.Rollback(cause));
+        }
+    }
+
+    private Task TakeAsync(NpgsqlConnection stock) =>
+        ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({_order})");
+}
