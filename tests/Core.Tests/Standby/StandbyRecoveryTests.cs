@@ -11,7 +11,7 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
-/// <summary>Tests rare states after which a standby could never follow the active ensemble again.</summary>
+/// <summary>Tests states of a pair that the simulation reaches only in one of several hundred seeds.</summary>
 public class StandbyRecoveryTests
 {
     [Fact]
@@ -58,6 +58,21 @@ public class StandbyRecoveryTests
         server.Ensemble.Advance(300);
 
         Assert.Equal(2, LastAsked<StandbyQuestion.Position>(server).Server);
+    }
+
+    [Fact]
+    public void Standby_does_not_stay_in_an_epoch_in_which_the_active_ensemble_has_written()
+    {
+        var server = new TestEnsemble(1).Leader;
+        Command(server, new StandbyCommand.SetRecord(RecordOf(server) with { IsSecond = true }));
+        Elect(server);
+        var epoch = server.Peer.CurrentEpoch;
+        var txn = new Txn(new Zxid(((long)epoch.Value << 32) + 1), TxnKind.Application, EncodeDecision());
+
+        Answer<StandbyQuestion.Fetch>(server, new StandbyAnswer.Transactions(txn.Zxid, [txn]));
+        Elect(server);
+
+        Assert.Equal(epoch.Next(), server.Peer.CurrentEpoch);
     }
 
     private static StandbyRecord RecordOf(TestServer server) => new()

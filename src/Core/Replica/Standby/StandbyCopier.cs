@@ -327,8 +327,10 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         while (_awaitTicket == 0 && peer.CanPropose && _received.TryPeek(out var next))
         {
             var txn = next.Txn;
-            if (txn.Zxid.Epoch > peer.AcceptedEpoch)
+            if (txn.Zxid.Epoch >= peer.AcceptedEpoch)
             {
+                // An equal epoch could log it. But after a switch this leader serves in its epoch, and would allocate
+                // the ids of the other ensemble's transactions again.
                 StepDownForEpoch(txn.Zxid.Epoch);
                 return;
             }
@@ -378,7 +380,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     private void StepDownForEpoch(Epoch epoch)
     {
         RemoteEpoch = epoch;
-        MustStepDown = $"the other ensemble is in epoch {epoch}, after {peer.AcceptedEpoch}: a later epoch is needed to log its transactions";
+        MustStepDown = $"the other ensemble is in epoch {epoch}: a later epoch is needed to log its transactions";
     }
 
     /// <summary>Saves the transactions that exist only in this ensemble, then replaces this tree with a copy from the other ensemble.</summary>
