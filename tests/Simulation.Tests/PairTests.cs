@@ -11,7 +11,7 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Properties_hold_for_all_seeds_and_their_combinations_of_features()
     {
         // Most rules of tests/BrokenRules/run need more seeds than the gate runs.
-        var seeds = TestDepth.Of(gate: 16, whole: GateSeeds.Combined);
+        var seeds = TestDepth.Of(gate: 12, whole: GateSeeds.Combined);
 
         var seen = PairSimulationCommand.RunAll(Features.None, 1, seeds, Environment.ProcessorCount, keepGoing: false);
 

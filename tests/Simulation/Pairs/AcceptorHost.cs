@@ -22,7 +22,7 @@ public sealed class AcceptorHost(PairServer server, PairSimulation world) : Role
     /// <summary>Continues from the log.</summary>
     public void Start()
     {
-        Options = Options with { MayHaveLostVotes = id => Horizon.MayBeOlder(id, CreationOf(id.Home)) };
+        Options = Options with { MayHaveLostVotes = MayHaveLostVotes };
         Lead(Server.Incarnation, Log.Select(KeyOf).Distinct().Select(key => (key, RecordsOf(key))));
     }
 
@@ -63,6 +63,9 @@ public sealed class AcceptorHost(PairServer server, PairSimulation world) : Role
     private static Zxid CreationOf(string tree) => tree == "root" ? Zxid.Zero : new Zxid(1);
 
     private static TransactionRoleKey KeyOf(KeyedTransactionRecord entry) => new(entry.Id, entry.Role);
+
+    private bool MayHaveLostVotes(TransactionId id) =>
+        Server.RootState.Lineage.MayLackVotes(id.Incarnation) || Horizon.MayBeOlder(id, CreationOf(id.Home));
 
     private IReadOnlyList<TransactionRecord> RecordsOf(TransactionRoleKey key) =>
         [.. Log.Where(entry => KeyOf(entry) == key).Select(entry => entry.Record)];

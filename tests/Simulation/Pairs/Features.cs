@@ -89,8 +89,7 @@ public static class FeatureChoice
     {
         const Features ofPair = Features.Pair | Features.Lease | Features.Switch | Features.Promotion;
         return !features.HasFlag(Features.Trees | Features.Reconfiguration)
-            && (!features.HasFlag(Features.Witness)
-                || (features & (ofPair | Features.Migration | Features.LostDecision)) == 0);
+            && (!features.HasFlag(Features.Witness) || (features & (ofPair | Features.Migration)) == 0);
     }
 
     private static Features Exclude(Features chosen, Features required, Features first, Features second) =>

@@ -1,5 +1,5 @@
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;
 
@@ -14,12 +14,19 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
     private readonly int _victim = random.Below(2);
 
     private ServerData? _foreign;
+    private (long CopiedAt, long At, Zxid[] Last)? _restored;
 
     /// <summary>Whether a fault of several steps is in progress.</summary>
     public bool IsBusy { get; private set; }
 
-    /// <summary>After a restore: its time in ms, and the last transaction of the copy in each tree.</summary>
-    public (long At, Zxid[] Last)? Restored { get; private set; }
+    /// <summary>Whether a write was acknowledged after the restored copy was made, and before the restore.</summary>
+    public bool HasLost(int tree, AcknowledgedNode node) =>
+        _restored is { } restored && node.At * EventLoop.Millisecond <= restored.At && node.Zxid > restored.Last[tree];
+
+    /// <summary>Whether the restored copy may lack records of a transaction.</summary>
+    public bool MayHaveLost(CheckedTransaction transaction) => _restored is { } restored
+        && transaction.BeganAt <= restored.At
+        && (transaction.Outcome != Decision.Commit || transaction.DecidedAt > restored.CopiedAt - (Second / 10));
 
     /// <summary>Copies a disk of the second ensemble, while that has its own history.</summary>
     public void CopyForeignDisk() => _foreign = world.Ensembles[1].Servers[0].Data;
@@ -54,7 +61,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
     {
         var ensemble = world.Ensembles[0];
         var source = ensemble.Servers[random.Below(2)];
-        var copy = source.Data;
+        var (copy, copiedAt) = (source.Data, world.Loop.Now);
         world.RunUntil(world.Loop.Now + random.Between(0, 3 * Second));
         world.Trace.Write("op", $"restores {source.Name} to {copy.Trees[0].Last}");
         foreach (var server in ensemble.Servers)
@@ -64,9 +71,11 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         }
 
         source.Data = copy;
-        Restored = (world.Loop.Now / EventLoop.Millisecond, [.. copy.Trees.Select(t => t.Last)]);
+
+        // The last replies of the lost history are still in transit.
+        world.PromotedAt = world.Loop.Now + EventLoop.Millisecond;
+        _restored = (copiedAt, world.PromotedAt, [.. copy.Trees.Select(t => t.Last)]);
         world.Used |= Features.RestoredDisk;
-        world.RestartClients();
         source.Release();
         foreach (var server in ensemble.Servers.Where(s => s != source).Take(ensemble.Servers.Count / 2))
         {

@@ -52,9 +52,6 @@ public sealed class PairPrograms : IDisposable
         }
     }
 
-    /// <summary>Ends all branches, as the operator must before a restore.</summary>
-    public void ForgetAll() => _transactions.Clear();
-
     /// <summary>Describes a transaction that holds locks, and is not marked as in doubt; null if none does.</summary>
     public string? FindUnfinished()
     {
@@ -63,7 +60,7 @@ public sealed class PairPrograms : IDisposable
         {
             var data = tree.Read(EnlistedTransactionStore.PathOf(transaction.Name)) ?? [];
             if (EnlistedTransactionRecord.Decode(data)?.Decision != EnlistedTransactionRecord.Lost
-                || _world.Operator.Promotions.Count == 0)
+                || (_world.Used & (Features.Promotion | Features.RestoredDisk)) == 0)
             {
                 return $"{transaction.Name} is prepared in a database";
             }
@@ -206,12 +203,10 @@ public sealed class PairPrograms : IDisposable
         private async Task FinishAsync(string branch, bool commit)
         {
             await programs.DelayAsync(Millisecond);
-            if (programs._transactions.TryGetValue(branch.Split('/')[0], out var transaction))
-            {
-                programs._world.Used |= Features.Programs;
-                programs.CheckSplit(transaction);
-                transaction.Finish(index, commit, "the worker");
-            }
+            var transaction = programs._transactions[branch.Split('/')[0]];
+            programs._world.Used |= Features.Programs;
+            programs.CheckSplit(transaction);
+            transaction.Finish(index, commit, "the worker");
         }
     }
 }

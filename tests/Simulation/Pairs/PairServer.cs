@@ -187,8 +187,8 @@ public sealed class PairServer : VirtualServer
     /// <summary>The server that it assumes to lead its tree, or null.</summary>
     public PairServer? KnownLeader => Status?.Leader is { } leader ? _ensemble.Servers[leader.Value - 1] : null;
 
-    /// <summary>Whether the server knows that its ensemble belongs to a pair.</summary>
-    public bool IsPaired => Process._rootState.Record is not null;
+    /// <summary>What the server knows about the pair and the lineage of its ensemble.</summary>
+    public RootStandbyState RootState => Process._rootState;
 
     /// <summary>For the root tree: a copy of all the server's data. Set it only while the server is down.</summary>
     public ServerData Data

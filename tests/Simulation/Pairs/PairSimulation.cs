@@ -39,7 +39,6 @@ public sealed class PairSimulation
     private readonly PairOperator _operator;
     private readonly Features _features;
     private readonly int[] _faults;
-    private readonly PairDisks _disks;
     private readonly PairReconfigurer _reconfigurer;
     private readonly List<PairSession> _sessions = [];
     private IReadOnlyDictionary<string, byte[]> _migrated = new Dictionary<string, byte[]>();
@@ -80,11 +79,14 @@ public sealed class PairSimulation
         _operator = new PairOperator(this, Random.Fork(), Lease, disaster);
         Checker = new PairChecker(this);
         Transfers = new PairTransfers(this, Random.Fork());
-        _disks = new PairDisks(this, Random.Fork());
+        Disks = new PairDisks(this, Random.Fork());
         _reconfigurer = new PairReconfigurer(this, Random.Fork());
         Used = _features & (Features.Trees | Features.Witness | Features.Migration);
         Trace.Write("all", $"{_features}; lease {Lease}, {disaster}, {servers} and {standbys} servers");
     }
+
+    /// <summary>Replaces disks.</summary>
+    public PairDisks Disks { get; }
 
     /// <summary>The features that have had an effect so far, for example a protocol that has committed.</summary>
     public Features Used { get; set; }
@@ -125,7 +127,7 @@ public sealed class PairSimulation
     /// <summary>Both ensembles, with their replicas of the root tree.</summary>
     public IReadOnlyList<PairEnsemble> Ensembles { get; }
 
-    /// <summary>Virtual time of the last promotion. A promotion may lose changes, so sessions may end because of it.</summary>
+    /// <summary>Virtual time of the last promotion or restore. Both may lose changes, and so end sessions.</summary>
     public long PromotedAt { get; set; }
 
     /// <summary>Virtual time until which nothing fails, because an operator's command is checked.</summary>
@@ -198,14 +200,6 @@ public sealed class PairSimulation
                 throw new PropertyViolatedException(property, string.Join(" | ", leaders));
             }
         }
-    }
-
-    /// <summary>Restarts all clients and ends their transactions, as a restore requires.</summary>
-    public void RestartClients()
-    {
-        Transfers.ForgetAll();
-        _programs?.ForgetAll();
-        _sessions.ForEach(s => s.Restart());
     }
 
     /// <summary>Registers a handler for the answer to a command.</summary>
@@ -305,7 +299,7 @@ public sealed class PairSimulation
         if (Has(Features.RestoredDisk))
         {
             Settle();
-            _disks.Restore();
+            Disks.Restore();
         }
 
         if (Has(Features.Pair))
@@ -358,7 +352,7 @@ public sealed class PairSimulation
         UpdateRootTrees();
         Await("new ensembles serve", () => Trees.All(t => t.All(e => e.IsHealthy)));
         RunUntil(Loop.Now + (EventLoop.Second / 10));
-        _disks.CopyForeignDisk();
+        Disks.CopyForeignDisk();
     }
 
     private void StartClients()
@@ -390,7 +384,7 @@ public sealed class PairSimulation
         (CalmUntil, _reconfigurer.IsWorking) = (long.MaxValue, false);
         Await(
             "service resumes after faults",
-            () => !_disks.IsBusy && !_reconfigurer.IsPending && Ensembles[0].HasOriginalList
+            () => !Disks.IsBusy && !_reconfigurer.IsPending && Ensembles[0].HasOriginalList
                 && KnownTrees.All(t => t[0].IsHealthy),
             HealingTime);
     }
@@ -484,7 +478,7 @@ public sealed class PairSimulation
         if (MayFail)
         {
             var ensemble = Random.Pick(KnownTrees[0]);
-            if (!Random.Chance(0.4) || !_disks.TryFail(ensemble))
+            if (!Random.Chance(0.4) || !Disks.TryFail(ensemble))
             {
                 FailNow(ensemble);
             }
@@ -649,7 +643,7 @@ public sealed class PairSimulation
 
     private void JudgeLost(int tree, AcknowledgedNode node, string found)
     {
-        if (_disks.Restored is var (at, last) && node.At <= at && node.Zxid > last[tree])
+        if (Disks.HasLost(tree, node))
         {
             return;
         }

@@ -37,7 +37,6 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     ];
 
     private readonly Dictionary<TransactionId, Transfer> _transfers = [];
-    private readonly HashSet<TransactionId> _lost = [];
     private int _last;
 
     /// <summary>Whether it begins further transactions.</summary>
@@ -50,8 +49,8 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     public static int? DatabaseOf(ParticipantId participant) =>
         Array.IndexOf(_databases, participant) is >= 0 and var index ? index : null;
 
-    /// <summary>Returns the branches of a transaction; null if it is older than a restore.</summary>
-    public CheckedTransaction? Find(TransactionId id) => _transfers.GetValueOrDefault(id)?.Checked;
+    /// <summary>Returns the branches of a transaction.</summary>
+    public CheckedTransaction Find(TransactionId id) => _transfers[id].Checked;
 
     /// <summary>Begins transactions, and decides by hand for those whose decision is lost.</summary>
     public void Work()
@@ -90,8 +89,12 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         var request = new TransactionRequest(protocol, operations, sites.Length, sites);
         var id = leader.Roles.AllocateId();
         var transfer = new Transfer(new CheckedTransaction(id.ToString(), world), request, home, path, trees);
-        _transfers.Add(id, transfer);
-        if (protocol == CommitProtocol.ThreePhase && !leader.IsPaired)
+        if (!_transfers.TryAdd(id, transfer))
+        {
+            throw new PropertyViolatedException("transaction ids are unique", $"{leader.Name} allocates {id} again");
+        }
+
+        if (protocol == CommitProtocol.ThreePhase && leader.RootState.Record is null)
         {
             transfer.Checked.CheckedUntil = world.Loop.Now + ThreePhaseTime;
         }
@@ -128,13 +131,10 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     /// <summary>Checks an outcome that a server reports to callers.</summary>
     public void OnOutcome(PairServer server, TransactionId id, SubmissionOutcome outcome)
     {
-        if (outcome is SubmissionOutcome.InDoubt { Reason: TwoPhaseCoordinator.LostDecision })
+        var transfer = _transfers[id];
+        if (outcome is SubmissionOutcome.InDoubt doubt)
         {
-            _lost.Add(id);
-        }
-
-        if (outcome is SubmissionOutcome.InDoubt || !_transfers.TryGetValue(id, out var transfer))
-        {
+            transfer.IsLost |= doubt.Reason == TwoPhaseCoordinator.LostDecision;
             return;
         }
 
@@ -147,9 +147,6 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         }
     }
 
-    /// <summary>Stops checking the transactions so far, because a restore may lose any part of them.</summary>
-    public void ForgetAll() => _transfers.Clear();
-
     /// <summary>Describes a transaction that holds locks although it could be finished; null if none does.</summary>
     public string? FindUnfinished()
     {
@@ -158,9 +155,9 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
             return $"{open.Self} of {open.Id} is {open.State}";
         }
 
-        // If a promotion has lost the records of a database, the product reports its branch and leaves it.
+        // If the records of a database are lost, the product reports its branch and leaves it.
         return _transfers.Values.Select(t => t.Checked)
-            .Where(t => t.IsPrepared && !world.Operator.MayHaveLost(t))
+            .Where(t => t.IsPrepared && !world.Operator.MayHaveLost(t) && !world.Disks.MayHaveLost(t))
             .Select(t => $"{t.Name} is prepared in a database").FirstOrDefault();
     }
 
@@ -178,7 +175,10 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
             var count = nodes.Count(tree => tree.ContainsKey(path));
             var isCorrect = count == trees ? transaction.Outcome != Decision.Abort
                 : count == 0 && (transaction.Outcome != Decision.Commit || world.Operator.MayHaveLost(transaction));
-            if (!isCorrect && transaction.CheckedUntil == long.MaxValue)
+
+            // The trees in the copy of a server are not of exactly the same moment.
+            var isCut = transaction.Outcome == Decision.Commit && world.Disks.MayHaveLost(transaction);
+            if (!isCorrect && !isCut && transaction.CheckedUntil == long.MaxValue)
             {
                 throw new PropertyViolatedException(
                     "transactions over several trees are atomic",
@@ -208,7 +208,7 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         world.Loop.After(random.Between(0, 6 * EventLoop.Second), () =>
         {
             var age = (world.Loop.Now - transfer.Checked.BeganAt) / EventLoop.Millisecond;
-            if (age < RoleHost.Retention / 2 && Find(id) == transfer.Checked)
+            if (age < RoleHost.Retention / 2)
             {
                 var leader = FindLeader(transfer.Home);
                 leader?.Deliver(() => leader.Roles.Submit(id, transfer.Request, isNew: false));
@@ -224,13 +224,13 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     {
         foreach (var leader in ActiveLeaders())
         {
-            var inDoubt = leader.Roles.Participants.Where(p => p.IsInDoubt && _lost.Contains(p.Id));
+            var inDoubt = leader.Roles.Participants.Where(p => p.IsInDoubt && _transfers[p.Id].IsLost);
             foreach (var machine in inDoubt.Where(p => !EndsByItself(p.Descriptor!)).ToList())
             {
                 var (key, transaction) = (new TransactionRoleKey(machine.Id, machine.Self), Find(machine.Id));
-                transaction?.CheckedUntil = 0;
+                transaction.CheckedUntil = 0;
                 world.Used |= Features.LostDecision;
-                leader.Deliver(() => leader.Roles.Resolve(key, transaction?.Outcome ?? Decision.Abort));
+                leader.Deliver(() => leader.Roles.Resolve(key, transaction.Outcome ?? Decision.Abort));
             }
         }
 
@@ -239,5 +239,9 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     }
 
     private sealed record Transfer(
-        CheckedTransaction Checked, TransactionRequest Request, int Home, string Path, int Trees);
+        CheckedTransaction Checked, TransactionRequest Request, int Home, string Path, int Trees)
+    {
+        /// <summary>Whether a coordinator has reported that the decision may be lost.</summary>
+        public bool IsLost { get; set; }
+    }
 }

@@ -62,7 +62,7 @@ public sealed class TreeRoleHost(PairServer server, PairSimulation world) : Role
             return;
         }
 
-        if (Server.IsPaired)
+        if (Server.RootState.Record is not null || (role is not null && Lineage.Id != 0))
         {
             request = SubmissionRules.AdaptToPair(id, request, role?.Protocol, isNew, _pair);
         }
@@ -108,7 +108,7 @@ public sealed class TreeRoleHost(PairServer server, PairSimulation world) : Role
         {
             CallDatabase(() =>
             {
-                var isPrepared = World.Transfers.Find(key.Id)?.Prepare(database) == true;
+                var isPrepared = World.Transfers.Find(key.Id).Prepare(database);
                 var vote = isPrepared ? TransactionVote.Yes : TransactionVote.No("it was rolled back");
                 return () => done(new TransactionInput.ResourcePrepared(vote, prepare.Mark, prepare.Mark));
             });
@@ -129,7 +129,7 @@ public sealed class TreeRoleHost(PairServer server, PairSimulation world) : Role
         {
             CallDatabase(() =>
             {
-                World.Transfers.Find(key.Id)?.Finish(database, commit, Server.Name);
+                World.Transfers.Find(key.Id).Finish(database, commit, Server.Name);
                 return () => done(true);
             });
             return;
