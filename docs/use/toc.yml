@@ -16,6 +16,7 @@
   - { name: Transactions, href: transactions.md }
   - { name: PostgreSQL, href: transactions-postgres.md }
   - { name: Your own connections, href: transactions-programs.md }
+  - { name: MySQL and MariaDB, href: transactions-mysql.md }
   - { name: Transactions in doubt, href: transactions-in-doubt.md }
   - { name: Test your program, href: test-your-program.md }
   - { name: Hosting, href: hosting.md }

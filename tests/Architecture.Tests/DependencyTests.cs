@@ -29,6 +29,7 @@ public sealed partial class DependencyTests
         ["Aspire.Hosting"] = [],
         ["Lab"] = ["Core"],
         ["Client.Library"] = ["Core", "Messages"],
+        ["Client.MySqlConnector"] = ["Client.Library"],
         ["Client.Npgsql"] = ["Client.Library"],
         ["Client"] = ["Client.Library", "Contracts", "Core", "Messages"],
         ["Orleans"] = ["Client.Library"],

@@ -25,21 +25,29 @@ public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, IT
 
     private static readonly int SessionSeconds = int.TryParse(Environment.GetEnvironmentVariable(SessionVariable), CultureInfo.InvariantCulture, out var seconds) ? seconds : 4;
 
-    /// <summary>The cases to run. In a regular check one program is killed before the decision, and another one is suspended after it.</summary>
+    /// <summary>The cases to run. In a regular check two programs are killed, and one is suspended.</summary>
     private static readonly (string Way, string Step, bool IsSuspended)[] _cases = TestDepth.IsLong
         ?
         [
             .. from way in ShopProgram.Ways from step in ShopProgram.Steps from isSuspended in new[] { false, true } select (way, step, isSuspended),
             .. from _ in Enumerable.Range(0, Kills) from step in new[] { "prepared 2", ShopProgram.Decided } select ("enlisted", step, false),
         ]
-        : [("scope with EF Core", "prepared 2", false), ("enlisted", ShopProgram.Decided, true)];
+        :
+        [
+            ("scope with EF Core", "prepared 2", false), ("enlisted", ShopProgram.Decided, true),
+            (ShopProgram.Mixed, "committed 1", false),
+        ];
+
+    /// <summary>A long run also kills 100 programs with MariaDB before the decision, and 100 after it.</summary>
+    public static TheoryData<string> Groups => new(TestDepth.Of<string[]>(["all"], ["all", "undecided", "decided"]));
 
     /// <summary>The variable GRAINKEEPER_SESSION_SECONDS sets the timeout of the programs' sessions.</summary>
-    [Fact]
-    public async Task Databases_agree_after_programs_have_died_or_were_suspended()
+    [Theory]
+    [MemberData(nameof(Groups))]
+    public async Task Databases_agree_after_programs_have_died_or_were_suspended(string group)
     {
         var delays = new List<double>();
-        foreach (var cases in _cases.Chunk(AtOnce))
+        foreach (var cases in (group == "all" ? _cases : MixedCases(group == "decided")).Chunk(AtOnce))
         {
             var programs = cases.Select(c => (c.Way, c.Step, c.IsSuspended, Order: shop.NextOrder())).Select(c => (Case: c, Process: ShopProgram.Start(c.Way, c.Step, c.Order, workers.Server, shop, SessionSeconds))).ToArray();
             try
@@ -99,6 +107,16 @@ public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, IT
         Assert.Equal((isCommitted, isCommitted), await shop.FindAsync(order));
         Assert.Equal(isCommitted, await workers.Client.ExistsAsync($"/{order}") is not null);
         await Eventually.Is(async () => await workers.Client.EnlistedTransactions.ListAsync().AllAsync(t => t.Record.Transaction != transaction.Id), "the deletion of the record");
+    }
+
+    private static (string Way, string Step, bool IsSuspended)[] MixedCases(bool isDecided)
+    {
+        var steps = Array.FindAll(ShopProgram.Steps, s => IsCommitted(s) == isDecided);
+        return
+        [
+            .. steps.Select(s => (ShopProgram.Mixed, s, true)),
+            .. Enumerable.Range(0, 100).Select(i => (ShopProgram.Mixed, steps[i % steps.Length], false)),
+        ];
     }
 
     private static bool IsCommitted(string step) => Array.IndexOf(ShopProgram.Steps, step) >= Array.IndexOf(ShopProgram.Steps, ShopProgram.Decided);
@@ -162,7 +180,8 @@ public sealed class ShopWorkers(ShopDatabases shop) : IAsyncLifetime
         {
             var builder = Host.CreateEmptyApplicationBuilder(null);
             builder.Services.AddGrainKeeperClient(o => (o.Servers, o.ClusterId) = ($"localhost:{Server.GatewayPort}", TestSilo.Cluster));
-            builder.Services.AddGrainKeeperTransactions(o => o.Recover(shop.Orders, shop.Stock));
+            builder.Services.AddGrainKeeperTransactions(
+                o => o.Recover(shop.Orders, shop.Stock).Recover(shop.MySql.Stock, shop.MySql.Depot));
             _workers.Add(builder.Build());
             await _workers[i].StartAsync();
         }

@@ -1,6 +1,7 @@
 using System.Reflection;
 using GrainKeeper.Client.Transactions;
 using Microsoft.EntityFrameworkCore;
+using MySqlConnector;
 using Npgsql;
 using Xunit.Abstractions;
 
@@ -16,7 +17,8 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
 {
     private static readonly int Seeds = TestDepth.Of(gate: 24, whole: 300);
 
-    public static TheoryData<string> Ways => new([.. ShopProgram.Ways, "enlisted, PgBouncer", "scope, PgBouncer"]);
+    public static TheoryData<string> Ways =>
+        new([.. ShopProgram.Ways, "enlisted, PgBouncer", "scope, PgBouncer", ShopProgram.Mixed]);
 
     [Theory]
     [MemberData(nameof(Ways))]
@@ -25,7 +27,9 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
         using var proxy = way.EndsWith("PgBouncer", StringComparison.Ordinal)
             ? await ExternalStoreProcess.StartPgBouncerAsync(shop.Port, "secret")
             : null;
-        ContractDatabase[] databases = [Postgres("orders", shop.Orders, proxy), Postgres("taken", shop.Stock, proxy)];
+        ContractDatabase[] databases = way == ShopProgram.Mixed
+            ? [Postgres("orders", shop.Orders, null), MySql("stock", true), MySql("depot", false)]
+            : [Postgres("orders", shop.Orders, proxy), Postgres("taken", shop.Stock, proxy)];
         var programs = Enumerable.Range(1, Seeds).Select(s => new RandomProgram(s, databases, shop.NextOrder)).ToList();
         foreach (var program in programs)
         {
@@ -84,6 +88,21 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
         Assert.IsType<TransactionOutcome.Committed>(outcome);
         Assert.Equal((2, (true, true)), (attempts, await shop.FindAsync(order)));
     }
+
+    private ContractDatabase MySql(string database, bool usesSource) => new(
+        database + ".taken",
+        _ => usesSource
+            ? shop.MySql.Stock.CreateConnection()
+            : new MySqlConnection(shop.MySql.TextOf(database) + ";Maximum Pool Size=4"),
+        async (transaction, connection) =>
+        {
+            await transaction.EnlistAsync((MySqlConnection)connection);
+            return null;
+        },
+        shop.MySql.Root,
+        "KILL CONNECTION_ID()",
+        "DO SLEEP(0.05)",
+        () => shop.MySql.CountUnfinishedAsync(database));
 
     // The pools are small, so that programs fail if sessions do not return to them.
     private ContractDatabase Postgres(string table, NpgsqlDataSource source, ExternalStoreProcess? proxy)

@@ -4,7 +4,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>
 /// A PostgreSQL server with two databases, for orders and for the stock. Each order takes one item from the stock. In a
-/// long run the server has a synchronous standby.
+/// long run the server has a synchronous standby. A MariaDB server has a second stock.
 /// </summary>
 public sealed class ShopDatabases : IAsyncLifetime
 {
@@ -18,11 +18,15 @@ public sealed class ShopDatabases : IAsyncLifetime
 
     internal NpgsqlDataSource Stock { get; private set; } = null!;
 
+    internal MySqlServer MySql { get; private set; } = null!;
+
     internal int Port => _server.Port;
 
     public async Task InitializeAsync()
     {
+        var mysql = MySqlServer.StartAsync();
         _server = await ExternalStoreProcess.StartPostgresAsync(_settings);
+        MySql = await mysql;
         await using (var source = NpgsqlDataSource.Create(TextOf("postgres")))
         {
             await RunAsync(source, "CREATE DATABASE orders");
@@ -44,6 +48,7 @@ public sealed class ShopDatabases : IAsyncLifetime
 
         _server.Dispose();
         _standby?.Dispose();
+        await MySql.DisposeAsync();
     }
 
     /// <summary>In a long run, starts a synchronous standby unless there is one, and connects again to both servers.</summary>
@@ -96,12 +101,16 @@ public sealed class ShopDatabases : IAsyncLifetime
     /// <summary>Returns a new order number.</summary>
     internal int NextOrder() => Interlocked.Increment(ref _lastOrder);
 
-    /// <summary>Returns whether an order exists, and whether its item was taken from the stock.</summary>
-    internal async Task<(bool Ordered, bool Taken)> FindAsync(int order) =>
-        (await CountAsync(Orders, $"SELECT count(*) FROM orders WHERE id = {order}") > 0, await CountAsync(Stock, $"SELECT count(*) FROM taken WHERE id = {order}") > 0);
+    /// <summary>Returns whether an order exists, and whether its item was taken from a stock.</summary>
+    internal async Task<(bool Ordered, bool Taken)> FindAsync(int order) => (
+        await CountAsync(Orders, $"SELECT count(*) FROM orders WHERE id = {order}") > 0,
+        await CountAsync(Stock, $"SELECT count(*) FROM taken WHERE id = {order}") > 0
+            || await MySql.IsTakenAsync(order));
 
-    /// <summary>Returns the number of prepared transactions in both databases whose names begin with a text.</summary>
-    internal Task<long> CountPreparedAsync(string prefix = "") => CountAsync(Orders, $"SELECT count(*) FROM pg_prepared_xacts WHERE starts_with(gid, '{prefix}')");
+    /// <summary>Returns the number of prepared transactions in all databases whose names begin with a text.</summary>
+    internal async Task<long> CountPreparedAsync(string prefix = "") =>
+        await CountAsync(Orders, $"SELECT count(*) FROM pg_prepared_xacts WHERE starts_with(gid, '{prefix}')")
+        + await MySql.CountPreparedAsync(prefix);
 
     /// <summary>Returns the number of connections to the server that have an application name and meet a condition.</summary>
     internal Task<long> CountConnectionsAsync(string name, string condition = "true") => CountAsync(Orders, $"SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}' AND {condition}");

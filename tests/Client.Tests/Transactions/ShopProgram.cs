@@ -3,6 +3,7 @@ using System.Transactions;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Jute;
 using Microsoft.EntityFrameworkCore;
+using MySqlConnector;
 using Npgsql;
 
 namespace GrainKeeper.Client.Tests.Transactions;
@@ -21,12 +22,15 @@ internal static class ShopProgram
     /// <summary>How the program uses its connections.</summary>
     public static readonly string[] Ways = ["enlisted", "enlisted by EF Core", "scope", "scope with EF Core"];
 
+    /// <summary>The way of a program whose stock is in MariaDB.</summary>
+    public const string Mixed = "enlisted with MariaDB";
+
     /// <summary>Starts the program.</summary>
     public static ChildProcess Start(string way, string step, int order, TestSilo server, ShopDatabases shop, int sessionSeconds) => ChildProcess.Start(
         "dotnet",
         [
             typeof(ShopProgram).Assembly.Location, way, step, order.ToString(CultureInfo.InvariantCulture), server.GatewayPort.ToString(CultureInfo.InvariantCulture), shop.Orders.ConnectionString, shop.Stock.ConnectionString,
-            sessionSeconds.ToString(CultureInfo.InvariantCulture),
+            sessionSeconds.ToString(CultureInfo.InvariantCulture), shop.MySql.TextOf("stock"),
         ]);
 
     public static string NodeOf(int order) => string.Create(CultureInfo.InvariantCulture, $"/shop-{order}");
@@ -37,6 +41,12 @@ internal static class ShopProgram
         await using var client = await GrainKeeperClient.ConnectAsync(
             new GrainKeeperClientOptions { Servers = ConnectString.Parse("localhost:" + args[3]), ClusterId = TestSilo.Cluster, SessionTimeout = TimeSpan.FromSeconds(int.Parse(args[6], CultureInfo.InvariantCulture)) });
         await client.CreateAsync(NodeOf(order), mode: CreateMode.Ephemeral);
+        if (way == Mixed)
+        {
+            System.Console.WriteLine($"outcome {await OrderFromMySqlAsync()}");
+            return;
+        }
+
         await using var context = new OrderContext(args[4]);
         await using var stock = new NpgsqlConnection(args[5]);
         var orders = (NpgsqlConnection)context.Database.GetDbConnection();
@@ -54,6 +64,25 @@ internal static class ShopProgram
             await context.Database.UseTransactionAsync(local);
             Pause("begun");
             await WorkAsync();
+            return (await transaction.CommitAsync()).GetType().Name;
+        }
+
+        async Task<string> OrderFromMySqlAsync()
+        {
+            await using var postgres = new NpgsqlConnection(args[4]);
+            await using var mysql = new MySqlConnection(args[7]);
+            await using var transaction = await client.Transactions.BeginAsync();
+            await Task.WhenAll(postgres.OpenAsync(), mysql.OpenAsync());
+            var local = await postgres.BeginTransactionAsync();
+            var first = new PausingResource(await NpgsqlResource.BeginAsync(postgres, local, default), 1, null);
+            var second = new MySqlResource(mysql, new(args[7]), await XaDatabase.ReadAsync(mysql, default));
+            var branch = await transaction.Enlist(first)
+                .EnlistNamedAsync(new PausingResource(second, 2, first), default);
+            await second.BeginAsync(branch, null, default);
+            Pause("begun");
+            await ShopDatabases.RunAsync(postgres, $"INSERT INTO orders VALUES ({order})");
+            await XaCommands.RunAsync(mysql, $"INSERT INTO taken VALUES ({order})", default);
+            Pause("worked");
             return (await transaction.CommitAsync()).GetType().Name;
         }
 

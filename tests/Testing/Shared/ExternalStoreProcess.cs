@@ -45,6 +45,34 @@ public sealed class ExternalStoreProcess : IDisposable
         return AnswersAsync(new ExternalStoreProcess(directory, ["redis-server", "--port", $"{port}", "--bind", "127.0.0.1", "--dir", directory.Path, "--save", string.Empty], port, "Ready to accept connections"));
     }
 
+    /// <summary>
+    /// Starts MariaDB, or the MySQL server whose program the variable GRAINKEEPER_MYSQLD names. The user <c>root</c>
+    /// needs no password.
+    /// </summary>
+    public static async Task<ExternalStoreProcess> StartMySqlAsync()
+    {
+        var directory = new TemporaryDirectory();
+        var port = LoopbackPorts.Take();
+        var user = await UserAsync("mysql", directory);
+        var mysql = Environment.GetEnvironmentVariable("GRAINKEEPER_MYSQLD");
+        string[] settings =
+        [
+            "--no-defaults", "--datadir=" + directory.Below("data"), "--innodb-buffer-pool-size=16M",
+            "--innodb-flush-log-at-trx-commit=2", "--tmpdir=" + directory.Path,
+            .. mysql is null ? ["--innodb-log-file-size=8M"] : new[] { "--sync-binlog=0", "--mysqlx=OFF" },
+        ];
+        string[] make = mysql is null
+            ? [.. user, "mariadb-install-db", .. settings, "--auth-root-authentication-method=normal", "--skip-test-db"]
+            : [.. user, mysql, .. settings, "--initialize-insecure"];
+        await ChildProcess.RunAsync(make[0], make[1..], TimeSpan.FromMinutes(3));
+        string[] run =
+        [
+            .. user, mysql ?? "/usr/sbin/mariadbd", .. settings, "--bind-address=127.0.0.1", $"--port={port}",
+            "--socket=" + directory.Below("socket"),
+        ];
+        return await AnswersAsync(new ExternalStoreProcess(directory, run, port, "ready for connections"));
+    }
+
     /// <summary>Starts PgBouncer, which pools transactions and logs in to PostgreSQL as <c>gk</c>.</summary>
     /// <param name="postgres">The port of the PostgreSQL server.</param>
     /// <param name="password">The password of its only user, <c>pooled</c>.</param>

@@ -86,6 +86,13 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         }
     }
 
+    /// <summary>Returns the name under which the connection that was added last will be prepared.</summary>
+    public async Task<string> GetLastBranchAsync(CancellationToken cancellationToken)
+    {
+        var index = _resources.Count - 1;
+        return BranchOf(await GetIdAsync().WaitAsync(cancellationToken).ConfigureAwait(false), index);
+    }
+
     /// <summary>Commits, or continues a commit whose outcome is in doubt.</summary>
     /// <param name="operations">The program's operations in the session's tree.</param>
     /// <param name="submit">Runs the given operations and the transaction's other participants as a server-coordinated transaction; null if it has no other participants.</param>
@@ -138,7 +145,11 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         }
         finally
         {
-            await _gate.CloseAsync().ConfigureAwait(false);
+            if (await _gate.CloseAsync().ConfigureAwait(false))
+            {
+                await Task.WhenAll(_resources.OfType<IAttachedResource>().Select(r => r.DetachAsync()))
+                    .ConfigureAwait(false);
+            }
         }
     }
 

@@ -146,6 +146,11 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>Rolls back the enlisted connections unless <see cref="CommitAsync"/> has committed them. If it is still running, this waits for it. Has no effect on transactions without enlisted connections.</summary>
     public ValueTask DisposeAsync() => _enlisted?.DisposeAsync() ?? ValueTask.CompletedTask;
 
+    /// <summary>Adds a connection that needs the name of its branch before its transaction begins.</summary>
+    /// <returns>That name.</returns>
+    internal Task<string> EnlistNamedAsync(ITransactionResource resource, CancellationToken cancellationToken) =>
+        Enlist(resource)._enlisted!.GetLastBranchAsync(cancellationToken);
+
     private async Task<TransactionOutcome> CommitOnServersAsync(CancellationToken cancellationToken)
     {
         // The servers reject an expired ticket, because they may have forgotten its outcome. That rejection does not

@@ -1,0 +1,21 @@
+using GrainKeeper.Client.Transactions;
+using MySqlConnector;
+
+namespace GrainKeeper.Client.Hosting;
+
+/// <summary>Adds MySQL and MariaDB databases to the worker that finishes transactions.</summary>
+public static class MySqlRecoveryExtensions
+{
+    /// <summary>Adds MySQL or MariaDB databases. The worker keeps one connection to each.</summary>
+    /// <param name="options">The worker's options.</param>
+    /// <param name="databases">
+    /// The databases. Their user must be the one that runs the transactions, or be allowed to end its sessions. MySQL
+    /// also requires the privilege <c>XA_RECOVER_ADMIN</c>.
+    /// </param>
+    public static TransactionRecoveryOptions Recover(
+        this TransactionRecoveryOptions options, params IEnumerable<MySqlDataSource> databases)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        return options.Recover(databases.Select(d => new MySqlRecoverableDatabase(d.CreateConnection())));
+    }
+}

@@ -1,0 +1,182 @@
+using System.Data;
+using System.Diagnostics;
+using MySqlConnector;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// A MySQL or MariaDB database in which prepared branches are finished from outside their sessions. It keeps a
+/// connection of its own, because all connections of the program's pool may be waiting for their locks.
+/// </summary>
+/// <param name="original">A connection whose settings and credentials are copied.</param>
+internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IRecoverableDatabase
+{
+    private static readonly TimeSpan Limit = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan CleaningPause = TimeSpan.FromMinutes(1);
+
+    // An ending session releases its locks before the storage engine has detached its branch, so finishing waits.
+    private static readonly TimeSpan DetachTime = TimeSpan.FromMilliseconds(250);
+
+    // When each branch was first listed, because the server reports no age, and first listed without a session.
+    private Dictionary<string, (long Since, long? FreeSince)> _listed = [];
+    private MySqlConnection? _connection;
+    private long? _cleaningFailedAt;
+
+    public string Name { get; } = XaDatabase.NameOf(new(original.ConnectionString), original.Database);
+
+    public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) => UseAsync(
+        async (connection, database, token) =>
+        {
+            await CleanAsync(connection, database, token).ConfigureAwait(false);
+            var branches = await database.ListAsync(connection, token).ConfigureAwait(false);
+            var holders = await FindSessionsAsync(connection, branches, token).ConfigureAwait(false);
+            var now = Stopwatch.GetTimestamp();
+            _listed = branches.Zip(holders).ToDictionary(b => b.First, b =>
+            {
+                var (since, freeSince) = _listed.GetValueOrDefault(b.First, (now, null));
+                return (since, b.Second is null ? freeSince ?? now : (long?)null);
+            });
+            var found = branches.Where(b => b.StartsWith(prefix, StringComparison.Ordinal))
+                .Select(b => (b, Stopwatch.GetElapsedTime(_listed[b].Since, now)));
+            return new PreparedTransactions(database.Id, [.. found]) { Server = database.Server };
+        },
+        cancellationToken);
+
+    public Task CommitAsync(string branch, CancellationToken cancellationToken) =>
+        FinishAsync("COMMIT", branch, cancellationToken);
+
+    public Task RollbackAsync(string branch, CancellationToken cancellationToken) =>
+        FinishAsync("ROLLBACK", branch, cancellationToken);
+
+    public Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken) => UseAsync(
+        async (connection, database, token) =>
+            await database.FindUncommittedAsync(connection, xids, token).ConfigureAwait(false) is not { } branch ? null
+            : (await database.ListAsync(connection, token).ConfigureAwait(false)).Contains(branch)
+                || await database.FindUncommittedAsync(connection, xids, token).ConfigureAwait(false) != branch
+                ? throw new InvalidOperationException($"the XA transaction {branch} is still being finished")
+                : $"its XA transaction {branch} has no row in grainkeeper_commits",
+        cancellationToken);
+
+    /// <summary>Ends the session to which a branch is attached, if there is one.</summary>
+    public Task DetachAsync(string branch, CancellationToken cancellationToken) => UseAsync(
+        async (connection, _, token) =>
+        {
+            await EndSessionAsync(connection, branch, token).ConfigureAwait(false);
+            return true;
+        },
+        cancellationToken);
+
+    public async ValueTask DisposeAsync()
+    {
+        if (_connection is { } connection)
+        {
+            _connection = null;
+            await connection.DisposeAsync().ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Returns for each branch the id of the session to which it is attached, or null.</summary>
+    private static async Task<string?[]> FindSessionsAsync(
+        MySqlConnection connection, List<string> branches, CancellationToken token)
+    {
+        var sessions = new List<string?>();
+        foreach (var some in branches.Chunk(100))
+        {
+            var query = "SELECT " + string.Join(", ", some.Select(b => $"IS_USED_LOCK({XaCommands.LockOf(b)})"));
+            sessions.AddRange((await XaCommands.QueryAsync(connection, query, token).ConfigureAwait(false))[0]);
+        }
+
+        return [.. sessions];
+    }
+
+    // The session of a suspended program, or of one whose machine has failed, can last for hours.
+    private static async Task EndSessionAsync(MySqlConnection connection, string branch, CancellationToken token)
+    {
+        while (await FindSessionsAsync(connection, [branch], token).ConfigureAwait(false) is [{ } session])
+        {
+            try
+            {
+                await XaCommands.RunAsync(connection, $"KILL {session}", token).ConfigureAwait(false);
+            }
+            catch (MySqlException e) when (e.ErrorCode == MySqlErrorCode.NoSuchThread)
+            {
+                return;
+            }
+
+            await Task.Delay(Pause, token).ConfigureAwait(false);
+        }
+    }
+
+    private Task<bool> FinishAsync(string verb, string branch, CancellationToken cancellationToken) => UseAsync(
+        async (connection, database, token) =>
+        {
+            if (_listed.GetValueOrDefault(branch).FreeSince is not { } freeSince)
+            {
+                await EndSessionAsync(connection, branch, token).ConfigureAwait(false);
+                freeSince = Stopwatch.GetTimestamp();
+            }
+
+            if (DetachTime - Stopwatch.GetElapsedTime(freeSince) is { Ticks: > 0 } wait)
+            {
+                await Task.Delay(wait, token).ConfigureAwait(false);
+            }
+
+            try
+            {
+                var statement = $"XA {verb} {database.XidOf(branch)}";
+                await XaCommands.RunAsync(connection, statement, token).ConfigureAwait(false);
+                return true;
+            }
+            catch (MySqlException e) when (e.Number == XaCommands.UnknownXid || XaCommands.IsRolledBack(e))
+            {
+                return (await database.ListAsync(connection, token).ConfigureAwait(false)).Contains(branch)
+                    ? throw new InvalidOperationException($"another session has the XA transaction {branch}", e)
+                    : true;
+            }
+        },
+        cancellationToken);
+
+    // A failure is reported, but costs only one recovery round a minute.
+    private async Task CleanAsync(MySqlConnection connection, XaDatabase database, CancellationToken token)
+    {
+        if (_cleaningFailedAt is not { } failedAt || Stopwatch.GetElapsedTime(failedAt) > CleaningPause)
+        {
+            _cleaningFailedAt = Stopwatch.GetTimestamp();
+            await database.DeleteOldMarkersAsync(connection, token).ConfigureAwait(false);
+            _cleaningFailedAt = null;
+        }
+    }
+
+    private async Task<T> UseAsync<T>(
+        Func<MySqlConnection, XaDatabase, CancellationToken, Task<T>> use, CancellationToken cancellationToken)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        try
+        {
+            if (_connection is not { State: ConnectionState.Open })
+            {
+                await DisposeAsync().ConfigureAwait(false);
+                _connection = XaCommands.Separate(original);
+                await _connection.OpenAsync(cancellationToken).ConfigureAwait(false);
+                limit.CancelAfter(Limit);
+                await XaCommands.RunAsync(_connection, "SET autocommit = 1", limit.Token).ConfigureAwait(false);
+            }
+
+            // Read the database each time, because a failover can make its server a replica.
+            limit.CancelAfter(Limit);
+            var database = await XaDatabase.ReadAsync(_connection, limit.Token).ConfigureAwait(false);
+            return await use(_connection, database, limit.Token).ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            await DisposeAsync().ConfigureAwait(false);
+            if (e is OperationCanceledException && !cancellationToken.IsCancellationRequested)
+            {
+                throw new TimeoutException($"no answer within {Limit.TotalSeconds:0} s", e);
+            }
+
+            throw;
+        }
+    }
+}

@@ -1,0 +1,83 @@
+using System.Data;
+using System.Data.Common;
+using MySqlConnector;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>Adds MySQL and MariaDB connections to transactions.</summary>
+public static class MySqlTransactionExtensions
+{
+    private const string NoScopes =
+        "MySQL and MariaDB cannot take part in a TransactionScope, because no worker could finish the XA transactions "
+        + "of MySqlConnector after a crash: use Transactions.BeginAsync and EnlistAsync, outside of any scope";
+
+    /// <summary>
+    /// Begins an XA transaction on a connection, which commits together with the other participants. Run your SQL on
+    /// the connection, without a <c>MySqlTransaction</c>, then call <see cref="TransactionBuilder.CommitAsync"/>.
+    /// Creates the tables <c>grainkeeper_identity</c> and <c>grainkeeper_commits</c> if they are missing.
+    /// </summary>
+    /// <param name="transaction">The transaction.</param>
+    /// <param name="connection">
+    /// The connection; opened if it is closed. It must stay open until the outcome is known.
+    /// </param>
+    /// <param name="isolation">The isolation level; by default that of the session.</param>
+    /// <param name="cancellationToken">Cancels the attempt.</param>
+    /// <exception cref="InvalidOperationException">
+    /// The connection has a transaction, no database or <c>ConnectionReset=false</c>, its server is read-only, or
+    /// <paramref name="transaction"/> was already submitted.
+    /// </exception>
+    /// <exception cref="NotSupportedException">The driver would enlist the connection in an active scope.</exception>
+    /// <exception cref="MySqlException">The database is not available.</exception>
+    /// <exception cref="Errors.GrainKeeperException">The record of the transaction cannot be created.</exception>
+    public static async Task EnlistAsync(
+        this TransactionBuilder transaction,
+        MySqlConnection connection,
+        IsolationLevel isolation = IsolationLevel.Unspecified,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(transaction);
+        ArgumentNullException.ThrowIfNull(connection);
+        var level = isolation switch
+        {
+            IsolationLevel.Unspecified => null,
+            IsolationLevel.ReadUncommitted => "READ UNCOMMITTED",
+            IsolationLevel.ReadCommitted => "READ COMMITTED",
+            IsolationLevel.RepeatableRead or IsolationLevel.Snapshot => "REPEATABLE READ",
+            IsolationLevel.Serializable => "SERIALIZABLE",
+            _ => throw new ArgumentException($"MySQL has no isolation level {isolation}", nameof(isolation)),
+        };
+        var settings = new MySqlConnectionStringBuilder(connection.ConnectionString);
+        if (settings.AutoEnlist && System.Transactions.Transaction.Current is not null)
+        {
+            throw new NotSupportedException(NoScopes);
+        }
+
+        if (settings is { Pooling: true, ConnectionReset: false })
+        {
+            throw new InvalidOperationException(
+                "with ConnectionReset=false the next user of a pooled session could continue its XA transaction: "
+                + "remove this setting from the connection string");
+        }
+
+        if (connection.State == ConnectionState.Closed)
+        {
+            await connection.OpenAsync(cancellationToken).ConfigureAwait(false);
+        }
+
+        var database = await XaDatabase.ReadAsync(connection, cancellationToken).ConfigureAwait(false);
+        var resource = new MySqlResource(connection, settings, database);
+        var branch = await transaction.EnlistNamedAsync(resource, cancellationToken).ConfigureAwait(false);
+        await resource.BeginAsync(branch, level, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Always refuses: MySQL and MariaDB cannot take part in a <c>TransactionScope</c>.</summary>
+    /// <param name="transactions">The session's transactions.</param>
+    /// <param name="connections">The connections.</param>
+    /// <param name="cancellationToken">Not used.</param>
+    /// <exception cref="NotSupportedException">Always.</exception>
+    [Obsolete(NoScopes, error: true)]
+    public static Task EnlistScopeAsync(
+        this ITransactions transactions,
+        IReadOnlyCollection<DbConnection> connections,
+        CancellationToken cancellationToken = default) => throw new NotSupportedException(NoScopes);
+}

@@ -1,0 +1,190 @@
+using System.Diagnostics;
+using System.Globalization;
+using System.Security.Cryptography;
+using System.Text;
+using MySqlConnector;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// A MySQL or MariaDB database, and GrainKeeper's two tables in it. <c>grainkeeper_identity</c> identifies it on all
+/// replicas. Each branch inserts a marker into <c>grainkeeper_commits</c>, because the server forgets finished xids.
+/// </summary>
+internal sealed class XaDatabase
+{
+    // How long markers are kept, in seconds. An older branch without a marker counts as committed.
+    private const int MarkerLifetime = 3600;
+
+    // The length of a marker for the longest branch.
+    private const int MaxNameLength = 52;
+    private const int DeleteBatchSize = 5000;
+    private const string Tables =
+        "CREATE TABLE IF NOT EXISTS grainkeeper_commits (name VARBINARY(64) PRIMARY KEY) ENGINE=InnoDB; "
+        + "CREATE TABLE IF NOT EXISTS grainkeeper_identity (id INT PRIMARY KEY, name VARBINARY(64) NOT NULL) "
+        + "ENGINE=InnoDB";
+
+    // MariaDB ignores comments for versions of MySQL 8.
+    private const string Query =
+        "SELECT (SELECT name FROM grainkeeper_identity WHERE id = 1), DATABASE(), CONCAT(@@hostname, ':', @@port), "
+        + "@@read_only, UNIX_TIMESTAMP(), 0 /*!80029 + @@xa_detach_on_prepare */";
+
+    private readonly string _markers;
+    private readonly string _qualifier;
+    private readonly long _seconds;
+    private readonly long _readAt = Stopwatch.GetTimestamp();
+
+    private XaDatabase(string identity, string schema, string server, long seconds, bool detachesOnPrepare)
+    {
+        (Id, Server, _seconds, DetachesOnPrepare) = ($"{identity}/{schema}", server, seconds, detachesOnPrepare);
+        _markers = $"`{schema.Replace("`", "``", StringComparison.Ordinal)}`.grainkeeper_commits";
+
+        // XA RECOVER lists the whole server, so each xid names its database. The name itself may be too long.
+        _qualifier = "@" + Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(schema)), 0, 8);
+    }
+
+    /// <inheritdoc cref="ITransactionResource.DatabaseId"/>
+    public string Id { get; }
+
+    /// <inheritdoc cref="ITransactionResource.Server"/>
+    public string Server { get; }
+
+    /// <summary>Whether other sessions can finish a branch while the session that prepared it exists.</summary>
+    public bool DetachesOnPrepare { get; }
+
+    /// <summary>Returns <c>host:port/database</c>, cut to 255 characters. It contains no secrets.</summary>
+    public static string NameOf(MySqlConnectionStringBuilder settings, string database)
+    {
+        var name = string.Create(CultureInfo.InvariantCulture, $"{settings.Server}:{settings.Port}/{database}");
+        return name.Length > 255 ? name[..255] : name;
+    }
+
+    /// <summary>Reads the database of a connection, and creates its tables if they are missing.</summary>
+    /// <exception cref="InvalidOperationException">The database cannot take part in transactions.</exception>
+    public static async Task<XaDatabase> ReadAsync(MySqlConnection connection, CancellationToken token)
+    {
+        if (connection.Database.Length == 0)
+        {
+            throw new InvalidOperationException("the connection has no database: add Database=… to its settings");
+        }
+
+        if (await TryReadAsync(connection, token).ConfigureAwait(false) is { } database)
+        {
+            return database;
+        }
+
+        // Use another session, because CREATE TABLE commits an open transaction.
+        var separate = XaCommands.Separate(connection);
+        await using var end = separate.ConfigureAwait(false);
+        await separate.OpenAsync(token).ConfigureAwait(false);
+        var readOnly = await XaCommands.QueryAsync(separate, "SELECT @@read_only", token).ConfigureAwait(false);
+        RequireWritable(readOnly[0][0]);
+        var create = $"{Tables}; INSERT IGNORE INTO grainkeeper_identity VALUES (1, '{Guid.NewGuid():N}'); COMMIT";
+        try
+        {
+            await XaCommands.RunAsync(separate, create, token).ConfigureAwait(false);
+        }
+        catch (MySqlException e) when (e.ErrorCode == MySqlErrorCode.TableAccessDenied)
+        {
+            throw new InvalidOperationException($"{e.Message}: let an administrator run {create}", e);
+        }
+
+        return await TryReadAsync(connection, token).ConfigureAwait(false)
+            ?? throw new InvalidOperationException("grainkeeper_identity is empty: end the connection's transaction");
+    }
+
+    /// <summary>Returns the xid of a branch, as the XA statements take it.</summary>
+    public string XidOf(string branch) => $"'{branch}','{_qualifier}'";
+
+    /// <summary>Returns a marker for a branch. It begins with the time, by the clock of the database.</summary>
+    public string NewMarker(string branch)
+    {
+        var seconds = _seconds + (long)Stopwatch.GetElapsedTime(_readAt).TotalSeconds;
+        return string.Create(CultureInfo.InvariantCulture, $"{seconds:D12}/{branch}");
+    }
+
+    /// <summary>Returns the statement that inserts a marker.</summary>
+    public string Insert(string marker) => $"INSERT INTO {_markers} VALUES ('{marker}')";
+
+    /// <summary>Lists the prepared branches of this database.</summary>
+    public async Task<List<string>> ListAsync(MySqlConnection connection, CancellationToken token)
+    {
+        try
+        {
+            var rows = await XaCommands.QueryAsync(connection, "XA RECOVER", token).ConfigureAwait(false);
+            var length = _qualifier.Length.ToString(CultureInfo.InvariantCulture);
+            return
+            [
+                .. rows.Where(r => r[0] == "1" && r[2] == length)
+                    .Where(r => r[3]!.EndsWith(_qualifier, StringComparison.Ordinal))
+                    .Select(r => r[3]![..^_qualifier.Length]).Where(IsPlain),
+            ];
+        }
+        catch (MySqlException e) when (e.Number is 1401 or (int)MySqlErrorCode.SpecifiedAccessDeniedError)
+        {
+            throw new InvalidOperationException($"{e.Message}: grant XA_RECOVER_ADMIN on *.* to the user", e);
+        }
+    }
+
+    /// <summary>Returns the first of some branches that was not committed; null if all were.</summary>
+    public async Task<string?> FindUncommittedAsync(
+        MySqlConnection connection, IEnumerable<string> markers, CancellationToken token)
+    {
+        foreach (var marker in markers)
+        {
+            var query = IsPlain(marker)
+                ? $"SELECT 1 FROM {_markers} WHERE name = '{marker}' "
+                    + $"UNION SELECT 1 FROM DUAL WHERE '{marker}' < {Horizon}"
+                : throw new FormatException("the record of the transaction was not written by this library");
+            if ((await XaCommands.QueryAsync(connection, query, token).ConfigureAwait(false)).Count == 0)
+            {
+                return marker[(marker.IndexOf('/', StringComparison.Ordinal) + 1)..];
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>Deletes some of the markers that are no longer needed.</summary>
+    public async Task DeleteOldMarkersAsync(MySqlConnection connection, CancellationToken token)
+    {
+        // Delete by single keys, because a range could wait for the marker of a prepared branch.
+        var query = $"SELECT HEX(name) FROM {_markers} WHERE name < {Horizon} ORDER BY name LIMIT {DeleteBatchSize}";
+        if (await XaCommands.QueryAsync(connection, query, token).ConfigureAwait(false) is { Count: > 0 } old)
+        {
+            var deletions = string.Concat(old.Select(r => $"DELETE FROM {_markers} WHERE name = x'{r[0]}'; "));
+            await XaCommands.RunAsync(connection, $"BEGIN; {deletions}COMMIT", token).ConfigureAwait(false);
+        }
+    }
+
+    // Old markers sort before this SQL expression.
+    private static string Horizon => $"CAST(LPAD(UNIX_TIMESTAMP() - {MarkerLifetime}, 12, '0') AS BINARY)";
+
+    // Any user can prepare a branch or write a record, and these texts become parts of statements.
+    private static bool IsPlain(string text) =>
+        text.Length <= MaxNameLength && text.All(c => char.IsAsciiHexDigit(c) || c is '-' or '/');
+
+    // MySQL would commit a prepared branch even on a read-only replica.
+    private static void RequireWritable(string? readOnly)
+    {
+        if (readOnly is not ("0" or "OFF"))
+        {
+            throw new InvalidOperationException("the server is read-only, as replicas are: connect to the primary");
+        }
+    }
+
+    private static async Task<XaDatabase?> TryReadAsync(MySqlConnection connection, CancellationToken token)
+    {
+        try
+        {
+            var row = (await XaCommands.QueryAsync(connection, Query, token).ConfigureAwait(false))[0];
+            RequireWritable(row[3]);
+            return row[0] is { } identity
+                ? new(identity, row[1]!, row[2]!, long.Parse(row[4]!, CultureInfo.InvariantCulture), row[5] == "1")
+                : null;
+        }
+        catch (MySqlException e) when (e.ErrorCode == MySqlErrorCode.NoSuchTable)
+        {
+            return null;
+        }
+    }
+}

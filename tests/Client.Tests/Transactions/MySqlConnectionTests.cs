@@ -1,0 +1,259 @@
+using System.Data;
+using System.Reflection;
+using GrainKeeper.Client.Tests.Recipes;
+using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.Logging.Abstractions;
+using MySqlConnector;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>Transactions over a program's own connections to MariaDB or MySQL.</summary>
+[Collection(nameof(ShopDatabases))]
+public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
+{
+    private readonly int _order = shop.NextOrder();
+    private readonly MySqlServer _server = shop.MySql;
+
+    [Fact]
+    public async Task Commits_with_PostgreSQL_and_the_tree_and_keeps_its_session()
+    {
+        var client = await ConnectAsync();
+        await using var orders = shop.Orders.CreateConnection();
+        await using var stock = await _server.Stock.OpenConnectionAsync();
+        var session = stock.ServerThread;
+        await using var transaction = Begin(client);
+        await transaction.EnlistAsync(orders);
+        await transaction.EnlistAsync(stock, IsolationLevel.ReadCommitted);
+        await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
+        await TakeAsync(stock, _order);
+
+        // REPEATABLE READ, the default, would not see a row that was committed after its first read.
+        var other = shop.NextOrder();
+        var query = $"SELECT id FROM taken WHERE id = {other}";
+        Assert.Empty(await XaCommands.QueryAsync(stock, query, default));
+        await _server.RunAsync($"INSERT INTO stock.taken VALUES ({other})");
+        Assert.Single(await XaCommands.QueryAsync(stock, query, default));
+
+        transaction.Tree("root", new TreeOperation.Create("/moved", default));
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.Equal((true, true), await shop.FindAsync(_order));
+        Assert.NotNull(await client.ExistsAsync("/moved"));
+        Assert.Equal((session, 0), (stock.ServerThread, await shop.CountPreparedAsync()));
+        await using var later = await stock.BeginTransactionAsync();
+    }
+
+    [Fact]
+    public async Task Ignored_deadlock_aborts_its_transaction_with_all_later_statements()
+    {
+        var client = await ConnectAsync();
+        int[] rows = [_order, shop.NextOrder()], later = [shop.NextOrder(), shop.NextOrder()];
+        await using var first = _server.Stock.CreateConnection();
+        await using var second = _server.Stock.CreateConnection();
+        await using TransactionBuilder one = Begin(client), two = Begin(client);
+        (MySqlConnection Connection, TransactionBuilder Transaction)[] programs = [(first, one), (second, two)];
+        for (var i = 0; i < 2; i++)
+        {
+            await programs[i].Transaction.EnlistAsync(programs[i].Connection);
+            await TakeAsync(programs[i].Connection, rows[i]);
+        }
+
+        var errors = await Task.WhenAll(
+            programs.Select((p, i) => Record.ExceptionAsync(() => TakeAsync(p.Connection, rows[1 - i]))));
+        var victim = Array.FindIndex(errors, e => e is MySqlException { ErrorCode: MySqlErrorCode.LockDeadlock });
+        for (var i = 0; i < 2; i++)
+        {
+            await Record.ExceptionAsync(() => TakeAsync(programs[i].Connection, later[i]));
+            var outcome = await programs[i].Transaction.CommitAsync();
+            Assert.Matches(i == victim ? "Aborted.*deadlock" : "Committed", $"{outcome.GetType().Name} {outcome}");
+            Assert.Equal(i != victim, await _server.IsTakenAsync(later[i]));
+        }
+
+        Assert.Equal(0, await _server.CountUnfinishedAsync("stock"));
+    }
+
+    [Fact]
+    public async Task Closed_connection_releases_its_locks_and_cannot_be_opened_within_the_transaction()
+    {
+        await using var stock = _server.Stock.CreateConnection();
+        await using var transaction = Begin(await ConnectAsync());
+        await transaction.EnlistAsync(stock);
+        await TakeAsync(stock, _order);
+        await stock.CloseAsync();
+        await Eventually.Is(async () => await _server.CountUnfinishedAsync("stock") == 0, "the rollback");
+        await Assert.ThrowsAsync<InvalidOperationException>(stock.OpenAsync);
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        await stock.OpenAsync();
+        Assert.False(await _server.IsTakenAsync(_order));
+    }
+
+    [Fact]
+    public async Task Prepared_branch_commits_although_the_program_cancels_and_the_pool_reuses_its_connection()
+    {
+        await using var pool = new MySqlDataSource(_server.TextOf("stock") + ";Maximum Pool Size=1");
+        await using var stock = pool.CreateConnection();
+        await using var orders = await shop.Orders.OpenConnectionAsync();
+        await using var transaction = Begin(await ConnectAsync());
+        using var cancel = new CancellationTokenSource();
+        await transaction.EnlistAsync(stock);
+        await TakeAsync(stock, _order);
+        var resource = await NpgsqlResource.BeginAsync(orders, await orders.BeginTransactionAsync(), default);
+        var called = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        transaction.Enlist(new FailingResource(resource, async () =>
+        {
+            await called.Task;
+            await cancel.CancelAsync();
+        }));
+        var committing = transaction.CommitAsync(cancel.Token);
+        called.SetResult();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => committing);
+        await stock.CloseAsync();
+        await using var next = await pool.OpenConnectionAsync();
+        await TakeAsync(next, shop.NextOrder());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.Equal((true, 0), (await _server.IsTakenAsync(_order), await _server.CountUnfinishedAsync("stock")));
+    }
+
+    [Theory]
+    [InlineData(true, false)]
+    [InlineData(false, false)]
+    [InlineData(true, true)]
+    public async Task Worker_finishes_the_branch_of_a_suspended_program(bool isCommitted, bool restarts)
+    {
+        var client = await ConnectAsync();
+        await using var stock = new MySqlConnection(_server.TextOf("stock") + ";Pooling=false");
+        var id = await client.EnlistedTransactions.CreateAsync(new());
+        var marker = await PrepareAsync(stock, id + "/1");
+        await (isCommitted
+            ? client.MultiAsync(EnlistedTransactionStore.Commit(id, new()))
+            : (Task)client.EnlistedTransactions.EndAsync(id, default));
+        if (restarts)
+        {
+            _server.Process.Kill();
+            await _server.Process.StartAgainAsync();
+        }
+
+        await using var depot = new MySqlRecoverableDatabase(_server.Depot.CreateConnection());
+        Assert.Empty((await depot.ListAsync(string.Empty, default)).Branches);
+        await using var worker = new MySqlRecoverableDatabase(_server.Stock.CreateConnection());
+        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        await Eventually.Is(
+            async () =>
+            {
+                await recovery.RecoverAsync(worker, [], default);
+                return await _server.CountPreparedAsync() == 0;
+            },
+            "the end of the branch");
+        Assert.Equal(isCommitted, await _server.IsTakenAsync(_order));
+        Assert.Equal(
+            isCommitted ? null : $"its XA transaction {id}/1 has no row in grainkeeper_commits",
+            await worker.VerifyAsync([marker], default));
+    }
+
+    [Fact]
+    public async Task Worker_deletes_old_markers_without_waiting_for_a_prepared_branch()
+    {
+        const string Old = "000000000001/1";
+        var branch = Guid.NewGuid() + "/1";
+        await using var stock = _server.Stock.CreateConnection();
+        var marker = await PrepareAsync(stock, branch);
+        await _server.RunAsync($"INSERT INTO stock.grainkeeper_commits VALUES ('{Old}')");
+        await using var worker = new MySqlRecoverableDatabase(_server.Stock.CreateConnection());
+        Assert.Equal(branch, Assert.Single((await worker.ListAsync(string.Empty, default)).Branches).Name);
+        await Assert.ThrowsAsync<InvalidOperationException>(() => worker.VerifyAsync([marker], default));
+        await worker.CommitAsync(branch, default);
+        await worker.ListAsync(string.Empty, default);
+        var count = "SELECT count(*) FROM stock.grainkeeper_commits WHERE name = ";
+        Assert.Equal(0, await _server.CountAsync($"{count}'{Old}'"));
+        Assert.Equal(1, await _server.CountAsync($"{count}'{marker}'"));
+        Assert.Null(await worker.VerifyAsync([Old, marker], default));
+    }
+
+    [Fact]
+    public async Task Read_only_server_is_refused_by_programs_and_workers()
+    {
+        await using var worker = new MySqlRecoverableDatabase(_server.Stock.CreateConnection());
+        await worker.ListAsync(string.Empty, default);
+        await _server.RunAsync("SET GLOBAL read_only = 1");
+        try
+        {
+            await AssertRefusedAsync(_server.TextOf("stock"), null, "connect to the primary");
+            await Assert.ThrowsAsync<InvalidOperationException>(() => worker.CommitAsync("1/1", default));
+        }
+        finally
+        {
+            await _server.RunAsync("SET GLOBAL read_only = 0");
+        }
+    }
+
+    [Theory]
+    [InlineData(";ConnectionReset=false", null, "remove this setting")]
+    [InlineData(";Database=", null, "has no database")]
+    [InlineData("", "BEGIN", "already has a transaction")]
+    [InlineData("", "XA START 'own'", "already has a transaction")]
+    [InlineData("", "SET autocommit = 0", "keep autocommit on")]
+    public async Task Unsuitable_connection_is_refused_with_the_remedy(string setting, string? statement, string remedy)
+    {
+        await using var worker = new MySqlRecoverableDatabase(_server.Stock.CreateConnection());
+        await worker.ListAsync(string.Empty, default);
+        await AssertRefusedAsync(_server.TextOf("stock") + setting, statement, remedy);
+    }
+
+    [Fact]
+    public async Task User_without_CREATE_commits_after_an_administrator_has_run_the_statements_of_the_manual()
+    {
+        await _server.RunAsync(
+            "CREATE DATABASE plain; CREATE TABLE plain.taken (id int PRIMARY KEY); "
+            + "GRANT SELECT, INSERT, DELETE ON plain.* TO 'shop'@'localhost'");
+        await AssertRefusedAsync(_server.TextOf("plain"), null, "let an administrator run CREATE TABLE");
+        var page = await File.ReadAllTextAsync(Path.Combine(Repository.Root, "docs/use/transactions-mysql.md"));
+        await _server.RunAsync("USE plain; " + page.Split("```sql")[1].Split("```")[0].Trim());
+        await using var plain = new MySqlConnection(_server.TextOf("plain"));
+        await using var transaction = Begin(await ConnectAsync());
+        await transaction.EnlistAsync(plain);
+        await TakeAsync(plain, _order);
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.Equal(1, await _server.CountAsync("SELECT count(*) FROM plain.taken"));
+    }
+
+    [Fact]
+    public async Task TransactionScope_is_refused()
+    {
+        await using var transaction = Begin(await ConnectAsync());
+        await using var stock = _server.Stock.CreateConnection();
+        using var scope = new System.Transactions.TransactionScope(
+            System.Transactions.TransactionScopeAsyncFlowOption.Enabled);
+        var refusal = await Assert.ThrowsAsync<NotSupportedException>(() => transaction.EnlistAsync(stock));
+        var attribute = typeof(MySqlTransactionExtensions).GetMethod("EnlistScopeAsync")!
+            .GetCustomAttribute<ObsoleteAttribute>()!;
+        Assert.Equal((true, refusal.Message), (attribute.IsError, attribute.Message));
+        Assert.Equal(ConnectionState.Closed, stock.State);
+    }
+
+    private static TransactionBuilder Begin(GrainKeeperClient client) => new(
+        new TransactionClient(LoopbackReplica.Options(), new FakeRpcClientPool(), () => [], client),
+        new TransactionSettings(),
+        new TransactionTicket("root:7:1", [], 0, []));
+
+    private static Task TakeAsync(MySqlConnection stock, int order) =>
+        XaCommands.RunAsync(stock, $"INSERT INTO taken VALUES ({order})", default);
+
+    private async Task<string> PrepareAsync(MySqlConnection stock, string branch)
+    {
+        await stock.OpenAsync();
+        var database = await XaDatabase.ReadAsync(stock, default);
+        var resource = new MySqlResource(stock, new(stock.ConnectionString), database);
+        await resource.BeginAsync(branch, null, default);
+        await TakeAsync(stock, _order);
+        return (await resource.PrepareAsync(branch, default))!;
+    }
+
+    private async Task AssertRefusedAsync(string text, string? statement, string remedy)
+    {
+        await using var connection = new MySqlConnection(text + (statement is null ? string.Empty : ";Pooling=false"));
+        await using var transaction = Begin(await ConnectAsync());
+        await connection.OpenAsync();
+        await XaCommands.RunAsync(connection, statement ?? "DO 0", default);
+        var refusal = await Assert.ThrowsAsync<InvalidOperationException>(() => transaction.EnlistAsync(connection));
+        Assert.Contains(remedy, refusal.Message, StringComparison.Ordinal);
+    }
+}
