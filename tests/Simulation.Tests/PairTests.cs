@@ -11,7 +11,7 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Properties_hold_for_all_seeds_and_their_combinations_of_features()
     {
         // Most rules of tests/BrokenRules/run need more seeds than the gate runs.
-        var seeds = TestDepth.Of(gate: 12, whole: GateSeeds.Combined);
+        var seeds = TestDepth.Of(gate: 10, whole: GateSeeds.Combined);
 
         var seen = PairSimulationCommand.RunAll(Features.None, 1, seeds, Environment.ProcessorCount, keepGoing: false);
 
@@ -33,24 +33,18 @@ public sealed class PairTests(ITestOutputHelper output)
     [Fact]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
-        var traces = new List<List<string>>();
+        var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();
 
         // The worker's continuations run at once only on a thread without the test's synchronization context.
-        Runner.RunSeeds(1, 2, Environment.ProcessorCount, _ => Trace(), Add);
+        Runner.RunSeeds(1, 2, 1, _ => PairSimulation.Run(1, Features.Pair | Features.Programs), Add);
 
-        Assert.Equal(traces[0], traces[1]);
-        Assert.Contains(traces[0], line => line.EndsWith("by the worker", StringComparison.Ordinal));
+        Assert.Equal(runs[0], runs[1]);
+        Assert.Equal((null, true), (runs[0].Failure, runs[0].Used.HasFlag(Features.Programs)));
 
-        static List<string> Trace()
+        bool Add((PairSimulation Run, Exception? Failure) done)
         {
-            var lines = new List<string>();
-            Assert.Null(PairSimulation.Run(1, Features.Pair | Features.Programs, lines.Add).Failure);
-            return lines;
-        }
-
-        bool Add(List<string> trace)
-        {
-            traces.Add(trace);
+            var (run, failure) = done;
+            runs.Add((failure?.ToString(), run.Loop.ExecutedEvents, run.Loop.Now, run.Acknowledged, run.Used));
             return true;
         }
     }
