@@ -16,6 +16,7 @@ internal sealed class GroupCommitQueue(long maxBytes, TimeSpan maxWait)
     private List<ZabEffect> _taken = [];
     private long _queuedBytes;
     private long _takenBytes;
+    private long _takenAt;
     private long _added;
     private long _done;
     private int _waiting;
@@ -36,6 +37,9 @@ internal sealed class GroupCommitQueue(long maxBytes, TimeSpan maxWait)
             }
         }
     }
+
+    /// <summary>The time in ms for which the taken effects have been in progress; 0 without any.</summary>
+    public long TakenFor => Volatile.Read(ref _takenAt) is not 0 and var at ? Environment.TickCount64 - at : 0;
 
     /// <summary>The number of effects added since the start.</summary>
     public long Added
@@ -150,6 +154,7 @@ internal sealed class GroupCommitQueue(long maxBytes, TimeSpan maxWait)
             _takenBytes = 0;
             _taken.Clear();
             _taker = null;
+            Volatile.Write(ref _takenAt, 0);
 
             // If the queue is empty, the writer is normally not woken. The exception is a writer that sleeps without a timeout: it must wake up to
             // start its idle timer.
@@ -207,6 +212,7 @@ internal sealed class GroupCommitQueue(long maxBytes, TimeSpan maxWait)
         _takenBytes = _queuedBytes;
         _queuedBytes = 0;
         _taker = Thread.CurrentThread;
+        Volatile.Write(ref _takenAt, Environment.TickCount64);
         return _taken;
     }
 

@@ -91,6 +91,9 @@ public sealed class ReplicaStorage : IAsyncDisposable
     /// <summary>The number of snapshots completed since the storage was opened.</summary>
     internal long SnapshotsWritten => _engine.Snapshots.Written;
 
+    /// <summary>The time in ms for which the present write has not finished; 0 without one. Thread-safe.</summary>
+    public long UnfinishedWriteTime => _queue.TakenFor;
+
     /// <summary>The current counters. Thread-safe.</summary>
     public StorageMetrics Metrics
     {

@@ -16,6 +16,7 @@ public sealed class QuorumPeer
     private ReplicaRole _role = ReplicaRole.Looking;
     private ZabPhase _phase = ZabPhase.Election;
     private ServerId? _successor;
+    private ServerId? _unresponsive;
     private int _failedLeaderships;
     private bool _hasElected;
     private long _ticket;
@@ -40,7 +41,7 @@ public sealed class QuorumPeer
             case QuorumPeerInput.RoleChanged(var change, var isHistoryLost):
                 NoteLeadership(change);
                 (_role, _phase) = (change.Role, change.Phase);
-                if (change.IsExcluded)
+                if (change.IsExcluded || change.DiskHangs)
                 {
                     Withdraw(effects);
                 }
@@ -49,6 +50,7 @@ public sealed class QuorumPeer
                     // A leader that waited for voters stays a candidate, or empty servers could elect each other.
                     var failedToLead = !change.AwaitedVoters
                         && (change.FailedToLead || _failedLeaderships >= MaxFailedLeaderships);
+                    _unresponsive = change.UnresponsiveLeader;
                     StartElection(new ElectionInput.StartLooking(change.LastLogged, change.CurrentEpoch, FailedToLead: failedToLead), isHistoryLost, effects);
                 }
                 else if (_phase == ZabPhase.Broadcast)
@@ -101,8 +103,8 @@ public sealed class QuorumPeer
 
     private void StartElection(ElectionInput.StartLooking question, bool isHistoryLost, List<Effect> effects)
     {
-        var successor = _successor;
-        _successor = null;
+        question = question with { Successor = _successor, UnresponsiveLeader = _unresponsive };
+        (_successor, _unresponsive) = (null, null);
         Volatile.Write(ref _ticket, _ticket + 1);
         if (isHistoryLost)
         {
@@ -112,7 +114,7 @@ public sealed class QuorumPeer
         }
 
         _hasElected = true;
-        effects.Add(new QuorumPeerEffect.ToElection(question with { Successor = successor }, _ticket));
+        effects.Add(new QuorumPeerEffect.ToElection(question, _ticket));
     }
 
     private void Serve(ZabEffect.RoleChanged change, List<Effect> effects)

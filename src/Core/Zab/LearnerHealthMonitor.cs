@@ -60,10 +60,7 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
 
         for (var i = 0; i < learners.Count; i++)
         {
-            if (learners[i].State >= LearnerProgress.Stage.EpochSent)
-            {
-                learners[i].SendPing(peer.History.LastCommitted, effects);
-            }
+            learners[i].SendPing(peer.History.LastCommitted, effects);
         }
 
         return true;
@@ -72,6 +69,7 @@ internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, 
     /// <summary>Drops silent learners. Before the epoch is established, it ends a leadership that makes no progress.</summary>
     public void CheckTimeouts(Now now, List<Effect> effects)
     {
+        peer.StalledQuorum.Run(learners, now);
         if (!peer.IsPeerSilenceReliable(now))
         {
             return;

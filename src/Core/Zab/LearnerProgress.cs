@@ -90,6 +90,12 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>The number of heartbeats that had been sent at time <c>At</c>. Updated when the learner has answered them.</summary>
     public (long Pings, long At) HeartbeatMark { get; set; }
 
+    /// <summary>The learner's stage and durable position when they last changed, and the next heartbeat.</summary>
+    public (Stage State, long Durable, long Pings) DiskMark { get; set; }
+
+    /// <summary>The monotonic ms since which the learner is known to wait for its disk, or null.</summary>
+    public long? DiskOwesSince { get; set; }
+
     /// <summary>The monotonic ms at which the learner last acknowledged further transactions.</summary>
     public long LastAckAt { get; set; }
 

@@ -36,6 +36,7 @@ internal sealed class LearnerRole : PeerRole
     private long _progressAt;
     private long _nextTick;
     private string? _refusal;
+    private bool _isLeaderUnresponsive;
 
     /// <param name="peer">This server.</param>
     /// <param name="leader">The leader to follow.</param>
@@ -71,6 +72,8 @@ internal sealed class LearnerRole : PeerRole
     public override ServerId? Leader => _leader;
 
     public override long? NextTick => _nextTick;
+
+    public override ServerId? UnresponsiveLeader => _isLeaderUnresponsive ? _leader : null;
 
     public override void Enter(Now now, List<Effect> effects)
     {
@@ -139,6 +142,7 @@ internal sealed class LearnerRole : PeerRole
     {
         if (peer == _leader)
         {
+            _isLeaderUnresponsive = _stage == Stage.AwaitingEpoch;
             Peer.Leave($"the connection to the leader, server {_leader}, broke");
         }
     }
@@ -199,6 +203,11 @@ internal sealed class LearnerRole : PeerRole
         {
             Peer.Leave($"the leader, server {_leader}, was silent for {now.Monotonic - _lastMessageAt} ms");
         }
+        else if (ExpectsHeartbeats && now.Monotonic - _lastMessageAt > Options.JoinTimeout)
+        {
+            _isLeaderUnresponsive = true;
+            Peer.Leave($"the elected server {_leader} was silent for {now.Monotonic - _lastMessageAt} ms");
+        }
         else if (_stage != Stage.Serving && now.Monotonic - _progressAt > Options.InitTimeout)
         {
             Peer.Leave($"no progress with server {_leader} for {now.Monotonic - _progressAt} ms");
@@ -212,6 +221,13 @@ internal sealed class LearnerRole : PeerRole
             Send(new ZabMessage.Application(payload), effects);
         }
     }
+
+    /// <summary>
+    /// Whether silence shows, before this learner serves, that the leader is lost. A leader that sends its history may
+    /// be busy for longer, and so may ZooKeeper's leader, which is not in the configuration.
+    /// </summary>
+    private bool ExpectsHeartbeats => _stage is not (Stage.ReceivingLog or Stage.ReceivingSnapshot or Stage.Serving)
+        && Peer.Configuration.Contains(_leader);
 
     private bool IsWaitingForDisk => _stage is Stage.MakingPromiseDurable or Stage.MakingHistoryDurable or Stage.MakingEpochDurable;
 

@@ -4,8 +4,8 @@ namespace GrainKeeper.Core.Zab;
 
 /// <summary>
 /// The role of a server without a leader. Learners may learn the result of the election before the elected server does. So this server keeps the
-/// first message of each learner until it knows whether it leads. After the join timeout it refuses the waiting learners, because a learner
-/// takes no part in an election while it waits.
+/// first message of each learner until it knows whether it leads. After the join timeout, or at once if its disk
+/// hangs, it refuses the waiting learners, because a learner takes no part in an election while it waits.
 /// </summary>
 internal sealed class LookingRole(ZabPeer peer) : PeerRole(peer)
 {
@@ -34,7 +34,7 @@ internal sealed class LookingRole(ZabPeer peer) : PeerRole(peer)
         if (envelope is { Sequence: 0, Message: ZabMessage.FollowerInfo } && Peer.AdmitChannel(from, envelope.Channel))
         {
             _waiting[from] = envelope;
-            _refusalDue ??= now.Monotonic + Options.JoinTimeout;
+            _refusalDue ??= now.Monotonic + (Peer.DiskHangsSince is null ? Options.JoinTimeout : 0);
         }
         else if (envelope.Message is ZabMessage.Leaving && _waiting.TryGetValue(from, out var first) && first.Channel == envelope.Channel)
         {

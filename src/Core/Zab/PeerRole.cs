@@ -15,6 +15,9 @@ internal abstract class PeerRole(ZabPeer peer)
     /// <summary>The monotonic time in ms of the next tick, or null.</summary>
     public abstract long? NextTick { get; }
 
+    /// <summary>If the role ends now: the elected server that has not answered, or null.</summary>
+    public virtual ServerId? UnresponsiveLeader => null;
+
     protected ZabPeer Peer { get; } = peer;
 
     protected ZabHistory History => Peer.History;
@@ -58,7 +61,7 @@ internal static class RoleTransitions
 {
     private static readonly HashSet<(ReplicaRole, ZabPhase, ReplicaRole, ZabPhase)> Legal =
     [
-        (ReplicaRole.Looking, ZabPhase.Election, ReplicaRole.Looking, ZabPhase.Election), // elected, but without a vote
+        (ReplicaRole.Looking, ZabPhase.Election, ReplicaRole.Looking, ZabPhase.Election), // may not lead, or disk hangs
         (ReplicaRole.Looking, ZabPhase.Election, ReplicaRole.Leading, ZabPhase.Discovery),
         (ReplicaRole.Looking, ZabPhase.Election, ReplicaRole.Following, ZabPhase.Discovery),
         (ReplicaRole.Looking, ZabPhase.Election, ReplicaRole.Observing, ZabPhase.Discovery),

@@ -224,6 +224,13 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
             return;
         }
 
+        if (History.LastLogged.Epoch > End.Epoch)
+        {
+            // A quorum has entered that later epoch, so these transactions may be committed.
+            Abandon($"witness {Witness!.Id} has missed epoch {History.LastLogged.Epoch}: start a server that has it");
+            return;
+        }
+
         _isTruncated = true;
         if (History.Truncate(keepUpTo, effects))
         {

@@ -114,5 +114,14 @@ public abstract record ZabEffect : Effect
         /// part in the tree, and <see cref="Reason"/> has the remedy.
         /// </summary>
         public bool IsExcluded { get; init; }
+
+        /// <summary>
+        /// Whether this looking server's disk hangs. It takes no part in elections until a further change reports that
+        /// the disk works.
+        /// </summary>
+        public bool DiskHangs { get; init; }
+
+        /// <summary>The elected server that this server has tried to follow without an answer, or null.</summary>
+        public ServerId? UnresponsiveLeader { get; init; }
     }
 }

@@ -12,6 +12,7 @@ internal sealed class ZabHistory
     private readonly IZabApplication _application;
     private readonly PendingDiskWrites _disk;
     private readonly EmptyReason _emptyReason;
+    private long _installToken;
 
     public ZabHistory(QuorumConfiguration configuration, ZabOptions options, RecoveredHistory recovered, IZabApplication application)
     {
@@ -78,6 +79,11 @@ internal sealed class ZabHistory
     public bool IsDurable(long token) => _disk.Persisted >= token;
 
     public bool IsDiskIdle => _disk.IsDrained;
+
+    public long ConfirmedToken => _disk.Persisted;
+
+    /// <summary>Whether a received snapshot is being written, which may take much longer than other writes.</summary>
+    public bool IsInstalling => !IsDurable(_installToken);
 
     public void Confirm(long token) => _disk.Confirm(token);
 
@@ -156,7 +162,8 @@ internal sealed class ZabHistory
         Configurations.Replace(_application.CommittedConfiguration, _application.Configuration);
         OldestLogged = zxid;
         _disk.Replace();
-        effects.Add(new ZabEffect.CommitSnapshotInstall(zxid, _disk.Issue(zxid)));
+        _installToken = _disk.Issue(zxid);
+        effects.Add(new ZabEffect.CommitSnapshotInstall(zxid, _installToken));
     }
 
     /// <summary>Stores the identity of the history, unless this server has it already.</summary>

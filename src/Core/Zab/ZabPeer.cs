@@ -30,11 +30,13 @@ public sealed class ZabPeer
 {
     private readonly Dictionary<ServerId, long> _channelsSeen = [];
     private readonly StallDetector _stall;
+    private readonly DiskMonitor _disk;
     private PeerRole _role;
     private string? _leaving;
     private bool _failedToLead;
     private bool _restarting;
     private bool _isExcluded;
+    private bool _isWithdrawn;
     private CopiedState? _copiedState;
     private long _channels;
     private long _requests;
@@ -66,6 +68,8 @@ public sealed class ZabPeer
         Application = application;
         History = new ZabHistory(configuration, options, history, application);
         _stall = new StallDetector(options);
+        _disk = new DiskMonitor(History, options);
+        StalledQuorum = new StalledQuorumCheck(this);
         _channels = firstChannel;
         _role = new LookingRole(this);
         _acceptedBefore = AcceptedEpoch;
@@ -139,7 +143,12 @@ public sealed class ZabPeer
     public string? LeadershipObstacle { get; internal set; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
-    public long? NextDeadline => _restarting ? null : _role.NextTick;
+    public long? NextDeadline => _restarting ? null
+        : Role == ReplicaRole.Looking && _disk.Due is { } due && !(_role.NextTick < due) ? due
+        : _role.NextTick;
+
+    /// <summary>The monotonic time in ms since which this server's disk hangs, or null.</summary>
+    public long? DiskHangsSince => _disk.HangsSince;
 
     /// <summary>On a leader: the number of transactions that the slowest voter has not acknowledged. Voters that do not serve, or have a hanging disk, are ignored. Elsewhere 0.</summary>
     public long LargestBacklog(Now now) => _role is LeaderRole leader ? leader.Learners.LargestBacklog(now) : 0;
@@ -169,6 +178,8 @@ public sealed class ZabPeer
     internal IZabApplication Application { get; }
 
     internal ZabHistory History { get; }
+
+    internal StalledQuorumCheck StalledQuorum { get; }
 
     /// <summary>The highest acceptedEpoch that a learner has reported. The next epoch that this server proposes must exceed it, so that all these learners can follow.</summary>
     internal Epoch HighestAcceptedSeen { get; private set; }
@@ -208,6 +219,7 @@ public sealed class ZabPeer
 
         _stall.Observe(_role.NextTick, now.Monotonic);
         Handle(input, now, effects);
+        _disk.Observe(now);
         if (!IsLeaving && _role.NextTick is { } due && now.Monotonic >= due)
         {
             _role.Tick(now, effects);
@@ -223,6 +235,11 @@ public sealed class ZabPeer
             {
                 Become(new LookingRole(this), ZabPhase.Election, reason, now, effects);
             }
+        }
+
+        if (Role == ReplicaRole.Looking && !_restarting && !_isExcluded && _isWithdrawn != DiskHangsSince.HasValue)
+        {
+            Become(_role, Phase, _isWithdrawn ? "its disk works again" : "its disk hangs", now, effects);
         }
 
         var leading = _role as LeaderRole;
@@ -315,6 +332,7 @@ public sealed class ZabPeer
         if (!IsLeaving && _role is LeaderRole leader)
         {
             leader.Broadcast.Flush(now, effects);
+            _disk.Observe(now);
         }
     }
 
@@ -368,6 +386,7 @@ public sealed class ZabPeer
     {
         RoleTransitions.Verify(Role, Phase, role.Role, phase);
         var entered = !ReferenceEquals(role, _role);
+        var unresponsive = entered ? _role.UnresponsiveLeader : null;
         if (entered)
         {
             AbandonCopiedState(effects);
@@ -382,12 +401,15 @@ public sealed class ZabPeer
 
         Role = role.Role;
         Phase = phase;
+        _isWithdrawn = Role == ReplicaRole.Looking && DiskHangsSince.HasValue;
         LeadershipObstacle = phase == ZabPhase.Broadcast ? null : LeadershipObstacle;
         Application.RoleChanged(Role, Phase, Leader, now, effects);
         effects.Add(new ZabEffect.RoleChanged(Role, Phase, Leader, CurrentEpoch, LastLogged, reason, _failedToLead)
         {
             AwaitedVoters = AwaitsVoters && Role == ReplicaRole.Looking,
             IsExcluded = _isExcluded,
+            DiskHangs = _isWithdrawn,
+            UnresponsiveLeader = unresponsive,
         });
         _failedToLead = false;
         AwaitsVoters = false;

@@ -56,6 +56,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     private readonly EnsembleChangeNotifier _ensemble;
     private readonly ReplicaLoader _loader;
     private readonly LeadershipCoordinator _leadership;
+    private readonly ReplicaWarnings _warnings;
     private readonly List<object> _inlineInputs = [];
     private readonly List<Effect> _stepEffects = [];
     private readonly List<Effect> _deferredEffects = [];
@@ -76,6 +77,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _ensemble = new EnsembleChangeNotifier(context, Queue);
         _treesListed = treesListed;
         _logger = logger;
+        _warnings = new ReplicaWarnings(context, logger);
         _peerBudget = new InputBudget(context.Options.MaxQueuedPeerBytes);
         _loader = new ReplicaLoader(context, loading, RejectQueued, logger);
         _leadership = new LeadershipCoordinator(context, election, _loader, Queue, zabInput => Step(new ReplicaInput.Zab(zabInput)), logger, Stopping);
@@ -563,6 +565,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     {
         Metrics.Waiting(_core!.WaitingBytes);
         Metrics.Sample(_core, _loaded!.Storage, Environment.TickCount64);
+        _warnings.CheckDisk(_loaded.Storage.UnfinishedWriteTime);
         if (!_context.IsRoot)
         {
             _context.Use.Set(_context.Tree, _core.IsNeededByTransactions);

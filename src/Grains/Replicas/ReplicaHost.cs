@@ -76,6 +76,9 @@ internal sealed class ReplicaHost : IAsyncDisposable
     /// <summary>The problem with the replica's data; null if the data is intact.</summary>
     public string? Damage => _loop.Damage;
 
+    /// <summary>The time in ms for which the present disk write has not finished; 0 without one.</summary>
+    public long UnfinishedWriteTime => _loop.Loaded?.Storage.UnfinishedWriteTime ?? 0;
+
     /// <summary>Whether all messages to peers were sent.</summary>
     public bool LinksIdle => _loop.Peers?.IsIdle ?? true;
 

@@ -83,6 +83,9 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
     public string? GetDamage(string tree) => Find(tree)?.Replica?.Damage;
 
     /// <inheritdoc/>
+    public long GetUnfinishedWriteTime(string tree) => Find(tree)?.Replica?.UnfinishedWriteTime ?? 0;
+
+    /// <inheritdoc/>
     public string? OtherEnsemble => Standby.State.Record?.Remote.ClusterId;
 
     /// <inheritdoc/>
@@ -146,6 +149,9 @@ public interface ITreeStatusSource
 
     /// <summary>Returns the damage to the data of the tree's replica; null if it is undamaged.</summary>
     string? GetDamage(string tree);
+
+    /// <summary>The time in ms for which a tree's present disk write has not finished; 0 without one.</summary>
+    long GetUnfinishedWriteTime(string tree) => 0;
 }
 
 /// <summary>Exports and imports whole trees, for the administrator. Thread-safe.</summary>

@@ -85,6 +85,12 @@ internal sealed class ServerMeter(
         meter.CreateObservableGauge(
             "grainkeeper.tree.damaged", () => trees.Trees.Select(t => new Measurement<long>(trees.GetDamage(t) is null ? 0 : 1, Tag("tree", t))), description: "1 when this server's replica of the tree is damaged");
         meter.CreateObservableGauge(
+            "grainkeeper.tree.write.age",
+            () => trees.Trees.Select(
+                t => new Measurement<double>(trees.GetUnfinishedWriteTime(t) / 1000.0, Tag("tree", t))),
+            "s",
+            "The time for which the present write to the log has not finished; 0 without one");
+        meter.CreateObservableGauge(
             "grainkeeper.learner.lag", () => Learners((s, l) => l.IsSynchronized && l.Acknowledged.Epoch == s.Status.LastLogged.Epoch ? s.Status.LastLogged.Counter - l.Acknowledged.Counter : s.Status.LastLogged.Counter),
             "{txn}", "Transactions that a learner of a tree led by this server has not acknowledged");
         meter.CreateObservableGauge("grainkeeper.learner.synchronized", () => Learners((_, l) => l.IsSynchronized ? 1 : 0), description: "1 when a learner of a tree led by this server serves");

@@ -67,6 +67,8 @@ public sealed class EnsembleElectionTests
         Assert.Equal(servers, first.Value);
         for (var successor = 1; successor < servers; successor++)
         {
+            // The last notifications of the previous election are still in transit.
+            network.RunFor(50);
             var before = network.Time;
             var leader = network.AgreedLeader()!.Value;
             foreach (var server in network.Running.ToList())

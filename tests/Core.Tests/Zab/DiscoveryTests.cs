@@ -81,7 +81,7 @@ public sealed class DiscoveryTests
 
         leader.Wait(400);
         Assert.Equal(("Looking/Election", false), (leader.State, leader.FailedToLead));
-        Assert.Equal(["1: LEAVING"], leader.TakeSent());
+        Assert.Equal(["1: PING", "1: PING", "1: LEAVING"], leader.TakeSent());
     }
 
     [Fact]
@@ -94,9 +94,23 @@ public sealed class DiscoveryTests
     }
 
     [Fact]
-    public void Leader_that_a_quorum_has_joined_steps_down_only_after_the_init_timeout()
+    public void Leader_whose_disk_hangs_steps_down_and_withdraws_until_the_disk_works()
     {
-        var leader = new ZabProbe(3, 3).Start().Elect(3).Join(1, accepted: 0).Wait(9_700);
+        var leader = new ZabProbe(3, 3).Start().Elect(3).Join(1, accepted: 0).Wait(1_900);
+        Assert.Equal(("Leading/Discovery", null), (leader.State, leader.Peer.DiskHangsSince));
+
+        leader.Wait(400);
+        Assert.Equal("the disk of server 3 has confirmed no write for 2000 ms", leader.LastReason);
+        Assert.Equal(("Looking/Election", leader.Time - 2_300), (leader.State, leader.Peer.DiskHangsSince));
+
+        leader.FlushAll();
+        Assert.Equal(("its disk works again", null), (leader.LastReason, leader.Peer.DiskHangsSince));
+    }
+
+    [Fact]
+    public void Leader_that_a_quorum_has_joined_and_needs_steps_down_only_after_the_init_timeout()
+    {
+        var leader = new ZabProbe(2, 2).Start().Elect(2).Join(1, accepted: 0).Wait(9_700);
         Assert.Equal("Leading/Discovery", leader.State);
         leader.Wait(600);
         Assert.Equal(("Looking/Election", true), (leader.State, leader.FailedToLead));

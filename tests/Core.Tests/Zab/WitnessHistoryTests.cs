@@ -65,7 +65,11 @@ public sealed class WitnessHistoryTests
     {
         var leader = Elect(Ts(1, 1, 2)).Receive(Witness, AckEpoch(1, 1, 9)).Receive(Witness, new ZabMessage.HistoryPart(Z(1, 2), []));
         Assert.Equal("Leading/Discovery", leader.State);
-        leader.Wait(10_500);
+        for (var i = 0; i < 7; i++)
+        {
+            leader.Receive(Witness, new ZabMessage.Pong()).Wait(1_500);
+        }
+
         Assert.Equal(("Looking/Election", true), (leader.State, leader.FailedToLead));
         Assert.Equal("witness 3 has dropped transactions after 0x100000002, which this server lacks: start a server that has them", leader.LastReason);
 
@@ -167,9 +171,9 @@ public sealed class WitnessHistoryTests
     public void Other_learners_wait_while_the_leader_takes_a_long_history()
     {
         var learner = new ZabProbe(1, Configuration()).Start().Elect(2).Receive(2, new ZabMessage.LeaderInfo(new Epoch(1))).FlushAll();
-        for (var i = 0; i < 10; i++)
+        for (var i = 0; i < 40; i++)
         {
-            learner.Wait(6_000).Receive(2, new ZabMessage.Ping(Zxid.Zero));
+            learner.Wait(1_500).Receive(2, new ZabMessage.Ping(Zxid.Zero));
             Assert.Equal("Following/Synchronization", learner.State);
         }
 

@@ -20,6 +20,9 @@ public sealed class SimDisk(EventLoop loop, SimRandom random, SimulationProfile 
     /// <summary>Whether flushes fail, because the disk is full or broken.</summary>
     public bool Fails { get; set; }
 
+    /// <summary>Whether flushes never return. Only a crash ends a flush that has begun to hang.</summary>
+    public bool Hangs { get; set; }
+
     /// <summary>The number of partly written appends and truncations.</summary>
     public int Torn { get; private set; }
 
@@ -56,7 +59,7 @@ public sealed class SimDisk(EventLoop loop, SimRandom random, SimulationProfile 
             _failed?.Invoke();
         }
 
-        return !Fails;
+        return !Fails && !Hangs;
     }
 
     /// <inheritdoc/>

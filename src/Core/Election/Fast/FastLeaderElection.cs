@@ -9,6 +9,10 @@ namespace GrainKeeper.Core.Election.Fast;
 public sealed class FastLeaderElection : IElection
 {
     private const int AbstentionTime = 10_000;
+
+    /// <summary>The time in ms for which a server with more history lets a new leader establish its epoch.</summary>
+    private const int MaxJoinDelay = 1_000;
+
     private readonly ElectionOptions _options;
     private readonly ResendTimer _resend;
     private readonly ReceivedVotes _inRound = new();
@@ -16,6 +20,8 @@ public sealed class FastLeaderElection : IElection
     private readonly SortedSet<ServerId> _looking = [];
     private readonly Dictionary<ServerId, VoteNotification> _answered = [];
     private readonly SortedSet<ServerId> _down = [];
+    private readonly Dictionary<ServerId, long> _seenLookingAt = [];
+    private readonly RejectedCandidates _rejected;
     private QuorumConfiguration _configuration;
     private ElectionCounters _counters;
     private bool _started;
@@ -23,6 +29,7 @@ public sealed class FastLeaderElection : IElection
     private ElectionInput.StartLooking _start = new(Zxid.Zero, Epoch.None);
     private long? _finalizeAt;
     private long? _abstainsUntil;
+    private long? _undecidedSince;
 
     /// <summary>Creates an election. Use <see cref="ElectionFactory"/>, which checks the arguments.</summary>
     internal FastLeaderElection(ServerId self, QuorumConfiguration configuration, ElectionOptions options)
@@ -31,6 +38,7 @@ public sealed class FastLeaderElection : IElection
         _configuration = configuration;
         _options = options;
         _resend = new ResendTimer(options);
+        _rejected = new RejectedCandidates(options);
     }
 
     /// <inheritdoc/>
@@ -49,7 +57,7 @@ public sealed class FastLeaderElection : IElection
     public ElectionCounters Counters => _counters;
 
     /// <inheritdoc/>
-    public long? NextDeadline => _finalizeAt < _resend.Due ? _finalizeAt : _abstainsUntil < _resend.Due ? _abstainsUntil : _resend.Due;
+    public long? NextDeadline => new[] { _finalizeAt, _abstainsUntil, _resend.Due, StallDeadline }.Min();
 
     /// <summary>The notification that this server sends now, or null before its first start.</summary>
     internal VoteNotification? CurrentNotification =>
@@ -67,6 +75,13 @@ public sealed class FastLeaderElection : IElection
                 break;
             case ElectionInput.StartLooking start:
                 (_start, _started) = (start, true);
+                _seenLookingAt.Clear();
+                _rejected.OnStart();
+                if (start.UnresponsiveLeader is { } unresponsive)
+                {
+                    Reject(unresponsive);
+                }
+
                 BeginRound(now, effects);
                 break;
             case ElectionInput.Withdraw:
@@ -101,6 +116,9 @@ public sealed class FastLeaderElection : IElection
                 throw new InvariantViolationException($"election input {input} has no handler");
         }
 
+        var isUndecided = Looks && _abstainsUntil is null && _finalizeAt is null && _configuration.Votes(Self)
+            && _configuration.IsQuorum([Self, .. _inRound.Looking(upTo: null)]);
+        _undecidedSince = isUndecided ? _undecidedSince ?? now.Monotonic : null;
         Invariant.That(State != ReplicaRole.Leading || CurrentVote.Leader == Self, $"server {Self} leads, but votes for {CurrentVote.Leader}");
     }
 
@@ -109,11 +127,47 @@ public sealed class FastLeaderElection : IElection
     /// transaction than the old leader. This vote beats the votes of all former followers, so they adopt it. If the successor lacks a transaction after
     /// all, ZAB's discovery detects it, as with every vote.
     /// </summary>
-    private Vote InitialVote => _start.Successor is { } successor && _configuration.CanLead(successor) && !_down.Contains(successor) && _start.LastZxid.Counter != Zxid.LastCounter
+    private Vote InitialVote => _start.Successor is { } successor && _configuration.CanLead(successor)
+        && !_down.Contains(successor) && !_rejected.Contains(successor) && _start.LastZxid.Counter != Zxid.LastCounter
         ? new Vote(successor, _start.LastZxid.Next(), _start.CurrentEpoch)
         : _configuration.InitialVote(Self, _start.LastZxid, _start.CurrentEpoch);
 
     private bool Looks => _started && State == ReplicaRole.Looking;
+
+    /// <summary>The monotonic time in ms at which an undecided round is replaced by another one, or null.</summary>
+    private long? StallDeadline => _undecidedSince is null ? null
+        : IsCandidateRefused() ? _undecidedSince + _rejected.TimeToReject(IsOutvoted())
+        : _rejected.IsEmpty ? null
+        : _undecidedSince + _rejected.TimeToGiveUp;
+
+    /// <summary>
+    /// Whether this server backs only candidates that it reaches, and follows only one that reports its victory. An
+    /// empty server adopts every vote instead, because empty servers must not elect each other while one has data.
+    /// </summary>
+    private bool NeedsContact => _start.CurrentEpoch != Epoch.None && _configuration.Votes(Self);
+
+    private bool MayReject(ServerId candidate) => candidate != Self && NeedsContact;
+
+    private bool Accepts(ServerId candidate) =>
+        !MayReject(candidate) || (_inRound.Of(candidate) is not null && !_rejected.Contains(candidate));
+
+    /// <summary>
+    /// Whether another server backs a better candidate that this one does not accept. That server should give up its
+    /// candidate first, because this server's candidate may then win.
+    /// </summary>
+    private bool IsOutvoted() => _inRound.Looking(upTo: null).Except(_inRound.Looking(CurrentVote)).Any(Accepts);
+
+    private void Reject(ServerId candidate)
+    {
+        if (MayReject(candidate))
+        {
+            _rejected.Add(candidate);
+        }
+    }
+
+    /// <summary>Whether a quorum without the candidate would back this server's vote if all accepted it.</summary>
+    private bool IsCandidateRefused() => CurrentVote != VoteRules.None && MayReject(CurrentVote.Leader)
+        && _configuration.IsQuorum([Self, .. _inRound.Looking(CurrentVote).Where(s => s != CurrentVote.Leader)]);
 
     /// <summary>
     /// Abstains for a while, because this server was elected but could not lead. It only asks whether another server leads. To ask, it sends a vote of round 1,
@@ -160,7 +214,7 @@ public sealed class FastLeaderElection : IElection
         SendToLooking(effects);
     }
 
-    private void Propose(Vote vote) => (CurrentVote, _finalizeAt) = (vote, null);
+    private void Propose(Vote vote) => (CurrentVote, _finalizeAt, _undecidedSince) = (vote, null, null);
 
     private void Receive(ServerId from, VoteNotification notification, Now now, List<Effect> effects)
     {
@@ -266,22 +320,19 @@ public sealed class FastLeaderElection : IElection
             return;
         }
 
-        if (notification.Round > Round)
+        _seenLookingAt[from] = now.Monotonic;
+        var isNewRound = notification.Round > Round;
+        if (isNewRound)
         {
             Round = _clock = notification.Round;
             _inRound.Clear();
-            Propose(notification.Vote > InitialVote ? notification.Vote : InitialVote);
-            SendToAll(now, effects);
+            Propose(InitialVote);
         }
-        else if (notification.Vote > CurrentVote)
+
+        if (_inRound.Of(from) is null)
         {
-            Propose(notification.Vote);
-            SendToAll(now, effects);
-        }
-        else if (notification.Vote < CurrentVote)
-        {
-            // This server's own notification may have been lost. Without this answer the sender would wait for the next resend.
-            Answer(from, effects);
+            // The sender needs time to adopt a vote, too.
+            _undecidedSince = null;
         }
 
         // Within a round a vote only gets better. A worse one is an older message that arrived late.
@@ -290,12 +341,49 @@ public sealed class FastLeaderElection : IElection
             _inRound.Record(from, notification);
         }
 
+        // The sender may be the candidate of a vote that another server has passed on earlier.
+        var best = _inRound.BestOfLooking(v => (v == notification.Vote || v.Leader == from) && Accepts(v.Leader));
+        if (best > CurrentVote)
+        {
+            Propose(best);
+            SendToAll(now, effects);
+        }
+        else if (isNewRound)
+        {
+            SendToAll(now, effects);
+        }
+        else if (notification.Vote < CurrentVote)
+        {
+            // This server's own notification may have been lost. Without this answer the sender would wait for the next resend.
+            Answer(from, effects);
+        }
+
         Decide(now, effects);
     }
 
     private void ReceiveFromElected(ServerId from, VoteNotification notification, Now now, List<Effect> effects)
     {
         _outOfElection.Record(from, notification);
+        var leader = notification.Vote.Leader;
+        if (NeedsContact && _abstainsUntil is null && _seenLookingAt.TryGetValue(leader, out var seenAt))
+        {
+            // The leader was elected while this server was looking, so this server has not just abandoned it.
+            var hasMoreHistory = _configuration.CanLead(Self)
+                && new Vote(leader, _start.LastZxid, _start.CurrentEpoch) > notification.Vote;
+            if (hasMoreHistory && now.Monotonic - seenAt < MaxJoinDelay)
+            {
+                // Joining before the leader has established its epoch would make it step down.
+                return;
+            }
+
+            if (notification.State == ReplicaRole.Leading && !hasMoreHistory && !_rejected.Contains(leader))
+            {
+                Become(notification.Vote, notification.Round, effects);
+                Answer(leader, effects);
+                return;
+            }
+        }
+
         if (notification.Round == Round)
         {
             _inRound.Record(from, notification);
@@ -343,7 +431,7 @@ public sealed class FastLeaderElection : IElection
 
     private void Decide(Now now, List<Effect> effects)
     {
-        if (!IsBacked(out var backers) || _down.Contains(CurrentVote.Leader))
+        if (MayReject(CurrentVote.Leader) || !IsBacked(out var backers) || _down.Contains(CurrentVote.Leader))
         {
             _finalizeAt = null;
             return;
@@ -391,6 +479,7 @@ public sealed class FastLeaderElection : IElection
     private void Connect(ServerId peer, List<Effect> effects)
     {
         _down.Remove(peer);
+        _rejected.Remove(peer);
         if (peer != Self && _configuration.Contains(peer))
         {
             SendVote(peer, effects);
@@ -438,6 +527,7 @@ public sealed class FastLeaderElection : IElection
 
         // Every server of the new leadership must send the same epoch. Otherwise servers that join late find no quorum that agrees.
         CurrentVote = CurrentVote with { PeerEpoch = epoch };
+        _rejected.Reset();
         SendToLooking(effects);
     }
 
@@ -477,6 +567,20 @@ public sealed class FastLeaderElection : IElection
         }
 
         Decide(now, effects);
+        if (Looks && _finalizeAt is null && now.Monotonic >= StallDeadline)
+        {
+            if (IsCandidateRefused())
+            {
+                Reject(CurrentVote.Leader);
+            }
+            else
+            {
+                _rejected.GiveUp();
+            }
+
+            BeginRound(now, effects);
+        }
+
         if (State != ReplicaRole.Looking || now.Monotonic < _resend.Due)
         {
             return;
@@ -485,6 +589,7 @@ public sealed class FastLeaderElection : IElection
         var interval = _resend.Interval;
         if (_down.Contains(CurrentVote.Leader) && IsBacked(out _))
         {
+            Reject(CurrentVote.Leader);
             BeginRound(now, effects);
         }
         else
@@ -566,6 +671,14 @@ internal sealed class ReceivedVotes
     /// <summary>The senders that back the same leader as the given notification, according to the last notification of each.</summary>
     internal List<ServerId> Backers(VoteNotification notification) =>
         [.. _bySender.Where(entry => Agree(entry.Value, notification)).Select(entry => entry.Key)];
+
+    /// <summary>The looking senders whose votes are not better than the given one, or all if it is null.</summary>
+    internal IEnumerable<ServerId> Looking(Vote? upTo) =>
+        _bySender.Where(e => e.Value.State == ReplicaRole.Looking && !(e.Value.Vote > upTo)).Select(e => e.Key);
+
+    /// <summary>The best vote of a looking sender that passes a filter, or the empty vote.</summary>
+    internal Vote BestOfLooking(Func<Vote, bool> filter) => _bySender.Values
+        .Where(n => n.State == ReplicaRole.Looking && filter(n.Vote)).Select(n => n.Vote).DefaultIfEmpty().Max();
 
     internal void KeepOnly(QuorumConfiguration configuration)
     {

@@ -1,0 +1,30 @@
+using GrainKeeper.Grains.Trees;
+using Microsoft.Extensions.Logging;
+
+namespace GrainKeeper.Grains.Replicas;
+
+/// <summary>Logs lasting problems of a replica, for which no effect occurs. Used by the event loop only.</summary>
+internal sealed class ReplicaWarnings(TreeContext context, ILogger logger)
+{
+    /// <summary>In ms. It is below the time after which a server withdraws, and may take no further step.</summary>
+    private const int SlowWrite = 1_500;
+
+    /// <summary>The minimum time in ms between two warnings about the disk.</summary>
+    private const int DiskInterval = 30_000;
+
+    private long _nextDiskWarning;
+
+    /// <param name="unfinished">The time in ms for which the present write has not finished.</param>
+    public void CheckDisk(long unfinished)
+    {
+        if (unfinished >= SlowWrite && Environment.TickCount64 >= _nextDiskWarning)
+        {
+            _nextDiskWarning = Environment.TickCount64 + DiskInterval;
+            logger.LogWarning(
+                "Tree {Tree}: a write to the disk of {Directory} has not finished for {Time} ms. Check the disk",
+                context.Tree,
+                context.Directory,
+                unfinished);
+        }
+    }
+}
