@@ -77,6 +77,11 @@ public sealed class InvariantCheckers : IServerListener
         var status = server.Replica!.Status;
         _trace.Mix((server.Id.Value << 20) + effects.Count);
         Broadcast.Stepped(server, status, effects);
+        if (status.StateDifference is { } difference)
+        {
+            throw new PropertyViolatedException("equal states have equal hashes", $"server {server.Id}: {difference}");
+        }
+
         foreach (var effect in effects)
         {
             if (effect is not ReplicaEffect.SendToClient send)

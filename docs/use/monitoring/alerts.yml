@@ -34,6 +34,14 @@ groups:
           description: "damaged data is being copied from other servers"
           remedy: "check the disk. This is urgent only if the alarm persists"
           manual: "docs/use/operations.md#damaged-data"
+      - alert: GrainKeeperReplicasDiffer
+        expr: grainkeeper_tree_differs == 1
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has found that replicas of tree {{ $labels.tree }} differ"
+          description: "servers have different data after the same transaction"
+          remedy: "replace the data of the server that its log names"
+          manual: "docs/use/operations.md#replicas-that-differ"
       - alert: GrainKeeperPeerAway
         expr: grainkeeper_peer_up == 0
         for: 2m
@@ -109,6 +117,13 @@ groups:
           summary: "A flush on {{ $labels.instance }} takes {{ $value | humanize }} ms"
           description: "a flush takes over 50 ms"
           remedy: "find other writers (`iotop`), or replace the disk"
+      - alert: GrainKeeperDiskHangs
+        expr: grainkeeper_tree_write_age_seconds > 5
+        labels: { severity: page }
+        annotations:
+          summary: "A write of tree {{ $labels.tree }} to the disk of {{ $labels.instance }} does not finish"
+          description: "a write to the disk does not finish, so the server is in no quorum"
+          remedy: "check the disk that the server's log names"
       - alert: GrainKeeperSlowRequests
         expr: histogram_quantile(0.99, sum by (instance, kind, le) (rate(grainkeeper_request_duration_seconds_bucket{kind!="other"}[5m]))) > 0.5
         for: 5m

@@ -116,7 +116,12 @@ public abstract record ElectionInput
     /// leader. FastLeaderElection only.</param>
     /// <param name="IsAfterLoad">Whether the server has just loaded its data from disk, and has not abandoned a leader. It may then count itself toward the
     /// quorum of an existing leader. FastLeaderElection only.</param>
-    public sealed record StartLooking(Zxid LastZxid, Epoch CurrentEpoch, ServerId? Successor = null, bool FailedToLead = false, bool IsAfterLoad = false) : ElectionInput
+    public sealed record StartLooking(
+        Zxid LastZxid,
+        Epoch CurrentEpoch,
+        ServerId? Successor = null,
+        bool FailedToLead = false,
+        bool IsAfterLoad = false) : ElectionInput
     {
         /// <summary>The server that was elected last time, but did not answer. FastLeaderElection only.</summary>
         public ServerId? UnresponsiveLeader { get; init; }

@@ -141,7 +141,9 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     public ReplicaQueries Queries { get; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ReplicaInput.Tick"/> is due, or null.</summary>
-    public long? NextDeadline => _isEnded ? null : _state.Tree.HasFreeableNodes ? _now.Monotonic : Earliest(_peer.NextDeadline, Earliest(_leader?.NextDeadline ?? _clients.Leader?.NextDeadline, Earliest(_connections.NextDeadline, _standby.NextDeadline)));
+    public long? NextDeadline => _isEnded ? null : _state.Tree.HasBackgroundWork ? _now.Monotonic : Earliest(
+        Earliest(_peer.NextDeadline, _leader?.NextDeadline ?? _clients.Leader?.NextDeadline),
+        Earliest(_connections.NextDeadline, _standby.NextDeadline));
 
     /// <summary>The present status of the replica.</summary>
     public ReplicaStatus Status => new(
@@ -170,6 +172,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         PausedConnections = _connections.PausedCount,
         KeeperFeaturesObstacle = _features.Obstacle,
         LeadershipObstacle = _peer.LeadershipObstacle,
+        StateDifference = _peer.StateDifference,
         Standby = _standby.Status,
     };
 
@@ -199,12 +202,18 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
 
     Zxid IZabApplication.LastApplied => _state.LastApplied;
 
+    ulong? IZabApplication.StateHash => _state.Tree.Digest?.Value;
+
     QuorumConfiguration? IZabApplication.Configuration => _state.LatestMembership?.Quorum;
 
     QuorumConfiguration? IZabApplication.CommittedConfiguration => _state.CommittedMembership?.Quorum;
 
     private ServiceState Service => ServiceState.Of(
-        _followsZooKeeper ? PairRole.Migrating : _standby.Role, _isServing, _options.Zab.IsWitness, _isShuttingDown);
+        _followsZooKeeper ? PairRole.Migrating : _standby.Role,
+        _isServing,
+        _options.Zab.IsWitness,
+        _isShuttingDown,
+        _peer.HasDiverged);
 
     /// <summary>For tests that simulate a faulty server.</summary>
     internal ZabPeer Peer => _peer;
@@ -303,6 +312,12 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         }
 
         _state.Tree.FreeDeleted();
+        if (_state.Tree.Digest is not null
+            || (_options.Zab.Digest && !_state.IsWitness && _peer.Phase == ZabPhase.Broadcast))
+        {
+            _state.Tree.ContinueDigest();
+        }
+
         FinishIfRestarting(first, effects);
         _dueAt = NextDeadline;
     }

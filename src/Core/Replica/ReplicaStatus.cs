@@ -59,6 +59,9 @@ public sealed record ReplicaStatus(
     /// <summary>Why this server cannot lead although a quorum may be connected, with the remedy; null if nothing is known to prevent it.</summary>
     public string? LeadershipObstacle { get; init; }
 
+    /// <inheritdoc cref="ZabPeer.StateDifference"/>
+    public string? StateDifference { get; init; }
+
     /// <summary>The state of the active/standby pair of ensembles; null if this ensemble belongs to no pair.</summary>
     public StandbyStatus? Standby { get; init; }
 

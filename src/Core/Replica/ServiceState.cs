@@ -12,8 +12,11 @@ internal readonly record struct ServiceState(ServiceMode Mode, string? Refusal =
     /// <param name="hasLeader">Whether requests reach a leader that may serve clients.</param>
     /// <param name="isWitness">Whether this server is a witness.</param>
     /// <param name="isShuttingDown">Whether this server is shutting down.</param>
-    public static ServiceState Of(PairRole role, bool hasLeader, bool isWitness, bool isShuttingDown) =>
+    /// <param name="hasDiverged">Whether this server's data differs from that of a quorum.</param>
+    public static ServiceState Of(
+        PairRole role, bool hasLeader, bool isWitness, bool isShuttingDown, bool hasDiverged) =>
         isShuttingDown ? Refuse("this server is shutting down; try another server")
+        : hasDiverged ? Refuse("this server's data differs from that of the majority; try another server")
         : isWitness ? Refuse("this server is a witness, which serves no clients; connect to another server")
         : role == PairRole.Detached ? Refuse("this ensemble is a detached standby; connect to the active ensemble")
         : role is PairRole.Standby or PairRole.Migrating ? new(ServiceMode.ReadOnlyCopy)

@@ -18,6 +18,7 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
     private readonly AclEntry[] _entries;
     private readonly byte[] _encoded;
     private readonly Permissions _ofAnyone;
+    private ulong _digest;
 
     /// <summary>Creates a list.</summary>
     /// <exception cref="ArgumentException">There are more than <see cref="MaxEntries"/> entries.</exception>
@@ -69,6 +70,9 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
 
     /// <summary>The entries, without allocation.</summary>
     public ReadOnlySpan<AclEntry> Entries => _entries;
+
+    /// <summary>A hash of the list that is the same in all processes.</summary>
+    internal ulong Digest => _digest != 0 ? _digest : _digest = ComputeDigest();
 
     /// <inheritdoc/>
     public AclEntry this[int index] => _entries[index];
@@ -132,6 +136,13 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
 
     /// <summary>Formats the list for logs and dumps: <c>world:anyone:cdrwa</c>, with commas between entries. Password hashes are masked.</summary>
     public override string ToString() => string.Join(',', _entries.Select(e => $"{e.Scheme}:{Masked(e)}:{Letters(e.Permissions)}"));
+
+    private ulong ComputeDigest()
+    {
+        var hash = new StableHash(_encoded.Length, 0);
+        hash.Add(_encoded);
+        return hash.Finish(0);
+    }
 
     private static Permissions OfAnyone(AclEntry[] entries)
     {

@@ -119,6 +119,24 @@ public sealed class DataTree
     /// <summary>Stops updating the hash.</summary>
     internal void EndHashing() => _store.Hash = null;
 
+    /// <summary>The hash that replicas compare; null before <see cref="ContinueDigest"/> has begun it.</summary>
+    internal TreeDigest? Digest => _store.Digest;
+
+    /// <summary>Whether <see cref="FreeDeleted"/> or <see cref="ContinueDigest"/> should be called again.</summary>
+    internal bool HasBackgroundWork => HasFreeableNodes || Digest is { IsComplete: false };
+
+    /// <summary>
+    /// Begins <see cref="Digest"/> if the tree is exact, and adds further nodes to it. The default amount takes less
+    /// than half a millisecond.
+    /// </summary>
+    internal void ContinueDigest(int bytes = 512 * 1024)
+    {
+        if (IsExact && Digest is not { IsComplete: true })
+        {
+            (_store.Digest ??= new TreeDigest(_store)).Continue(bytes);
+        }
+    }
+
     /// <summary>Finds a node without allocation.</summary>
     /// <param name="path">The full path in UTF-8.</param>
     /// <param name="node">The node.</param>
@@ -155,6 +173,7 @@ public sealed class DataTree
 
         _applier.Apply(zxid, payload, zxid > FuzzyUntil, listener);
         LastApplied = zxid;
+        Digest?.OnApplied(zxid);
         if (zxid == FuzzyUntil)
         {
             Quotas.Recompute();

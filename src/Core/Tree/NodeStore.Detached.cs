@@ -47,7 +47,9 @@ internal sealed partial class NodeStore
         {
             if (SpecialOf(at) != 0)
             {
+                Digest?.RemoveContent(at);
                 SetKind(at, NodeKind.Persistent, 0);
+                Digest?.AddContent(at);
             }
 
             if (_nodes[at].Extra > 0)

@@ -31,6 +31,9 @@ internal sealed partial class NodeStore
     /// <summary>The hash of the tree while it is compared with ZooKeeper's; otherwise null.</summary>
     public ZooKeeperTreeHash? Hash { get; set; }
 
+    /// <summary>The hash that replicas compare; null until it is begun.</summary>
+    public TreeDigest? Digest { get; set; }
+
     public int Count => _paths.Count - _detachedNodes;
 
     public int HighWater => _paths.HighWater;
@@ -125,6 +128,9 @@ internal sealed partial class NodeStore
     }
 
     public bool IsLive(int index) => _paths.IsLive(index) && (_detached.Count == 0 || IsAttached(index));
+
+    /// <summary>Whether a number belongs to a node, which may be deleted but not freed yet.</summary>
+    public bool IsAllocated(int index) => _paths.IsLive(index);
 
     public int Find(ReadOnlySpan<byte> path)
     {
@@ -397,6 +403,7 @@ internal sealed partial class NodeStore
     {
         ref var node = ref _nodes[index];
         Invariant.That(FirstChildOf(index) == None, $"a node with {NumChildrenOf(index)} children is removed");
+        Digest?.Remove(index);
         _orders?.Forget(index);
         if (node.Parent != None)
         {

@@ -204,6 +204,7 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         var index = _store.FindOrAdd(operation.Path, out var isNew);
         Invariant.That(isNew || !step.Strict, $"{step.Zxid} creates {Text(operation.Path)}, which exists");
         _store.Hash?.Remove(parent);
+        _store.Digest?.RemoveChildren(parent);
         if (isNew)
         {
             _store.Link(parent, index);
@@ -220,6 +221,8 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         changes.Pzxid = step.Zxid.Value;
         _store.Hash?.Add(parent);
         _store.Hash?.Add(index);
+        _store.Digest?.AddChildren(parent);
+        _store.Digest?.Add(index);
         step.Listener?.NodeCreated(step.Zxid, operation.Type, new NodeRef(_store, index), new NodeRef(_store, parent));
         if (step.Strict)
         {
@@ -245,7 +248,9 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         if (parent >= 0)
         {
             _store.Hash?.Remove(parent);
+            _store.Digest?.RemoveChildren(parent);
             _store.GetOrAddExtension(parent).Pzxid = step.Zxid.Value;
+            _store.Digest?.AddChildren(parent);
             _store.Hash?.Add(parent);
         }
 
@@ -281,11 +286,13 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
 
         var length = _store[index].DataLength;
         _store.Hash?.Remove(index);
+        _store.Digest?.RemoveContent(index);
         _store.SetData(index, operation.Data, operation.DataIsNull);
         ref var changes = ref _store.GetOrAddExtension(index);
         changes.Mzxid = step.Zxid.Value;
         changes.Mtime = step.Header.Time;
         changes.Version = operation.Version;
+        _store.Digest?.AddContent(index);
         _store.Hash?.Add(index);
         step.Listener?.NodeDataChanged(step.Zxid, operation.Type, new NodeRef(_store, index));
         if (step.Strict)
@@ -302,8 +309,10 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         }
 
         _store.Hash?.Remove(index);
+        _store.Digest?.RemoveContent(index);
         _store.SetAcl(index, _store.Acls.Intern(operation.Acl));
         _store.GetOrAddExtension(index).AVersion = operation.Version;
+        _store.Digest?.AddContent(index);
         _store.Hash?.Add(index);
         step.Listener?.NodeAclChanged(step.Zxid, new NodeRef(_store, index));
     }

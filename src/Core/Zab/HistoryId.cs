@@ -36,8 +36,15 @@ public readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, 
     /// <summary>The first words of the problem that a server with data of another origin reports.</summary>
     internal const string Conflict = "its data has another origin";
 
-    /// <summary>Whether the problem in a server's status is data of another origin, which no leader repairs.</summary>
-    public static bool IsConflict(string? problem) => problem?.StartsWith(Conflict, StringComparison.Ordinal) == true;
+    /// <summary>The first words of the problem that a server reports if its state has diverged.</summary>
+    internal const string Mismatch = "its data differs from that of the majority";
+
+    /// <summary>
+    /// Whether the problem in a server's status is data of another origin or diverged data, which no leader repairs.
+    /// </summary>
+    public static bool IsConflict(string? problem) => problem is not null
+        && (problem.StartsWith(Conflict, StringComparison.Ordinal)
+            || problem.StartsWith(Mismatch, StringComparison.Ordinal));
 
     /// <summary>Whether the server has transactions of another history than the given one.</summary>
     public bool ConflictsWith(HistoryId other) =>

@@ -26,6 +26,9 @@ public interface IZabApplication
     /// </summary>
     QuorumConfiguration? CommittedConfiguration => null;
 
+    /// <summary>A hash of the state after <see cref="LastApplied"/>; null if none is available now.</summary>
+    ulong? StateHash => null;
+
     /// <summary>Chooses the epoch that this server proposes as a prospective leader: <paramref name="next"/>, or a later one if the application requires that.</summary>
     /// <param name="next">The epoch after the highest one that a server is known to have accepted.</param>
     Epoch ChooseEpoch(Epoch next) => next;

@@ -45,6 +45,7 @@ internal sealed class LeaderRole : PeerRole
         _discovery = new Discovery(peer, Learners, choice, _witness, _origins, _emptyVoters);
         _synchronizer = new Synchronizer(peer, Learners, Broadcast);
         Commits = new CommitRule(peer, Learners, Broadcast, _synchronizer, _origins);
+        Comparison = new StateComparison(peer, Learners);
         _learnerHealth = new LearnerHealthMonitor(peer, Learners, choice);
     }
 
@@ -61,6 +62,8 @@ internal sealed class LeaderRole : PeerRole
     public CommitRule Commits { get; }
 
     public LeadershipConfirmation Confirmation { get; }
+
+    public StateComparison Comparison { get; }
 
     /// <summary>Whether this server is fetching transactions from the witness, and they are too large to stay in memory until they are applied.</summary>
     public bool IsTakingLongHistory => _witness.IsPending && History.RecentLog.Bytes > Options.MaxDiffBytes;
@@ -209,6 +212,9 @@ internal sealed class LeaderRole : PeerRole
         }
     }
 
+    public override void StateHashed(ZabMessage.HashReport report, List<Effect> effects) =>
+        Comparison.OnReport(Peer.Self, report, effects);
+
     public override void Tick(Now now, List<Effect> effects)
     {
         Commits.Tick(now, effects);
@@ -231,6 +237,7 @@ internal sealed class LeaderRole : PeerRole
 
             _origins.Continue(effects);
             _learnerHealth.CheckTimeouts(now, effects);
+            Comparison.Tick(now, effects);
         }
     }
 
@@ -278,6 +285,9 @@ internal sealed class LeaderRole : PeerRole
             case ZabMessage.Application m when link.State == LearnerProgress.Stage.UpToDate:
                 OnApplication(link, m, now, effects);
                 break;
+            case ZabMessage.HashReport m when link.WasAskedForHash:
+                Comparison.OnReport(link.Id, m, effects);
+                break;
             case ZabMessage.Leaving m:
                 Learners.Drop(link, $"server {link.Id} leaves: {m.Reason}", now, effects);
                 Learners.NoteStopped(link.Id, now);
@@ -285,7 +295,7 @@ internal sealed class LeaderRole : PeerRole
             case ZabMessage.AckEpoch or ZabMessage.SnapshotChunkReceived or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Application
                 or ZabMessage.FollowerInfo or ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot
                 or ZabMessage.SnapshotChunk or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Proposals or ZabMessage.Commit
-                or ZabMessage.HistoryInfo
+                or ZabMessage.HistoryInfo or ZabMessage.HashRequest or ZabMessage.HashReport or ZabMessage.HashMismatch
                 or ZabMessage.Ping or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
                 Learners.DropForFault(link, $"unexpected {message} in stage {link.State}; the last zxid sent was {link.Sent}", now, effects);
                 break;

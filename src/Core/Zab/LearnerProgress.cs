@@ -134,6 +134,9 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>The last confirmation round that the leader sent to the learner, and the last one that the learner has confirmed.</summary>
     public (long Asked, long Answered) Confirmation { get; set; }
 
+    /// <summary>Whether <see cref="StateComparison"/> has sent a request on this channel.</summary>
+    public bool WasAskedForHash { get; set; }
+
     public IStateReader? Reader { get; set; }
 
     /// <summary>The chunks of the snapshot that is being sent; null if no snapshot was sent.</summary>

@@ -172,6 +172,8 @@ internal sealed class LearnerRole : PeerRole
 
     public override void LogRead(ZabInput.LogRead answer, Now now, List<Effect> effects) => _historySource.OnLogRead(answer, effects);
 
+    public override void StateHashed(ZabMessage.HashReport report, List<Effect> effects) => Send(report, effects);
+
     public override void PartialMessageReceived(ServerId from, Now now)
     {
         if (from == _leader)
@@ -313,12 +315,19 @@ internal sealed class LearnerRole : PeerRole
             case ZabMessage.Application m when _stage == Stage.Serving:
                 OnApplication(m, now, effects);
                 break;
+            case ZabMessage.HashRequest m when _stage == Stage.Serving:
+                History.Probe.Request(m.At);
+                break;
+            case ZabMessage.HashMismatch m when _stage == Stage.Serving:
+                Peer.Exclude(m);
+                break;
             case ZabMessage.Leaving m:
                 Peer.Leave($"server {_leader} leaves: {m.Reason}");
                 break;
             case ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot or ZabMessage.SnapshotChunk
                 or ZabMessage.Proposals or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Commit or ZabMessage.Application
                 or ZabMessage.FollowerInfo or ZabMessage.AckEpoch or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Pong
+                or ZabMessage.HashRequest or ZabMessage.HashReport or ZabMessage.HashMismatch
                 or ZabMessage.SnapshotChunkReceived or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
                 LeaveForFault($"{message.GetType().Name} is out of place in {_stage}", effects);
                 break;

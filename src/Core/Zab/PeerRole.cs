@@ -49,6 +49,11 @@ internal abstract class PeerRole(ZabPeer peer)
         // The answer belongs to an earlier leadership.
     }
 
+    /// <summary>Called with the result of this role's request to <see cref="HashProbe"/>.</summary>
+    public virtual void StateHashed(ZabMessage.HashReport report, List<Effect> effects)
+    {
+    }
+
     public abstract void Tick(Now now, List<Effect> effects);
 }
 

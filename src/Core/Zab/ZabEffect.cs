@@ -110,7 +110,7 @@ public abstract record ZabEffect : Effect
         public bool AwaitedVoters { get; init; }
 
         /// <summary>
-        /// Whether this server's history has another origin than that of the ensemble. The server takes no further
+        /// Whether this server's history has another origin, or its state has diverged. The server takes no further
         /// part in the tree, and <see cref="Reason"/> has the remedy.
         /// </summary>
         public bool IsExcluded { get; init; }

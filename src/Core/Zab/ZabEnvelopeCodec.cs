@@ -54,6 +54,9 @@ public static class ZabEnvelopeCodec
         HistoryRequest = 21,
         HistoryPart = 22,
         HistoryInfo = 23,
+        HashRequest = 24,
+        HashReport = 25,
+        HashMismatch = 26,
     }
 
     /// <summary>Appends the bytes of an envelope.</summary>
@@ -173,6 +176,26 @@ public static class ZabEnvelopeCodec
                 w.Header(envelope, Tag.Confirmed);
                 w.Long(m.Round);
                 break;
+            case ZabMessage.HashRequest m:
+                w.Header(envelope, Tag.HashRequest);
+                w.Long(m.At.Value);
+                break;
+            case ZabMessage.HashReport m:
+                w.Header(envelope, Tag.HashReport);
+                w.Long(m.At.Value);
+                w.Bool(m.Hash is not null);
+                if (m.Hash is { } hash)
+                {
+                    w.Long(unchecked((long)hash));
+                }
+
+                break;
+            case ZabMessage.HashMismatch m:
+                w.Header(envelope, Tag.HashMismatch);
+                w.Long(m.At.Value);
+                w.Long(unchecked((long)m.Hash));
+                w.Long(unchecked((long)m.OfQuorum));
+                break;
             default:
                 throw new UnreachableException($"unknown message {envelope.Message.GetType().Name}");
         }
@@ -225,6 +248,9 @@ public static class ZabEnvelopeCodec
             Tag.HistoryRequest => new ZabMessage.HistoryRequest(r.Zxid()),
             Tag.HistoryPart => DecodeHistoryPart(ref r),
             Tag.HistoryInfo => new ZabMessage.HistoryInfo(r.Identity(), r.Bool("established")),
+            Tag.HashRequest => new ZabMessage.HashRequest(r.Zxid()),
+            Tag.HashReport => new ZabMessage.HashReport(r.Zxid(), r.Bool("hasHash") ? r.Hash() : null),
+            Tag.HashMismatch => new ZabMessage.HashMismatch(r.Zxid(), r.Hash(), r.Hash()),
             _ => throw r.CreateError("type", $"{(byte)tag} is unknown"),
         };
         r.ExpectEnd();
@@ -323,6 +349,8 @@ public static class ZabEnvelopeCodec
         w.Long(envelope.Channel);
         w.Long(envelope.Sequence);
     }
+
+    private static ulong Hash(this ref FixedWidthReader r) => unchecked((ulong)r.Long("hash"));
 
     private static int Index(this ref FixedWidthReader r)
     {

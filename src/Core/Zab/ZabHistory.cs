@@ -19,6 +19,7 @@ internal sealed class ZabHistory
         Check(recovered, application);
         _options = options;
         _application = application;
+        Probe = new HashProbe(application);
         _disk = new PendingDiskWrites(recovered.LastLogged);
         AcceptedEpoch = recovered.AcceptedEpoch;
         CurrentEpoch = recovered.CurrentEpoch;
@@ -68,6 +69,8 @@ internal sealed class ZabHistory
     public long LastToken => _disk.LastIssued;
 
     public RecentTxnLog RecentLog { get; }
+
+    public HashProbe Probe { get; }
 
     public ActiveConfigurations Configurations { get; }
 
@@ -249,6 +252,7 @@ internal sealed class ZabHistory
             _application.Deliver(RecentLog[i], now, effects);
             Invariant.That(
                 _application.LastApplied == RecentLog[i].Zxid, $"the application is at {_application.LastApplied} after {RecentLog[i].Zxid} was delivered");
+            Probe.OnApplied(RecentLog[i].Zxid);
         }
     }
 

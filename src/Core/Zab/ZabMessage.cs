@@ -4,6 +4,7 @@ namespace GrainKeeper.Core.Zab;
 
 /// <summary>
 /// A message between a leader and a learner. Learner to leader: <see cref="FollowerInfo"/>, <see cref="AckEpoch"/>, <see cref="AckNewLeader"/>, <see
+/// cref="HashReport"/>, <see
 /// cref="Pong"/>, <see cref="LeadershipConfirmed"/>, <see cref="SnapshotChunkReceived"/>, <see cref="HistoryPart"/>. Both directions: <see cref="Ack"/>, <see
 /// cref="Application"/>, <see cref="Leaving"/>. Leader to learner: all others.
 /// </summary>
@@ -126,6 +127,23 @@ public abstract record ZabMessage
     /// <summary>The sender followed the leader when it sent this answer, so it had promised no later epoch.</summary>
     /// <param name="Round">The round that it answers.</param>
     public sealed record LeadershipConfirmed(long Round) : ZabMessage;
+
+    /// <summary>
+    /// Phase 3: asks for the hash of the learner's state. Sent only to a learner that has reported its origin.
+    /// </summary>
+    /// <param name="At">The transaction after which the hash must be taken. It may not have been sent yet.</param>
+    public sealed record HashRequest(Zxid At) : ZabMessage;
+
+    /// <summary>A learner's answer to <see cref="HashRequest"/>.</summary>
+    /// <param name="At">The transaction.</param>
+    /// <param name="Hash">The hash after it; null if the learner had none.</param>
+    public sealed record HashReport(Zxid At, ulong? Hash) : ZabMessage;
+
+    /// <summary>Phase 3: the learner's state differs from that of a quorum, so it must stop serving.</summary>
+    /// <param name="At">The transaction after which the hashes were taken.</param>
+    /// <param name="Hash">The learner's hash.</param>
+    /// <param name="OfQuorum">The hash of a quorum.</param>
+    public sealed record HashMismatch(Zxid At, ulong Hash, ulong OfQuorum) : ZabMessage;
 
     /// <summary>A message of the application, in order with all others of the channel.</summary>
     /// <param name="Payload">The bytes.</param>

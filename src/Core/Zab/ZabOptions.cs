@@ -70,6 +70,9 @@ public sealed record ZabOptions
     /// </summary>
     public HistoryId NewHistoryId { get; init; }
 
+    /// <summary>Whether the state is hashed and compared with other servers (digest.enabled). Default true.</summary>
+    public bool Digest { get; init; } = true;
+
     internal bool ChecksOrigin => NewHistoryId != HistoryId.None;
 
     /// <summary>The range of each option. In addition, the timeouts are at least two heartbeats.</summary>

@@ -37,6 +37,7 @@ public sealed class ZabPeer
     private bool _restarting;
     private bool _isExcluded;
     private bool _isWithdrawn;
+    private string? _mismatch;
     private CopiedState? _copiedState;
     private long _channels;
     private long _requests;
@@ -142,6 +143,15 @@ public sealed class ZabPeer
     /// <summary>A message that explains why a quorum is not enough for this server to lead, or null.</summary>
     public string? LeadershipObstacle { get; internal set; }
 
+    /// <summary>Whether this server was excluded because its state differs from that of a quorum.</summary>
+    public bool HasDiverged => _mismatch is not null;
+
+    /// <summary>
+    /// The difference between states that this server knows, with the remedy, or null. Either this server has diverged,
+    /// or it leads servers that differ without a quorum for any state.
+    /// </summary>
+    public string? StateDifference => _mismatch ?? (_role as LeaderRole)?.Comparison.Undecided;
+
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
     public long? NextDeadline => _restarting ? null
         : Role == ReplicaRole.Looking && _disk.Due is { } due && !(_role.NextTick < due) ? due
@@ -223,6 +233,11 @@ public sealed class ZabPeer
         if (!IsLeaving && _role.NextTick is { } due && now.Monotonic >= due)
         {
             _role.Tick(now, effects);
+        }
+
+        if (!IsLeaving && History.Probe.Take() is { } report)
+        {
+            _role.StateHashed(report, effects);
         }
 
         if (_leaving is { } reason && !_restarting)
@@ -390,6 +405,7 @@ public sealed class ZabPeer
         if (entered)
         {
             AbandonCopiedState(effects);
+            History.Probe.Request(null);
             _role.Exit(reason, effects);
         }
 
@@ -431,6 +447,15 @@ public sealed class ZabPeer
         _leaving = $"{HistoryOrigin.Conflict} (history {History.Id}) than that of server {other} "
             + $"(history {ofOther}), so it keeps its files and copies nothing. Stop the servers, move the unwanted "
             + "data away, and start the server with the wanted data first (docs/use/operations.md)";
+    }
+
+    /// <summary>Ends the present role and takes no other, because this server's state is wrong.</summary>
+    internal void Exclude(ZabMessage.HashMismatch found)
+    {
+        _isExcluded = true;
+        _leaving = _mismatch = $"{HistoryOrigin.Mismatch} (hash {found.Hash:x16} instead of {found.OfQuorum:x16} "
+            + $"after {found.At}), so it serves no clients and does not vote. Stop this server, move its data away, "
+            + "and start it (docs/use/operations.md)";
     }
 
     /// <summary>Ends this core. The host builds another one from the data on the disk.</summary>

@@ -565,6 +565,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     {
         Metrics.Waiting(_core!.WaitingBytes);
         Metrics.Sample(_core, _loaded!.Storage, Environment.TickCount64);
+        _warnings.CheckReplicas(Metrics.Latest?.Status);
         _warnings.CheckDisk(_loaded.Storage.UnfinishedWriteTime);
         if (!_context.IsRoot)
         {

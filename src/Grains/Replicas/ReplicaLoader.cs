@@ -80,7 +80,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     /// <summary>Called when the replica has its whole history again.</summary>
     public void OnRepaired() => _damage = null;
 
-    /// <summary>Called when the replica's data turns out to be of another origin than that of the ensemble.</summary>
+    /// <summary>Called when the replica's data turns out to be of another origin, or to have diverged.</summary>
     public void OnExcluded(string reason)
     {
         _damage = reason;

@@ -1,3 +1,5 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 
@@ -13,6 +15,19 @@ internal sealed class ReplicaWarnings(TreeContext context, ILogger logger)
     private const int DiskInterval = 30_000;
 
     private long _nextDiskWarning;
+    private string? _difference;
+
+    /// <summary>Logs a difference that no quorum decides. A server that has diverged logs its exclusion.</summary>
+    public void CheckReplicas(ReplicaStatus? status)
+    {
+        var difference = status?.Role == ReplicaRole.Leading ? status.StateDifference : null;
+        if (difference is not null && difference != _difference)
+        {
+            logger.LogError("Tree {Tree}: {Difference}", context.Tree, difference);
+        }
+
+        _difference = difference;
+    }
 
     /// <param name="unfinished">The time in ms for which the present write has not finished.</param>
     public void CheckDisk(long unfinished)

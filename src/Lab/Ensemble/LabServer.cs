@@ -267,7 +267,9 @@ internal sealed class LabCoreFactory
         var history = DiskImageRecovery.Begin(image, image.Log.Count);
         var state = new ReplicaState();
         DiskImageRecovery.Load(image, state.BeginRestore, state.Replay);
-        var options = _options.WithNewHistoryId(id.Value, start);
+        // The messages that compare hashes would only distract from the protocol that a scenario shows.
+        var quiet = _options with { Zab = _options.Zab with { Digest = false } };
+        var options = quiet.WithNewHistoryId(id.Value, start);
         var core = new ReplicaCore(id, Configuration, options, history, state, (long)start << 20, start);
         return new ReplicaCoreAdapter(core, state);
     }

@@ -6,12 +6,6 @@ namespace GrainKeeper.Silo.Admin;
 /// <summary>JSON fragments that several commands use.</summary>
 internal static class CommandJson
 {
-    public static void Empty(Utf8JsonWriter json, string name)
-    {
-        json.WriteStartArray(name);
-        json.WriteEndArray();
-    }
-
     /// <summary>Writes a metric as a number or a string.</summary>
     public static void Value(Utf8JsonWriter json, string name, object value)
     {

@@ -20,7 +20,7 @@ internal static class CommandTable
         new(["dump"], ClientCommands.Dump, Parts: ReplicaReportParts.Sessions | ReplicaReportParts.Ephemerals),
         new(["environment", "env", "envi"], ServerCommands.Environment, NeedsReplica: false),
         new(["get_trace_mask", "gtmk"], c => c.Json.WriteNumber("tracemask", c.Words.TraceMask), NeedsReplica: false),
-        new(["hash"], c => CommandJson.Empty(c.Json, "digests")),
+        new(["hash"], ServerCommands.Digests, Parts: ReplicaReportParts.Digests),
         new(["initial_configuration", "icfg"], c => c.Json.WriteNull("initial_configuration")),
         new(["is_read_only", "isro"], c => c.Json.WriteBoolean("read_only", c.IsReadOnly)),
         new(["last_snapshot", "lsnp"], ServerCommands.LastSnapshot),

@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Endpoint;
@@ -64,6 +65,21 @@ internal static class ServerCommands
             .SelectMany(d => new DirectoryInfo(d).EnumerateFiles("snapshot.*"))
             .Select(f => long.TryParse(f.Extension.AsSpan(1), NumberStyles.HexNumber, CultureInfo.InvariantCulture, out var zxid) ? (Zxid: zxid, File: f) : ((long Zxid, FileInfo File)?)null)
             .MaxBy(s => s?.File.LastWriteTimeUtc);
+
+    public static void Digests(AdminCommandContext command)
+    {
+        command.Json.WriteStartArray("digests");
+        foreach (var (zxid, digest) in command.View!.Report.Digests)
+        {
+            command.Json.WriteStartObject();
+            command.Json.WriteNumber("zxid", zxid.Value);
+            command.Json.WriteNumber("digest", digest);
+            command.Json.WriteNumber("digest_version", ZxidDigest.Version);
+            command.Json.WriteEndObject();
+        }
+
+        command.Json.WriteEndArray();
+    }
 
     public static void LastSnapshot(AdminCommandContext command)
     {

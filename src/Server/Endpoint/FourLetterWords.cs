@@ -67,6 +67,7 @@ internal sealed class FourLetterWords(
         {
             "dump" => ReplicaReportParts.Sessions | ReplicaReportParts.Ephemerals,
             "wchc" or "wchp" => ReplicaReportParts.Watches,
+            "hash" => ReplicaReportParts.Digests,
             _ => ReplicaReportParts.None,
         };
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
@@ -103,8 +104,8 @@ internal sealed class FourLetterWords(
             case "dirs":
                 return ServerStatisticsFormatter.Directories(server);
             case "hash":
-                // The server keeps no history of digests, so their list is empty.
-                return "\n";
+                return string.Concat(view.Report.Digests.Select(
+                    d => string.Create(CultureInfo.InvariantCulture, $"{d.Zxid.Value:x}: {d.Digest}\n"))) + "\n";
             case "srst":
                 statistics.Reset();
                 return "Server stats reset.\n";

@@ -1,5 +1,6 @@
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Reports;
@@ -39,6 +40,9 @@ public sealed record ReplicaReport
 
     /// <summary>The ensemble's trees besides the root tree, by name, as the root tree lists them; empty in other trees.</summary>
     public IReadOnlyList<ListedTree> Trees { get; init; } = [];
+
+    /// <summary>The hashes of the tree after recent transactions, oldest first.</summary>
+    public IReadOnlyList<ZxidDigest> Digests { get; init; } = [];
 
     /// <summary>Whether a list was truncated at the limit.</summary>
     public bool IsCut { get; init; }
@@ -107,4 +111,7 @@ public enum ReplicaReportParts
 
     /// <summary>Atomic commit roles with unfinished work.</summary>
     UnfinishedTransactions = 32,
+
+    /// <summary>The hashes of the tree after recent transactions.</summary>
+    Digests = 64,
 }

@@ -27,6 +27,7 @@ internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, Conn
             UnfinishedTransactions = parts.HasFlag(ReplicaReportParts.UnfinishedTransactions) ? [.. UnfinishedTransactionReport.Of(state.TransactionRecordTable, logged, TreeResourceManager.RoleOf(tree)).TakeWhile(_ => entryLimit.Take())] : [],
             Trees = parts.HasFlag(ReplicaReportParts.Trees) && tree == SystemPaths.RootTree ? [.. TreeList.Of(state).TakeWhile(_ => entryLimit.Take())] : [],
             IsCut = entryLimit.IsCut,
+            Digests = parts.HasFlag(ReplicaReportParts.Digests) ? [.. state.Tree.Digest?.Log ?? []] : [],
             Leader = leader,
         };
     }

@@ -53,6 +53,7 @@ public static class ZabMessageFormatter
 
     /// <summary>Whether a message only shows that its sender or clients are alive, or announces the end of a connection that is already broken.</summary>
     public static bool IsRoutine(ZabMessage message) => message is ZabMessage.Ping or ZabMessage.Pong
+        or ZabMessage.HashRequest or ZabMessage.HashReport
         || (message is ZabMessage.Leaving leaving && leaving.Reason.StartsWith("the connection", StringComparison.Ordinal))
         || (message is ZabMessage.Application m && Application(m.Payload.Span) == SessionsLive);
 

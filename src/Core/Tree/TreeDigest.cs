@@ -1,0 +1,196 @@
+using System.Buffers.Binary;
+using System.Numerics;
+using System.Runtime.CompilerServices;
+using GrainKeeper.Core.Quorum;
+
+namespace GrainKeeper.Core.Tree;
+
+/// <summary>
+/// The hash by which replicas compare their trees: the sum, modulo 2^64, of two hashes for each node outside
+/// <c>/zookeeper</c>. One covers the values that change with the node's children, the other everything else, so that a
+/// new child does not cost a hash of its parent's data. To keep the sum up to date, remove the part of a node before it
+/// changes, and add it afterwards.
+/// </summary>
+/// <remarks>
+/// Nothing is stored for a node. The existing nodes are added in small steps, in the order of their numbers, so a start
+/// does not wait for the hash. Changes of nodes that these steps have not reached are ignored. Servers of different
+/// versions compare these values, so a change of the function needs a new <see cref="ZxidDigest.Version"/>.
+/// </remarks>
+internal sealed class TreeDigest(NodeStore store)
+{
+    /// <summary>The interval and the length of ZooKeeper's digest log.</summary>
+    private const int LogInterval = 128;
+    private const int LogLength = 1_024;
+
+    /// <summary>The work for a node besides its data, in the unit of bytes of data.</summary>
+    private const int NodeCost = 256;
+
+    private readonly Queue<ZxidDigest> _log = new();
+    private ulong _sum;
+    private int _next;
+
+    /// <summary>Whether all nodes have been added.</summary>
+    public bool IsComplete => _next == int.MaxValue;
+
+    /// <summary>The hash; null while it lacks nodes, or contains deleted ones that are not freed yet.</summary>
+    public ulong? Value => IsComplete && store.DetachedNodes == 0 ? _sum : null;
+
+    /// <summary>The hashes after the last transactions whose zxids are multiples of 128, oldest first.</summary>
+    public IReadOnlyCollection<ZxidDigest> Log => _log;
+
+    /// <summary>Adds further existing nodes, with about the given number of bytes.</summary>
+    public void Continue(int bytes)
+    {
+        while (bytes > 0 && _next < store.HighWater)
+        {
+            var index = _next++;
+            bytes -= NodeCost;
+            if (store.IsAllocated(index))
+            {
+                bytes -= store[index].DataLength;
+                Add(index);
+            }
+        }
+
+        _next = _next < store.HighWater ? _next : int.MaxValue;
+    }
+
+    /// <summary>Call it after each transaction.</summary>
+    public void OnApplied(Zxid zxid)
+    {
+        if (zxid.Value % LogInterval == 0 && Value is { } value)
+        {
+            if (_log.Count == LogLength)
+            {
+                _log.Dequeue();
+            }
+
+            _log.Enqueue(new ZxidDigest(zxid, unchecked((long)value)));
+        }
+    }
+
+    public void Add(int index) => _sum = unchecked(_sum + ContentOf(index) + ChildrenOf(index));
+
+    public void Remove(int index) => _sum = unchecked(_sum - ContentOf(index) - ChildrenOf(index));
+
+    public void AddContent(int index) => _sum = unchecked(_sum + ContentOf(index));
+
+    public void RemoveContent(int index) => _sum = unchecked(_sum - ContentOf(index));
+
+    public void AddChildren(int index) => _sum = unchecked(_sum + ChildrenOf(index));
+
+    public void RemoveChildren(int index) => _sum = unchecked(_sum - ChildrenOf(index));
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static long Pair(int high, int low) => ((long)high << 32) | unchecked((uint)low);
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private bool IsIncluded(int index, ReadOnlySpan<byte> path) =>
+        index < _next && !(path.StartsWith("/zookeeper"u8) && (path.Length == 10 || path[10] == (byte)'/'));
+
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private ulong ContentOf(int index)
+    {
+        var path = store.PathOf(index);
+        if (!IsIncluded(index, path))
+        {
+            return 0;
+        }
+
+        ref var node = ref store[index];
+        var changes = store.ExtensionOf(index);
+        var hash = new StableHash(node.Czxid, node.Ctime);
+        hash.Add(changes.Mzxid, changes.Mtime);
+        hash.Add(Pair(changes.Version, changes.AVersion), Pair(path.Length, node.NullableLength));
+        if (changes.AutoDeletedEntry != 0)
+        {
+            hash.Add((long)store.KindOf(index), store.LifetimeOf(index));
+        }
+
+        hash.Add(path);
+        hash.Add(store.DataOf(index));
+        return hash.Finish(store.AclOf(index).Digest);
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private ulong ChildrenOf(int index)
+    {
+        var path = store.PathOf(index);
+        if (!IsIncluded(index, path))
+        {
+            return 0;
+        }
+
+        var changes = store.ExtensionOf(index);
+        var hash = new StableHash(changes.Pzxid, Pair(path.Length, changes.CVersion));
+        hash.Add(path);
+        return hash.Finish(0);
+    }
+}
+
+/// <summary>The hash of a tree after a transaction.</summary>
+/// <param name="Zxid">The transaction.</param>
+/// <param name="Digest">The hash.</param>
+public readonly record struct ZxidDigest(Zxid Zxid, long Digest)
+{
+    /// <summary>Identifies the hash function. It is not ZooKeeper's, which has version 2.</summary>
+    public const int Version = 101;
+}
+
+/// <summary>
+/// A fast 64-bit hash that is the same in all processes. It detects faults, not attacks. Each step is a bijection, so a
+/// change within one word changes the state. The two halves of the state are computed in parallel.
+/// </summary>
+internal struct StableHash
+{
+    private const ulong First = 0x9E3779B97F4A7C15;
+    private const ulong Second = 0xD6E8FEB86659FD93;
+
+    private ulong _a = Second;
+    private ulong _b = First;
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public StableHash(long a, long b) => Add(a, b);
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public void Add(long a, long b)
+    {
+        _a = BitOperations.RotateLeft(unchecked((_a ^ (ulong)a) * First), 31);
+        _b = BitOperations.RotateLeft(unchecked((_b ^ (ulong)b) * Second), 29);
+    }
+
+    /// <summary>Adds bytes. The caller must add their number too.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public void Add(ReadOnlySpan<byte> bytes)
+    {
+        if (bytes.Length < sizeof(long))
+        {
+            var word = 0L;
+            foreach (var value in bytes)
+            {
+                word = (word << 8) | value;
+            }
+
+            Add(word, 0);
+            return;
+        }
+
+        // The last word may overlap the words before it.
+        var last = BinaryPrimitives.ReadInt64LittleEndian(bytes[^8..]);
+        for (; bytes.Length > 16; bytes = bytes[16..])
+        {
+            Add(BinaryPrimitives.ReadInt64LittleEndian(bytes), BinaryPrimitives.ReadInt64LittleEndian(bytes[8..]));
+        }
+
+        Add(bytes.Length > 8 ? BinaryPrimitives.ReadInt64LittleEndian(bytes) : 0, last);
+    }
+
+    /// <summary>Returns the hash of everything added, and of one more word.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public readonly ulong Finish(ulong last)
+    {
+        var hash = unchecked(((_a ^ last) * First) + _b);
+        hash = unchecked((hash ^ (hash >> 32)) * Second);
+        return hash ^ (hash >> 32);
+    }
+}
