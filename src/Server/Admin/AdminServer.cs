@@ -198,6 +198,14 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
             return;
         }
 
+        // Load balancers probe ZooKeeper's commands by OPTIONS too. That method must never change anything.
+        if (HttpMethods.IsOptions(context.Request.Method)
+            && context.Request.Path.StartsWithSegments(configuration.Admin.CommandPath, out var name)
+            && CommandTable.Find(name.Value?.Trim('/') ?? string.Empty) is not { Changes: true })
+        {
+            context.Request.Method = HttpMethods.Get;
+        }
+
         try
         {
             await next(context);

@@ -1,5 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Silo.Hosting;
 
 namespace GrainKeeper.Silo.Configuration;
 
@@ -11,12 +12,21 @@ public static class ServerConfigurationLoader
     /// <exception cref="ConfigurationException">The configuration has errors. The exception contains all errors and warnings.</exception>
     public static ServerConfiguration Load(ConfigurationSources request)
     {
-        var report = Examine(request);
+        var report = Read(request);
         return report.Configuration ?? throw new ConfigurationException(report.Problems);
     }
 
     /// <summary>Loads and validates the configuration. Returns errors instead of throwing, and all effective settings.</summary>
+    /// <remarks>Also reports expiring certificates, which a running server reports by its monitor.</remarks>
     internal static ConfigurationReport Examine(ConfigurationSources request)
+    {
+        var report = Read(request);
+        return report.Configuration is { } configuration
+            ? report with { Problems = [.. report.Problems, .. CertificateExpiry.FindWarnings(configuration)] }
+            : report;
+    }
+
+    private static ConfigurationReport Read(ConfigurationSources request)
     {
         var problems = new List<ConfigurationProblem>();
         var settings = SettingSet.Collect(request, problems);

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Grains.Clients;
@@ -232,7 +233,7 @@ internal static class EnvironmentInfo
             ("zookeeper.version", Version),
             ("host.name", Environment.MachineName),
             ("java.version", RuntimeInformation.FrameworkDescription),
-            ("os.name", OperatingSystem.IsLinux() ? "Linux" : RuntimeInformation.OSDescription),
+            ("os.name", Platform.IsLinux ? "Linux" : RuntimeInformation.OSDescription),
             ("os.arch", RuntimeInformation.OSArchitecture == Architecture.X64 ? "amd64" : RuntimeInformation.OSArchitecture.ToString()),
             ("os.version", Environment.OSVersion.Version.ToString()),
             ("user.name", Environment.UserName),

@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.KeyStores;
@@ -40,7 +41,7 @@ internal sealed record CertificateExpiry(
     }.OfType<TlsFiles>().Distinct();
 
     /// <summary>Reads files. An authority or list is left out if its file also has its successor.</summary>
-    /// <exception cref="System.Security.Cryptography.CryptographicException">A file is invalid.</exception>
+    /// <exception cref="CryptographicException">A file is invalid.</exception>
     /// <exception cref="IOException">A file cannot be read.</exception>
     public static List<CertificateExpiry> Read(TlsFiles files)
     {
@@ -59,6 +60,22 @@ internal sealed record CertificateExpiry(
 
     public static CertificateExpiry OfList(string source, string issuer, DateTime until, TimeSpan notice) =>
         new(source, "revocation list", $"of {issuer}", DateTime.MinValue, until, notice);
+
+    /// <summary>Reads all files of a server, and returns their present problems.</summary>
+    public static IEnumerable<ConfigurationProblem> FindWarnings(ServerConfiguration configuration)
+    {
+        string[] problems;
+        try
+        {
+            problems = [.. FindProblems(FilesOf(configuration).SelectMany(Read), DateTime.UtcNow)];
+        }
+        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
+        {
+            problems = [e.Message];
+        }
+
+        return problems.Select(p => new ConfigurationProblem(false, "TLS", null, null, p, "see docs/use/security.md"));
+    }
 
     /// <summary>Describes those that are invalid or expire soon, with the remedy; authorities come last.</summary>
     public static IEnumerable<string> FindProblems(IEnumerable<CertificateExpiry> all, DateTime now) => all
@@ -89,7 +106,7 @@ internal sealed record CertificateExpiry(
     private string Describe(DateTime now) => $"the {Kind} {Name} in {Source} " + (From > now
         ? $"is not valid before {Text(From)}: check the clock, or use the previous file until then"
         : $"{(Until < now ? "expired" : "expires")} on {Text(Until)}, and new connections that need it fail from "
-            + "then on: replace it (docs/use/security.md#renew)");
+            + "then on: replace it");
 }
 
 /// <summary>The certificate file and the trust store of a port.</summary>

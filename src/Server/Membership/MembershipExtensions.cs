@@ -116,7 +116,13 @@ public static class MembershipExtensions
             PeerTlsMiddleware? made = null;
             PeerTlsMiddleware Middleware(IServiceProvider services) => made ??= new PeerTlsMiddleware(
                 new CertificateReloader<PeerCertificates>(
-                    () => PeerCertificates.Load(tls), [tls.CertificateFile, tls.TrustFile], TimeProvider.System, services.GetRequiredService<ILogger<PeerCertificates>>()),
+                    () => PeerCertificates.Load(tls),
+                    [tls.CertificateFile, tls.TrustFile],
+                    TimeProvider.System,
+                    services.GetRequiredService<ILogger<PeerCertificates>>())
+                {
+                    KeepValidParts = PeerCertificates.KeepValidParts,
+                },
                 ensemble,
                 services.GetRequiredService<PeerTracker>(),
                 tls.VerifyHostNames,

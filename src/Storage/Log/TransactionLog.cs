@@ -16,6 +16,14 @@ internal sealed class TransactionLog : IDisposable
     private const int BufferSize = 1024 * 1024;
     private const int Growth = 4;
 
+    /// <summary>
+    /// A segment takes at most the free space divided by this number, or <see cref="MinFittedCapacity"/>, because the
+    /// active segment and the spare one cannot be purged.
+    /// </summary>
+    private const int FreeSpaceDivisor = 16;
+
+    private const int MinFittedCapacity = 256 * 1024;
+
     private readonly IFileSystem _files;
     private readonly StorageOptions _options;
     private readonly Action<int>? _prepareSpare;
@@ -25,6 +33,7 @@ internal sealed class TransactionLog : IDisposable
     private LogSegment? _active;
     private IFileWriter? _file;
     private int _capacity;
+    private int _nextCapacity;
     private long _writeOffset;
     private long _durableOffset;
     private int _unsyncedTxns;
@@ -46,7 +55,7 @@ internal sealed class TransactionLog : IDisposable
         Pool = new SegmentPool(files, options);
         _spare = new SegmentPreallocator(files, options, Pool);
         _prepareSpare = prepareSpare is null ? null : size => prepareSpare(_spare, size);
-        PrepareSpare(options.FirstSegmentBytes);
+        PrepareSpare(Fit(options.FirstSegmentBytes));
     }
 
     public LogCatalog Catalog { get; }
@@ -110,7 +119,7 @@ internal sealed class TransactionLog : IDisposable
         Catalog.Extend(_active, _durableOffset, LastAppended);
         if (_durableOffset > _capacity / 4)
         {
-            PrepareSpare(NextCapacity());
+            PrepareSpare(_nextCapacity);
         }
     }
 
@@ -252,7 +261,7 @@ internal sealed class TransactionLog : IDisposable
     /// <summary>Starts the next segment. Makes the previous one durable first, so that damage in it is never mistaken for a torn tail.</summary>
     private void Roll(Zxid first)
     {
-        var capacity = _active is null ? _options.FirstSegmentBytes : NextCapacity();
+        var capacity = _active is null ? Fit(_options.FirstSegmentBytes) : _nextCapacity;
         if (_active is not null)
         {
             Sync();
@@ -293,6 +302,7 @@ internal sealed class TransactionLog : IDisposable
         _active = new LogSegment(path, header) { Index = new SparseIndex() };
         Catalog.Add(_active);
         _capacity = capacity;
+        _nextCapacity = Fit((int)Math.Min(_options.SegmentBytes, (long)capacity * Growth));
         _writeOffset = _durableOffset = LogFormat.HeaderSize;
     }
 
@@ -317,7 +327,9 @@ internal sealed class TransactionLog : IDisposable
         _marked = true;
     }
 
-    private int NextCapacity() => (int)Math.Min(_options.SegmentBytes, (long)_capacity * Growth);
+    private int Fit(int capacity) => _files.FreeSpace(_options.Directory) is { } free
+        ? (int)Math.Min(capacity, Math.Max(MinFittedCapacity, free / FreeSpaceDivisor / 4096 * 4096))
+        : capacity;
 
     private void PrepareSpare(int size)
     {

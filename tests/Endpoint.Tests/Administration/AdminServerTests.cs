@@ -34,6 +34,26 @@ public sealed class AdminServerTests
     }
 
     [Fact]
+    public async Task OPTIONS_has_the_status_of_GET_but_changes_nothing()
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        foreach (var path in new[] { "", "livez", "readyz", "readyz?role=follower", "metrics", "commands/ruok" })
+        {
+            Assert.Equal((await port.GetAsync(path)).Status, await OptionsAsync(path));
+        }
+
+        port.Client.DefaultRequestHeaders.Authorization = new("Bearer", "a token of this test");
+        Assert.Equal(405, await OptionsAsync("commands/stat_reset"));
+
+        async Task<int> OptionsAsync(string path)
+        {
+            using var request = new HttpRequestMessage(HttpMethod.Options, new Uri(path, UriKind.Relative));
+            using var response = await port.Client.SendAsync(request);
+            return (int)response.StatusCode;
+        }
+    }
+
+    [Fact]
     public async Task Readyz_returns_503_with_reason_while_server_does_not_serve()
     {
         await using var port = await AdminServerHarness.OpenAsync();

@@ -1,0 +1,117 @@
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Silo.Commands;
+using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Silo.Membership;
+using GrainKeeper.Silo.Transport;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace GrainKeeper.Silo.Tests;
+
+/// <summary>Tests certificates and revocation lists that have expired or will expire.</summary>
+public sealed class CertificateExpiryTests : IDisposable
+{
+    private static readonly DateTime Today = DateTime.UtcNow.Date;
+    private readonly TemporaryConfiguration _file = TemporaryConfiguration.With("secret=0123456789abcdef\n");
+
+    private string Own => Path.Combine(_file.Directory, "own.pem");
+
+    private string Trust => Path.Combine(_file.Directory, "trust.pem");
+
+    private string[] PeerTls =>
+    [
+        "clientPort=2181", "sslQuorum=true", "ssl.quorum.crl=true", "ssl.quorum.keyStore.location=" + Own,
+        "ssl.quorum.trustStore.location=" + Trust,
+    ];
+
+    public void Dispose() => _file.Dispose();
+
+    [Theory]
+    [InlineData(-90, 40, 400, 400, null)]
+    [InlineData(-90, 20, 400, 400, "the certificate CN=own in own.pem expires on")]
+    [InlineData(-90, -1, 400, 400, "the certificate CN=own in own.pem expired on")]
+    [InlineData(5, 90, 400, 400, "the certificate CN=own in own.pem is not valid before")]
+    [InlineData(-90, 40, 20, 400, "the authority CN=authority in trust.pem expires on")]
+    [InlineData(-90, 40, 400, 20, "the revocation list of CN=authority in trust.pem expires on")]
+    public void Check_and_monitor_warn_weeks_ahead(int from, int until, int authority, int list, string? warning)
+    {
+        File.WriteAllText(Own, Pem("CN=own", from, until));
+
+        // Predecessors in the same file cause no warning.
+        using var root = Certificate("CN=authority", -900, authority);
+        var predecessors = Pem("CN=authority", -900, -5) + List(root, -5);
+        File.WriteAllText(Trust, predecessors + root.ExportCertificatePem() + "\n" + List(root, list));
+
+        using var errors = new StringWriter();
+        var sources = new ConfigurationSources { File = _file.File, Settings = PeerTls };
+        Assert.Equal(0, CheckCommand.Run(ServerConfigurationLoader.Examine(sources), TextWriter.Null, errors));
+        using var monitor = new CertificateMonitor(_file.Load(PeerTls), NullLogger<CertificateMonitor>.Instance);
+        monitor.Check(DateTime.UtcNow);
+
+        var line = $"warning: TLS: {monitor.Problem}; see docs/use/security.md\n";
+        Assert.Equal(warning is null ? string.Empty : line, errors.ToString());
+        var problem = monitor.Problem?.Replace(_file.Directory + "/", string.Empty, StringComparison.Ordinal);
+        Assert.Equal(warning, problem?.Split('\n').Single()[..warning!.Length]);
+        Assert.Equal(new[] { until, authority, list }, monitor.Expiries.Select(e => (e.Until - Today).Days));
+    }
+
+    [Fact]
+    public void Expired_files_do_not_replace_valid_ones_or_delay_the_other_file()
+    {
+        var clock = new Clock();
+        var options = new PeerTlsOptions(Own, null, Trust, null, VerifyHostNames: false);
+        File.WriteAllText(Own, Pem("CN=first", -9, 9));
+        File.WriteAllText(Trust, Pem("CN=A", -9, 9));
+        var files = new CertificateReloader<PeerCertificates>(
+            () => PeerCertificates.Load(options), [Own, Trust], clock, NullLogger.Instance)
+        {
+            KeepValidParts = PeerCertificates.KeepValidParts,
+        };
+
+        Assert.Equal(("CN=first", "CN=B", true), After(Pem("CN=expired", -9, -2), Pem("CN=B", -9, 9)));
+        Assert.Equal(("CN=first", "CN=B", true), After(Pem("CN=early", 2, 9), Pem("CN=B", -9, 9)));
+        Assert.Equal(("CN=second", "CN=B", true), After(Pem("CN=second", -9, 9), Pem("CN=expired", -9, -2)));
+        Assert.Equal(("CN=third", "CN=C", false), After(Pem("CN=third", -9, 9), Pem("CN=C", -9, 9)));
+
+        (string Own, string Authority, bool HasProblem) After(string own, string trust)
+        {
+            File.WriteAllText(Own, own);
+            File.WriteAllText(Trust, trust);
+            clock.Minutes++;
+            var used = files.Current;
+            return (used.Own.Certificate.Subject, used.Authorities.Single().Subject, files.Problem is not null);
+        }
+    }
+
+    private static X509Certificate2 Certificate(string subject, int from, int until)
+    {
+        using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
+        var request = new CertificateRequest(subject, key, HashAlgorithmName.SHA256);
+        request.CertificateExtensions.Add(new X509BasicConstraintsExtension(true, false, 0, true));
+        return request.CreateSelfSigned(Today.AddDays(from), Today.AddDays(until));
+    }
+
+    private static string Pem(string subject, int from, int until)
+    {
+        using var certificate = Certificate(subject, from, until);
+        using var key = certificate.GetECDsaPrivateKey()!;
+        return $"{certificate.ExportCertificatePem()}\n{key.ExportPkcs8PrivateKeyPem()}\n";
+    }
+
+    private static string List(X509Certificate2 authority, int until)
+    {
+        var list = new CertificateRevocationListBuilder()
+            .Build(authority, 1, Today.AddDays(until), HashAlgorithmName.SHA256, thisUpdate: Today.AddDays(-90));
+        return PemEncoding.WriteString("X509 CRL", list) + "\n";
+    }
+
+    private sealed class Clock : TimeProvider
+    {
+        public long Minutes { get; set; }
+
+        public override long TimestampFrequency => 1;
+
+        public override long GetTimestamp() => Minutes * 60;
+    }
+}
