@@ -21,6 +21,7 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// There is one exception. When many clients write one request at a time, the clients of a committed round send their next writes a moment later. So if there are at
 /// least <see cref="MinGroupSize"/> writes, the next round waits for all these clients. Otherwise the clients split into ever smaller groups, and each group costs a
 /// round of its own. The leader does not wait for clients that pause between their writes (<see cref="ThinkTimeEstimator"/>).
+/// A round with a record of atomic commit does not wait for clients either, because their writes may need its locks.
 /// </para>
 /// </remarks>
 internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
@@ -78,7 +79,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     private long _outstandingWork;
     private bool _moreFollows;
     private bool _isCatchUpPeriod;
-    private bool _isUrgent;
+    private bool _hasRecord;
     private long _gatheringSince;
     private long _groupWaitSince;
     private int _groupSize;
@@ -171,13 +172,13 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     void ITxnProposer.Propose(ReadOnlyMemory<byte> payload)
     {
         Propose(payload);
-        _isUrgent = true;
+        _hasRecord = true;
     }
 
     public void ProposeChange(ReadOnlyMemory<byte> payload)
     {
         Propose(payload);
-        _isUrgent = true;
+        _hasRecord = true;
         Pause.OnChange(LastProposed);
     }
 
@@ -224,7 +225,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         }
 
         _countBefore = Count;
-        _isUrgent = false;
+        _hasRecord = false;
         if (_awaited > 0)
         {
             AdaptShare(count, hasTimedOut: Now.Monotonic - _groupWaitSince >= MaxGroupWait);
@@ -248,7 +249,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     private bool MustGather(int count)
     {
         // While nothing more can be prepared, waiting has no effect.
-        if (count >= FullBatchSize || _isUrgent || !CanPrepare)
+        if (count >= FullBatchSize || !CanPrepare)
         {
             return false;
         }
@@ -265,7 +266,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
 
         return _rounds.Count >= MaxRounds
             ? Now.Monotonic - _gatheringSince < MaxRoundWait
-            : count < _awaited && Now.Monotonic - _groupWaitSince < MaxGroupWait;
+            : !_hasRecord && count < _awaited && Now.Monotonic - _groupWaitSince < MaxGroupWait;
     }
 
     /// <summary>

@@ -279,6 +279,22 @@ public class TransactionRecordTests
     }
 
     [Fact]
+    public void Records_that_arrive_during_a_round_share_the_next_one()
+    {
+        _ensemble.Run();
+        var before = Leader.Log.Count;
+        _ensemble.Servers.ForEach(s => s.ConfirmsWrites = false);
+        var tickets = Enumerable.Range(1, 20).Select(i => Leader.Write(TransactionLogProbe.Entry(i))).ToArray();
+        _ensemble.Run();
+        Assert.All(_ensemble.Servers, s => Assert.Equal(before + 1, s.Log.Count));
+
+        _ensemble.Servers.ForEach(s => s.ConfirmsWrites = true);
+        _ensemble.Run();
+
+        Assert.All(tickets, ticket => Assert.Equal("Done", Leader.AnswerTo(ticket)));
+    }
+
+    [Fact]
     public void Record_request_is_rejected_while_8192_others_are_pending()
     {
         _ensemble.Servers.ForEach(s => s.ConfirmsWrites = false);
