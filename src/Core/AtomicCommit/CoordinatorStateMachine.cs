@@ -36,6 +36,39 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     /// <summary>The lock timeout that the caller requested, see <see cref="TransactionRequest.LockWait"/>.</summary>
     private protected int LockWait => _request?.LockWait ?? 0;
 
+    private protected override bool HasFinalState => Decision is not null;
+
+    internal override void Recall(FinishedRole state)
+    {
+        base.Recall(state);
+        if (state.Descriptor is not null)
+        {
+            Initialize(state.Descriptor);
+        }
+
+        State = Decision == AtomicCommit.Decision.Commit ? CoordinatorState.Committed : CoordinatorState.Aborted;
+        (_reason, IsEnded) = (state.Reason, state.Unacknowledged == 0);
+        _noVotes.AddRange(state.Votes);
+        for (var i = 0; i < _acknowledged.Length; i++)
+        {
+            _acknowledged[i] = ((state.Unacknowledged >> i) & 1) == 0;
+        }
+    }
+
+    private protected override FinishedRole Summarize(long deadline)
+    {
+        var unacknowledged = 0UL;
+        for (var i = 0; i < _acknowledged.Length && !IsEnded; i++)
+        {
+            unacknowledged |= _acknowledged[i] ? 0 : 1UL << i;
+        }
+
+        return new FinishedRole(Protocol, Decision, Descriptor, deadline)
+        {
+            Reason = _reason, Votes = [.. _noVotes], Unacknowledged = unacknowledged,
+        };
+    }
+
     private protected abstract TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload);
 
     /// <summary>Called when all participants have voted Yes or ReadOnly.</summary>

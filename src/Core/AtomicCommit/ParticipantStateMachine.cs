@@ -78,6 +78,27 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
     /// <summary>The data for an abort. It is cleared together with <see cref="Redo"/>.</summary>
     public ReadOnlyMemory<byte> Undo { get; private set; }
 
+    private protected override bool HasFinalState =>
+        State is ParticipantState.Committed or ParticipantState.Aborted or ParticipantState.ReadOnly;
+
+    internal override void Recall(FinishedRole state)
+    {
+        base.Recall(state);
+        (Descriptor, Redo, Undo, _reason) = (state.Descriptor, state.Redo, state.Undo, state.Reason);
+        IsByHand = _isConfirmed = state.IsByHand;
+        State = Decision switch
+        {
+            AtomicCommit.Decision.Commit => ParticipantState.Committed,
+            AtomicCommit.Decision.Abort => ParticipantState.Aborted,
+            _ => ParticipantState.ReadOnly,
+        };
+    }
+
+    private protected override FinishedRole Summarize(long deadline) => new(Protocol, Decision, Descriptor, deadline)
+    {
+        Reason = _reason, IsByHand = IsByHand, Redo = Redo, Undo = Undo,
+    };
+
     private protected override void OnStart()
     {
         foreach (var record in _records)

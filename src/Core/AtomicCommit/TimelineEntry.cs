@@ -14,15 +14,21 @@ public sealed record TimelineEntry(
     long At, TransactionRole Role, TimelineKind Kind, TransactionRole? Peer = null, TransactionMessage? Message = null, TransactionRecord? Record = null, string? Note = null)
 {
     /// <summary>The description of the event, without time and role.</summary>
-    public string What => Kind switch
+    public string What => Format(Kind, Peer?.ToString(), Detail);
+
+    /// <summary>The description of the message or record, or the note. It contains no operations.</summary>
+    public string Detail => Message?.Describe() ?? Record?.Describe() ?? Note ?? Kind.ToString();
+
+    /// <summary>Returns <see cref="What"/> from its parts.</summary>
+    public static string Format(TimelineKind kind, string? peer, string detail) => kind switch
     {
-        TimelineKind.Sent => $"→ {Peer}: {Message!.Describe()}",
-        TimelineKind.Received => $"← {Peer}: {Message!.Describe()}",
-        TimelineKind.Forced => $"forces {Record!.Describe()}",
-        TimelineKind.Logged => $"durable: {Record!.Describe()}",
-        TimelineKind.Appended => $"notes {Record!.Describe()}",
-        TimelineKind.Decided => $"decides {Note}",
-        _ => Note ?? Kind.ToString(),
+        TimelineKind.Sent => $"→ {peer}: {detail}",
+        TimelineKind.Received => $"← {peer}: {detail}",
+        TimelineKind.Forced => $"forces {detail}",
+        TimelineKind.Logged => $"durable: {detail}",
+        TimelineKind.Appended => $"notes {detail}",
+        TimelineKind.Decided => $"decides {detail}",
+        _ => detail,
     };
 
     /// <inheritdoc/>

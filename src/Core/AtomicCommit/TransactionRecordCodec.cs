@@ -10,6 +10,9 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// </summary>
 public static class TransactionRecordCodec
 {
+    /// <summary>The position of the key in an entry. It has the format of <see cref="EncodeKey"/>.</summary>
+    internal const int KeyOffset = 2;
+
     private const byte Format = 1;
 
     private enum Tag
@@ -128,6 +131,32 @@ public static class TransactionRecordCodec
         return r.Bool("terms") && decision == Decision.Commit
             && owner.Kind == TransactionRoleKind.Participant && !owner.Participant.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal);
     }
+
+    /// <summary>
+    /// Whether the role's resource may hold work after this entry, or an acceptor's votes may be needed. A tree ends
+    /// its work without a record. Reads only the first bytes.
+    /// </summary>
+    /// <returns>Null if the entry does not change the previous result.</returns>
+    /// <exception cref="FormatException">The bytes are truncated, or contain a value out of range.</exception>
+    internal static bool? LeavesWork(ReadOnlyMemory<byte> entry)
+    {
+        var r = Begin(entry, out var tag);
+        if (tag is not (Tag.Decided or Tag.DecidedByHand))
+        {
+            return tag is Tag.End or Tag.PreCommitted ? null : true;
+        }
+
+        r.Id();
+        var owner = r.Role();
+        r.Decision();
+        r.Reason();
+        var isEnd = owner.Kind != TransactionRoleKind.Participant || (!r.Bool("terms")
+            && !owner.Participant.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal));
+        return isEnd ? false : null;
+    }
+
+    /// <summary>Whether this version knows the type of an entry.</summary>
+    internal static bool IsKnown(ReadOnlySpan<byte> entry) => (Tag)entry[1] is >= Tag.Prepared and <= Tag.DecidedByHand;
 
     /// <summary>Appends the bytes of a key.</summary>
     /// <param name="output">The destination.</param>

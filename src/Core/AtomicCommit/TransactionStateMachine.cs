@@ -14,7 +14,7 @@ public abstract class TransactionStateMachine
 {
     private const int MaxDeferred = 256;
 
-    private readonly long[] _timers = new long[Enum.GetValues<TransactionTimer>().Length];
+    private readonly long[] _timers = new long[(int)TransactionTimer.Forget + 1];
     private readonly Queue<TransactionInput> _deferred = new();
     private TransactionRecord? _forcing;
     private long _token;
@@ -41,6 +41,14 @@ public abstract class TransactionStateMachine
 
     /// <summary>The monotonic time in ms at which a <see cref="TransactionInput.Tick"/> is due, or null.</summary>
     public long? NextDeadline => _isStopped || _forcing is not null || _timers.Min() is long.MaxValue ? null : _timers.Min();
+
+    /// <summary>Whether the role only answers late messages, so that <see cref="Summarize()"/> suffices.</summary>
+    public bool IsFinished => !_isStopped && _forcing is null && HasFinalState && WaitsOnlyFor(LastTimer);
+
+    private protected abstract bool HasFinalState { get; }
+
+    /// <summary>The timer that runs while the role is finished.</summary>
+    private protected virtual TransactionTimer LastTimer => TransactionTimer.Forget;
 
     private protected CommitOptions Options { get; }
 
@@ -85,6 +93,22 @@ public abstract class TransactionStateMachine
 
         FireTimers();
     }
+
+    /// <summary>Returns the state of a role that <see cref="IsFinished"/>.</summary>
+    public FinishedRole Summarize()
+    {
+        Invariant.That(IsFinished, $"{Self} of {Id} is summarized before it has finished");
+        return Summarize(_timers[(int)LastTimer]);
+    }
+
+    /// <summary>Continues from the result of <see cref="Summarize()"/>, instead of the first input.</summary>
+    internal virtual void Recall(FinishedRole state)
+    {
+        Decision = state.Decision;
+        _timers[(int)(state.AwaitsForget ? TransactionTimer.Termination : TransactionTimer.Forget)] = state.Deadline;
+    }
+
+    private protected abstract FinishedRole Summarize(long deadline);
 
     private protected abstract void OnStart();
 
@@ -172,6 +196,9 @@ public abstract class TransactionStateMachine
     private protected bool IsSet(TransactionTimer timer) => _timers[(int)timer] != long.MaxValue;
 
     private protected void ScheduleForget() => Set(TransactionTimer.Forget, Options.Retention);
+
+    private bool WaitsOnlyFor(TransactionTimer timer) =>
+        IsSet(timer) && _timers.AsSpan().Count(long.MaxValue) == _timers.Length - 1;
 
     private void Handle(TransactionInput input)
     {
@@ -404,6 +431,18 @@ internal enum TransactionTimer
 /// <summary>Creates the state machine of a role.</summary>
 public static class TransactionStateMachineFactory
 {
+    /// <summary>Creates the state machine of a finished role. It needs no first input.</summary>
+    /// <param name="key">The transaction and the role.</param>
+    /// <param name="state">The result of <see cref="TransactionStateMachine.Summarize()"/>.</param>
+    /// <param name="options">The time limits.</param>
+    public static TransactionStateMachine Restore(TransactionRoleKey key, FinishedRole state, CommitOptions options)
+    {
+        // A leader that knows the decision starts no ballot, so its incarnation does not matter.
+        var machine = Create(key, state.Protocol, options, [], mayBegin: false, static () => 1);
+        machine.Recall(state);
+        return machine;
+    }
+
     /// <summary>Creates a state machine from its records.</summary>
     /// <param name="key">The transaction and the role.</param>
     /// <param name="protocol">The protocol.</param>

@@ -37,7 +37,14 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
     /// <summary>Creates an instance that uses the memory of this process and the disk of a server.</summary>
     /// <param name="limits">The server's limits.</param>
     public DataCapacity(ServerLimits limits)
-        : this(MemoryCapacity.OfProcess, new DiskCapacity(limits)) => IsWitness = limits.IsWitness;
+        : this(MemoryCapacity.OfProcess, new DiskCapacity(limits))
+    {
+        IsWitness = limits.IsWitness;
+        Transactions = new TransactionMemory(limits.TransactionMemory, IsWitness ? null : MemoryCapacity.OfProcess);
+    }
+
+    /// <summary>The memory of transactions. It reduces the capacity for data.</summary>
+    public TransactionMemory Transactions { get; } = new(new ServerLimits().TransactionMemory, memory);
 
     /// <summary>Whether the disk is nearly full. Thread-safe.</summary>
     internal bool IsDiskShort => disk.IsShort;
@@ -147,6 +154,7 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         /// <summary>Milliseconds after which an early snapshot is repeated, even without a longer log.</summary>
         private const int SnapshotInterval = 10_000;
 
+        private readonly TransactionMemory.Account _records = all.Transactions.OpenRecords();
         private long _bytes;
         private long _significantChange = long.MaxValue;
         private long _logged;
@@ -167,6 +175,9 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         /// <summary>Whether the tree has grown or shrunk by so much that it must be counted at once.</summary>
         /// <param name="bytes">Its size in memory.</param>
         public bool HasChangedSignificantly(long bytes) => Math.Abs(bytes - _bytes) >= _significantChange;
+
+        /// <summary>Sets the memory of the tree's transaction records.</summary>
+        public void SetRecordBytes(long bytes) => _records.Set(bytes);
 
         /// <summary>Sets the tree's size.</summary>
         /// <param name="bytes">Its size in memory.</param>

@@ -30,13 +30,11 @@ public sealed record ServerLimits
     /// <summary>The memory for clients suffices for this number of the largest replies.</summary>
     internal const int RepliesInMemory = 4;
 
+    /// <summary>The <see cref="TransactionMemory"/> of a witness.</summary>
+    internal const long WitnessTransactionMemory = 8L << 20;
+
     private const long MaxDefaultClientMemory = 1L << 30;
     private const long MinQueuedBytes = 32L << 20;
-
-    // The heap size per transaction role that a server may remember. A remembered role takes 1 to 2 KiB: in the leader,
-    // in the tree's records on each server, and in messages about it.
-    private const int MemoryForParty = 8 * 1024;
-    private const int MinParties = 200_000;
     private const long MinCommitBytes = 256L << 20;
 
     /// <summary>Whether the server is a witness, which needs space only for the end of the log.</summary>
@@ -54,6 +52,9 @@ public sealed record ServerLimits
     /// <summary>Bytes of a full segment of a tree's log.</summary>
     public long LogSegment { get; init; } = StorageOptions.UsualSegmentBytes;
 
+    /// <summary>Bytes that transactions may hold before new ones must wait.</summary>
+    internal long TransactionMemory => Math.Min(Heap / 3, IsWitness ? WitnessTransactionMemory : long.MaxValue);
+
     /// <summary>Bytes that may be held for all clients together, depending on the size of the trees.</summary>
     /// <param name="treeBytes">The size of all trees in memory.</param>
     public long GetClientMemory(long treeBytes) => Math.Max(8L * LargestRequest, ClientMemory ?? GetDefaultClientMemory(treeBytes));
@@ -68,18 +69,20 @@ public sealed record ServerLimits
 
         var limits = options.Limits;
         var (heap, replica, zab, storage, transactions) = (limits.Heap, options.Replica, options.Replica.Zab, options.Storage!, options.Transactions);
-        var roles = Math.Max(heap / MemoryForParty, MinParties);
         return options with
         {
             MaxQueuedPeerBytes = Math.Clamp(heap / 8, MinQueuedBytes, options.MaxQueuedPeerBytes),
             Peers = options.Peers with { MaxQueuedBytes = Math.Clamp(heap / 8, MinQueuedBytes, options.Peers.MaxQueuedBytes) },
             Storage = storage with { MaxQueuedBytes = Math.Clamp(heap / 16, MinQueuedBytes, storage.MaxQueuedBytes) },
-            Transactions = transactions with { MaxParties = (int)ReduceDefault(transactions.MaxParties, new TransactionOptions().MaxParties, roles) },
+            Transactions = transactions with
+            {
+                MaxQueuedBytes = ReduceDefault(
+                    transactions.MaxQueuedBytes, new TransactionOptions().MaxQueuedBytes, Math.Max(heap / 32, 4 << 20)),
+            },
             Replica = replica with
             {
                 MaxOutstandingBytes = Math.Min(replica.MaxOutstandingBytes, (limits.ClientMemory ?? limits.GetDefaultClientMemory(0)) / 4),
                 MaxReplyBytes = (int)Math.Clamp(limits.GetClientMemory(treeBytes: 0) / RepliesInMemory, ReplicaOptions.MinReplyBytes, replica.MaxReplyBytes),
-                MaxCommits = (int)ReduceDefault(replica.MaxCommits, new ReplicaOptions().MaxCommits, roles),
                 MaxCommitBytes = ReduceDefault(replica.MaxCommitBytes, new ReplicaOptions().MaxCommitBytes, Math.Max(heap / 8, MinCommitBytes)),
 
                 // Logs, links and trees hold about eight copies of a proposal until it is committed.
@@ -96,7 +99,6 @@ public sealed record ServerLimits
     {
         const int Queue = 4 << 20;
         const int Recent = 1 << 20;
-        const int Roles = 4_000;
         const int TimelineLines = 1_000;
         var (storage, transactions) = (options.Storage!, options.Transactions);
         var segment = (int)Math.Min(storage.SegmentBytes, Math.Max(storage.WitnessLogBytes / 16, 1 << 20));
@@ -104,7 +106,11 @@ public sealed record ServerLimits
         {
             MaxQueuedPeerBytes = Queue,
             Storage = storage with { MaxQueuedBytes = Queue, RecentBytes = Recent, SegmentBytes = segment, FirstSegmentBytes = Math.Min(storage.FirstSegmentBytes, segment) },
-            Transactions = transactions with { MaxParties = Math.Min(transactions.MaxParties, Roles), MaxTimelineLines = Math.Min(transactions.MaxTimelineLines, TimelineLines), MaxQueuedBytes = Math.Min(transactions.MaxQueuedBytes, Queue) },
+            Transactions = transactions with
+            {
+                MaxTimelineLines = Math.Min(transactions.MaxTimelineLines, TimelineLines),
+                MaxQueuedBytes = Math.Min(transactions.MaxQueuedBytes, Queue),
+            },
             Replica = options.Replica with { SnapshotEvery = null, Zab = options.Replica.Zab with { RecentBytes = Recent } },
         };
     }

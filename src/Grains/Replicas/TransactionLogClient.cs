@@ -24,7 +24,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
     private const int MaxInFlight = 16_384;
 
     /// <summary>
-    /// Limits the concurrent requests to finish a transaction. A new leader finishes all remembered transactions again,
+    /// Limits the concurrent requests to finish a transaction. A new leader may have to finish many transactions,
     /// and without a limit these requests would leave no capacity for the records of new transactions.
     /// </summary>
     private const int MaxFinishing = 4_096;
@@ -55,6 +55,11 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
 
     /// <inheritdoc/>
     public void Forget(long incarnation, TransactionRoleKey key) => AskAsync(ticket => new TransactionLogRequest.Forget(EpochOf(incarnation), ticket, key)).Ignore();
+
+    /// <inheritdoc/>
+    public async Task<bool> ForgetAsync(long incarnation, TransactionRoleKey key) =>
+        (await AskAsync(ticket => new TransactionLogRequest.Forget(EpochOf(incarnation), ticket, key))).Answer
+            == TransactionLogResult.Done;
 
     /// <inheritdoc/>
     public async Task<TransactionInput.ResourcePrepared> PrepareAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> operations, int lockWait)
@@ -97,7 +102,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
                 (Lineage, Pair) = (leadershipStarted.Lineage, leadershipStarted.Pair);
                 foreach (var host in _hosts)
                 {
-                    NotifyListener(host, leadershipStarted.Epoch, leadershipStarted.Records);
+                    NotifyListener(host, leadershipStarted.Epoch, leadershipStarted.Records.Table);
                 }
 
                 break;
@@ -125,7 +130,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         _hosts.Add(host);
         if (_leading is { } epoch)
         {
-            NotifyListener(host, epoch, roles);
+            NotifyListener(host, epoch, ((TransactionRecordList)roles).Table);
         }
     }
 
@@ -176,7 +181,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         }
     }
 
-    private void NotifyListener(ILeadershipListener host, Epoch epoch, IReadOnlyList<TransactionRecordSet> roles)
+    private void NotifyListener(ILeadershipListener host, Epoch epoch, TransactionRecordTable roles)
     {
         try
         {
@@ -222,8 +227,8 @@ internal interface ILeadershipListener
 {
     /// <summary>This server is the established leader of the tree. Roles continue from these records, and send their requests under this epoch.</summary>
     /// <param name="epoch">The epoch: a number for <c>TransactionIdSequence</c>, greater than that of every leadership before.</param>
-    /// <param name="roles">All records of the tree, including those of other hosts' roles.</param>
-    void OnLeadershipStarted(Epoch epoch, IReadOnlyList<TransactionRecordSet> roles);
+    /// <param name="roles">A copy of all records of the tree, which the tree's only host may change.</param>
+    void OnLeadershipStarted(Epoch epoch, TransactionRecordTable roles);
 
     /// <summary>The leadership is over. Its roles end without sending a message.</summary>
     /// <param name="epoch">The epoch.</param>

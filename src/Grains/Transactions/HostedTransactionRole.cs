@@ -1,8 +1,8 @@
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
-using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.Logging;
 
@@ -23,6 +23,9 @@ namespace GrainKeeper.Grains.Transactions;
 /// <param name="protocol">The protocol; 0 while it is unknown, because the records do not name it and no message has arrived yet.</param>
 internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnation incarnation, TransactionRoleKey key, CommitProtocol protocol)
 {
+    /// <summary>The estimated memory of a role with its state machine and its pending calls.</summary>
+    public const int MinBytes = 2_048;
+
     private const ConfigureAwaitOptions AfterStep = ConfigureAwaitOptions.ForceYielding | ConfigureAwaitOptions.ContinueOnCapturedContext;
     private const ConfigureAwaitOptions EvenIfStopping = ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext;
     private const int MaxPendingMessages = 64;
@@ -31,13 +34,22 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     private const int MaxCauses = 4;
     private const int ReadPause = 100;
     private const int MaxRetryPause = 5_000;
+    private const int BytesOfParticipant = 128;
+
+    /// <summary>Milliseconds for which a finished role keeps its state machine, for the last messages.</summary>
+    private const int PackDelay = 20;
+
+    /// <summary>On a host with more roles, a Paxos Commit coordinator does not wait for a silent acceptor.</summary>
+    private const int ManyRoles = 256;
 
     private readonly List<TransactionDelivery> _pendingMessages = [];
     private readonly List<TaskCompletionSource<SubmissionOutcome?>> _callers = [];
     private readonly bool _isTree = key.Role.Kind == TransactionRoleKind.Participant && ParticipantRegistry.TreeOf(key.Role.Participant) is not null;
+    private readonly long _createdAt = host.Time;
     private IReadOnlyList<TransactionRecord> _records = [];
     private TransactionRequest? _submitted;
-    private int _cleanupDelay;
+    private int _payloadBytes;
+    private bool _isAppending;
     private bool _isReading;
     private bool _isCheckingParticipants;
     private bool _hasNoRecords;
@@ -71,7 +83,10 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     public SubmissionOutcome? Outcome { get; private set; }
 
     /// <summary>When the role was created here, in milliseconds since the Unix epoch.</summary>
-    public long Since { get; } = SerialExecutor.Now.Wall;
+    public long Since { get; private set; } = host.Now.Wall;
+
+    /// <summary>The estimated memory of the role, with the operations that it holds.</summary>
+    public long Bytes { get; private set; } = MinBytes;
 
     /// <summary>Whether nothing is left to do, as far as is known here, and the role is only remembered.</summary>
     public bool Finished => Machine switch
@@ -88,6 +103,8 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     /// <summary>Whether the state machine has no records and no timer, for example because a late message has created the role.</summary>
     private bool IsUnused => Machine is ParticipantStateMachine { State: ParticipantState.Initial, NextDeadline: null } or PaxosLeader { State: CoordinatorState.WithoutRecords, NextDeadline: null };
 
+    private bool MayBePacked => !_isAppending && Machine is { IsFinished: true };
+
     private TransactionHostContext Context => host.Context;
 
     private ILogger Logger => host.Context.Logger;
@@ -102,10 +119,9 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
 
     /// <summary>Continues from the records that the log held when the incarnation started.</summary>
     /// <param name="records">The records.</param>
-    /// <param name="cleanupDelay">Milliseconds by which the deadlines of the finished role are delayed.</param>
-    public void Restore(IReadOnlyList<TransactionRecord> records, int cleanupDelay)
+    public void Restore(IReadOnlyList<TransactionRecord> records)
     {
-        (_records, _cleanupDelay) = (records, cleanupDelay);
+        _records = records;
         if (Protocol != 0)
         {
             Start(isNew: false);
@@ -113,8 +129,18 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         else
         {
             // The protocol is unknown until the first message names it. If no message arrives within the retention time, the records are no longer needed.
-            incarnation.Schedule(this, MonotonicClock.Milliseconds + Context.Options.Commit.Retention + cleanupDelay);
+            incarnation.Schedule(this, host.Time + Context.Options.Commit.Retention);
         }
+    }
+
+    /// <summary>Continues from the state of a remembered role, without scheduling its deadline.</summary>
+    public HostedTransactionRole Recall(FinishedRole state)
+    {
+        Machine = TransactionStateMachineFactory.Restore(key, state, Context.Options.Commit);
+        (Since, _wasDecided) = (state.Since, true);
+        OnDecided = state.IsReported ? static _ => { } : null;
+        Outcome = state.Decision == Decision.Abort ? new SubmissionOutcome.Aborted(state.Votes, state.Reason) : null;
+        return this;
     }
 
     /// <summary>Creates the state machine from the records.</summary>
@@ -152,12 +178,17 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     /// <summary>Called once with a coordinator's decision, even if no caller waits for it.</summary>
     public Action<Decision>? OnDecided { get; set; }
 
+    /// <summary>A coordinator's tracing span; null if it has none, or the span has ended.</summary>
+    public TransactionSpan? Span { get; set; }
+
     /// <summary>Passes a transaction to the coordinator, as soon as there is a state machine.</summary>
     public void Submit(TransactionRequest request)
     {
+        _payloadBytes = request.Payloads.Sum(payload => payload.Length);
         if (Machine is null)
         {
             _submitted = request;
+            CountMemory();
         }
         else
         {
@@ -198,6 +229,13 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
             return;
         }
 
+        if (Machine is PaxosLeader leader && (key.Role.Kind == TransactionRoleKind.Leader
+            ? now - _createdAt >= Context.Options.Commit.AcceptorPatience
+            : incarnation.Roles.Count > ManyRoles))
+        {
+            leader.LeaveToAcceptors();
+        }
+
         if (Machine is null || IsUnused)
         {
             // No message has needed this role during the retention time.
@@ -206,6 +244,12 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         else if (Machine.NextDeadline <= now)
         {
             Step(new TransactionInput.Tick());
+        }
+        else if (MayBePacked)
+        {
+            var state = Machine.Summarize() with { Since = Since, IsReported = OnDecided is not null };
+            incarnation.Remembered.Add(key, state);
+            incarnation.Remove(this);
         }
         else
         {
@@ -227,7 +271,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
             throw new InvariantViolationException($"{key} received {input.GetType().Name} while the effects of another step were being carried out");
         }
 
-        machine.Step(input, SerialExecutor.Now, effects);
+        machine.Step(input, host.Now, effects);
         foreach (var item in effects)
         {
             var effect = (TransactionEffect)item;
@@ -247,6 +291,11 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
         }
 
         effects.Clear();
+        if (machine is CoordinatorStateMachine coordinator && Span?.Update(coordinator) == false)
+        {
+            Span = null;
+        }
+
         Schedule();
     }
 
@@ -260,14 +309,40 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     public void End()
     {
         IsRemoved = true;
+        Span?.End(Machine?.Decision);
+        Span = null;
         NotifyCallers(null);
     }
 
-    private void Schedule()
+    /// <summary>Schedules the next tick, and counts the role's memory.</summary>
+    public void Schedule()
     {
-        if (!IsRemoved && (IsUnused ? MonotonicClock.Milliseconds + Context.Options.Commit.Retention : Machine?.NextDeadline) is { } deadline)
+        if (IsRemoved)
         {
-            incarnation.Schedule(this, deadline + (Finished ? _cleanupDelay : 0));
+            return;
+        }
+
+        CountMemory();
+        if ((IsUnused ? host.Time + Context.Options.Commit.Retention : Machine?.NextDeadline) is { } deadline)
+        {
+            incarnation.Schedule(this, MayBePacked ? Math.Min(deadline, host.Time + PackDelay) : deadline);
+        }
+    }
+
+    private void CountMemory()
+    {
+        var payload = Machine switch
+        {
+            ParticipantStateMachine { State: ParticipantState.Preparing } => _payloadBytes,
+            ParticipantStateMachine participant => participant.Redo.Length + participant.Undo.Length,
+            { Decision: not null } => 0,
+            _ => _payloadBytes,
+        };
+        var growth = MinBytes + ((Descriptor?.Participants.Count ?? 0) * BytesOfParticipant) + payload - Bytes;
+        if (growth != 0)
+        {
+            Bytes += growth;
+            incarnation.CountMemory(growth);
         }
     }
 
@@ -301,7 +376,7 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
                 incarnation.Log.Append(incarnation.Number, append.Entry);
                 break;
             case TransactionEffect.Prepare prepare:
-                _hasNoRecords = false;
+                (_hasNoRecords, _payloadBytes) = (false, prepare.Payload.Length);
                 Await(PrepareAsync(prepare));
                 break;
             case TransactionEffect.Apply or TransactionEffect.Undo:
@@ -395,10 +470,14 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
     /// </summary>
     private async Task AppendUntilDurableAsync(KeyedTransactionRecord entry)
     {
+        _isAppending = true;
         for (var pause = 20; !IsRemoved && !await incarnation.Log.WriteAsync(incarnation.Number, entry); pause = Math.Min(pause * 2, MaxRetryPause))
         {
             await Task.Delay(pause, host.Stopping).ConfigureAwait(EvenIfStopping);
         }
+
+        _isAppending = false;
+        Schedule();
     }
 
     private async Task ReadAsync()
@@ -465,11 +544,18 @@ internal sealed class HostedTransactionRole(TransactionHost host, HostIncarnatio
             return No($"no participant '{key.Role}' is known on server {Context.Server}: register its kind on all servers");
         }
 
+        if (Context.Memory.FindShortage(TransactionStage.Vote) is { } shortage)
+        {
+            return No($"server {Context.Server}: {shortage}");
+        }
+
+        // The payload is a slice of a batch of messages. The resource may keep it for long, but not the whole batch.
+        var payload = prepare.Payload.ToArray();
         try
         {
-            return resource is IDurableResource durable
-                ? await durable.PrepareAsync(key.Id, prepare.Mark, prepare.Payload, prepare.LockWait)
-                : await resource.PrepareAsync(key.Id, incarnation.Number, prepare.Payload, prepare.LockWait);
+            return await (resource is IDurableResource durable
+                ? durable.PrepareAsync(key.Id, prepare.Mark, payload, prepare.LockWait)
+                : resource.PrepareAsync(key.Id, incarnation.Number, payload, prepare.LockWait));
         }
         catch (Exception e)
         {

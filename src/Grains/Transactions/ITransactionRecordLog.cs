@@ -29,12 +29,41 @@ internal interface ITransactionRecordLog
 
     /// <summary>Removes a role's records later.</summary>
     void Forget(long incarnation, TransactionRoleKey key);
+
+    /// <summary>Removes a role's records, and completes when the log can take further requests.</summary>
+    /// <returns>False if the records may still exist.</returns>
+    Task<bool> ForgetAsync(long incarnation, TransactionRoleKey key)
+    {
+        Forget(incarnation, key);
+        return Task.FromResult(true);
+    }
+
+    /// <summary>The memory of the records; 0 if their tree counts it. Thread-safe.</summary>
+    long Bytes => 0;
 }
 
 /// <summary>The records that a log holds for one role.</summary>
 /// <param name="Key">The role.</param>
 /// <param name="Records">Its records, in the order in which they were written; at least one.</param>
-internal sealed record StoredTransactionRole(TransactionRoleKey Key, IReadOnlyList<TransactionRecord> Records);
+internal sealed record StoredTransactionRole(TransactionRoleKey Key, IReadOnlyList<TransactionRecord> Records)
+{
+    /// <summary>Decodes a role's records.</summary>
+    /// <exception cref="FormatException">One of them was written by a newer version.</exception>
+    public static StoredTransactionRole Of(TransactionRecordSet role)
+    {
+        // A tree that has carried out the decision gets the record by which other resources show this. Otherwise the
+        // role would ask the tree again.
+        var records = role.Records();
+        return role.IsFinished && records.OfType<TransactionRecord.Decided>().LastOrDefault() is { } decided
+            ? new(role.Key, [.. records, decided with { Descriptor = null }])
+            : new(role.Key, records);
+    }
+
+    /// <summary>Removes the roles that are not settled from a table, and returns them.</summary>
+    /// <exception cref="FormatException">A record was written by a newer version.</exception>
+    public static StoredTransactionRole[] TakeUnsettled(TransactionRecordTable table) =>
+        [.. table.Unsettled.ToArray().Select(role => Of(table.Remove(role.Key)!))];
+}
 
 /// <summary>Notifies a host when this server starts or ceases to lead the tree that keeps the records of its roles.</summary>
 /// <param name="host">The host.</param>
@@ -49,12 +78,12 @@ internal sealed class TransactionHostLeadershipListener(TransactionHost host, Zx
     private long FirstId => created == Zxid.Zero ? 0 : (long)(unchecked((ulong)created.Value * 0x9E3779B97F4A7C15) >> 25) << 24;
 
     /// <inheritdoc/>
-    public void OnLeadershipStarted(Epoch epoch, IReadOnlyList<TransactionRecordSet> roles)
+    public void OnLeadershipStarted(Epoch epoch, TransactionRecordTable roles)
     {
         try
         {
-            var stored = roles.Select(c => new StoredTransactionRole(c.Key, c.Records())).ToArray();
-            host.Lead(log, epoch.Value, stored, FirstId, log.ClockBefore, log.Lineage, log.Pair);
+            var stored = StoredTransactionRole.TakeUnsettled(roles);
+            host.Lead(log, epoch.Value, stored, FirstId, log.ClockBefore, log.Lineage, log.Pair, roles);
         }
         catch (FormatException e)
         {

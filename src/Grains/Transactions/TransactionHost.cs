@@ -1,8 +1,11 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.PaxosCommit;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.Logging;
 
@@ -20,18 +23,20 @@ namespace GrainKeeper.Grains.Transactions;
 /// </remarks>
 internal sealed class TransactionHost : IAsyncDisposable
 {
-    /// <summary>Limits how fast restored roles are forgotten. Their retention periods all end together, so without a limit the log would refuse the burst of requests.</summary>
-    private const int CleanupsPerMillisecond = 4;
-
     private readonly SerialExecutor _executor;
     private readonly InputBudget _budget;
     private readonly CancellationTokenSource _stopping = new();
+    private long _skipped;
 
     public TransactionHost(TransactionHostContext context)
     {
         Context = context;
         Stopping = _stopping.Token;
-        Timeline = new TransactionTimelineStore(context.Server, context.CoordinatorTree ?? string.Empty, context.Options.MaxTimelineLines);
+        Timeline = new TransactionTimelineStore(
+            context.Server,
+            context.CoordinatorTree ?? string.Empty,
+            context.Options.MaxTimelineLines,
+            context.Memory.Timelines);
         Submissions = new TransactionSubmissionService(this);
         Participants = new TransactionParticipantService(this);
         _budget = new InputBudget(context.Options.MaxQueuedBytes);
@@ -59,6 +64,12 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <summary>The effects of the current step; empty between two steps. Only in the executor.</summary>
     public List<Effect> Effects { get; } = [];
 
+    /// <summary>The monotonic time of the roles, in milliseconds.</summary>
+    public long Time => MonotonicClock.Milliseconds + _skipped;
+
+    /// <summary>The time for a step of a role.</summary>
+    public Now Now => SerialExecutor.Now is var now ? new Now(now.Monotonic + _skipped, now.Wall + _skipped) : default;
+
     /// <summary>Starts an incarnation, because the log now belongs to this server. Thread-safe.</summary>
     /// <param name="log">The log.</param>
     /// <param name="incarnation">The number of the new incarnation: greater than that of every earlier one, on whichever server.</param>
@@ -67,6 +78,7 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <param name="clockBefore">The offset of the previous leader's wall clock from this server's monotonic clock, see <see cref="Core.Replica.Transactions.TransactionLogEvent.LeadershipStarted"/>.</param>
     /// <param name="lineage">See <see cref="HostIncarnation.Lineage"/>.</param>
     /// <param name="pair">See <see cref="HostIncarnation.Pair"/>.</param>
+    /// <param name="settled">Further records in the log, of settled roles. The host empties this table.</param>
     public void Lead(
         ITransactionRecordLog log,
         long incarnation,
@@ -74,10 +86,11 @@ internal sealed class TransactionHost : IAsyncDisposable
         long firstId = 0,
         long? clockBefore = null,
         Lineage lineage = default,
-        StandbyRecord? pair = null) => _executor.Post(() =>
+        StandbyRecord? pair = null,
+        TransactionRecordTable? settled = null) => _executor.Post(() =>
     {
         End("a new leadership starts");
-        var started = new HostIncarnation(_executor, Context.CoordinatorTree, log, incarnation, firstId, clockBefore)
+        var started = new HostIncarnation(this, log, incarnation, firstId, clockBefore, settled ?? new())
         {
             Lineage = lineage,
             Pair = pair,
@@ -115,9 +128,11 @@ internal sealed class TransactionHost : IAsyncDisposable
             return false;
         }
 
+        Context.Memory.Add(bytes);
         _executor.Post(() =>
         {
             _budget.Return(bytes);
+            Context.Memory.Add(-bytes);
             foreach (var delivery in messages)
             {
                 Receive(delivery);
@@ -127,10 +142,11 @@ internal sealed class TransactionHost : IAsyncDisposable
     }
 
     /// <summary>The number of roles. Other threads may read an earlier value.</summary>
-    public int RoleCount => Incarnation?.Roles.Count ?? 0;
+    public int RoleCount => Incarnation?.RoleCount ?? 0;
 
     /// <summary>Lists the roles, unfinished ones first, then by age. Thread-safe.</summary>
-    public Task<TransactionSummary[]> ListAsync(int limit) => InvokeAsync(() => (Incarnation?.Roles.AsEnumerable() ?? [])
+    public Task<TransactionSummary[]> ListAsync(int limit) => InvokeAsync(() =>
+        (Incarnation?.Roles.Concat(Incarnation.Remembered.Peek(Math.Clamp(limit, 1, 10_000))) ?? [])
         .OrderBy(r => r.Finished).ThenBy(r => r.Since)
         .Take(Math.Clamp(limit, 1, 10_000))
         .Select(r => new TransactionSummary(
@@ -159,6 +175,17 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <summary>See <see cref="SerialExecutor.Observe"/>.</summary>
     public void Observe(Task running) => _executor.Observe(running);
 
+    /// <summary>Ensures a tick no later than a deadline, by <see cref="Time"/>. Only in the executor.</summary>
+    public void WakeAt(long deadline) => _executor.WakeAt(deadline - _skipped);
+
+    /// <summary>For tests: advances the host's clocks, and handles the deadlines that have passed.</summary>
+    public Task SkipAsync(long milliseconds) => InvokeAsync(() =>
+    {
+        _skipped += milliseconds;
+        _executor.WakeAt(Tick());
+        return true;
+    });
+
     /// <summary>For tests: the host ends as if its process had crashed.</summary>
     public void Crash()
     {
@@ -178,9 +205,10 @@ internal sealed class TransactionHost : IAsyncDisposable
     {
         Incarnation = incarnation;
         Context.LeadershipStarted?.Invoke(this, incarnation.Number);
-        foreach (var (key, records) in stored)
+        var count = stored.Count + incarnation.Remembered.Count;
+        foreach (var role in stored)
         {
-            incarnation.Add(new HostedTransactionRole(this, incarnation, key, TransactionRoleInfo.ProtocolOf(key, records))).Restore(records, incarnation.Roles.Count / CleanupsPerMillisecond);
+            incarnation.Restore(role);
             if (Incarnation is null)
             {
                 // A test has crashed the host.
@@ -188,9 +216,14 @@ internal sealed class TransactionHost : IAsyncDisposable
             }
         }
 
-        if (stored.Count > 0)
+        incarnation.Remembered.Tick(Time);
+        if (count > 0)
         {
-            Context.Logger.LogInformation("Transactions of {Name}: restored {Count} roles from the log, incarnation {Incarnation}", Context.Name, stored.Count, incarnation.Number);
+            Context.Logger.LogInformation(
+                "Transactions of {Name}: restored {Count} roles from the log, incarnation {Incarnation}",
+                Context.Name,
+                count,
+                incarnation.Number);
         }
     }
 
@@ -201,9 +234,14 @@ internal sealed class TransactionHost : IAsyncDisposable
             return;
         }
 
-        if (incarnation.Roles.Count > 0)
+        if (incarnation.RoleCount > 0)
         {
-            Context.Logger.LogInformation("Transactions of {Name}: stopped {Count} roles on this server, incarnation {Incarnation}: {Reason}", Context.Name, incarnation.Roles.Count, incarnation.Number, reason);
+            Context.Logger.LogInformation(
+                "Transactions of {Name}: stopped {Count} roles on this server, incarnation {Incarnation}: {Reason}",
+                Context.Name,
+                incarnation.RoleCount,
+                incarnation.Number,
+                reason);
         }
 
         Incarnation = null;
@@ -238,8 +276,18 @@ internal sealed class TransactionHost : IAsyncDisposable
 
         // A new transaction may create a role while the host has fewer than MaxParties. For a running transaction the limit is twice as high. Phase1a gets the higher limit, because it recovers a running transaction.
         var startsRole = TransactionRoleInfo.StartsRole(message);
-        if (incarnation.Roles.Count >= (startsRole && message is not TransactionMessage.Phase1A ? Context.Options.MaxParties : (long)Context.Options.MaxParties * 2))
+        var isNew = startsRole && message is not TransactionMessage.Phase1A;
+
+        // A leader that an acceptor's Done creates frees memory, and RememberedRoles limits the number of such leaders.
+        var freesMemory = key.Role.Kind == TransactionRoleKind.Leader && message is TransactionMessage.Done;
+        if (!freesMemory && (incarnation.RoleCount >= Context.Options.MaxParties * (isNew ? 1L : 2L)
+            || Context.Memory.IsFull(isNew ? TransactionStage.Join : TransactionStage.Finish)))
         {
+            if (PaxosAcceptor.AnswerWithoutMemory(delivery.Envelope) is { } answer)
+            {
+                Context.Router.Send(delivery with { Envelope = answer }, TransactionRoleInfo.GetDescriptor(message));
+            }
+
             return;
         }
 
@@ -258,13 +306,14 @@ internal sealed class TransactionHost : IAsyncDisposable
 
     private long? Tick()
     {
-        var now = MonotonicClock.Milliseconds;
+        var now = Time;
         while (Incarnation is { } incarnation && incarnation.TryTakeDue(now, out var role))
         {
             role.Tick(now);
         }
 
-        return Incarnation?.FindNextDeadline();
+        Incarnation?.Remembered.Tick(now);
+        return Incarnation?.FindNextDeadline() - _skipped;
     }
 
     private void Fail(Exception error)
@@ -295,6 +344,12 @@ internal sealed record TransactionHostContext(
     Action<string, Exception> Fail,
     ILogger Logger)
 {
+    /// <summary>The memory of all transactions on this server.</summary>
+    public TransactionMemory Memory { get; init; } = new(new ServerLimits().TransactionMemory);
+
+    /// <summary>Whether the ensemble has a witness, whose acceptor has little memory.</summary>
+    public Func<bool>? HasWitness { get; init; }
+
     /// <summary>Called when an incarnation starts, before its roles resume. Receives the incarnation's number.</summary>
     public Action<TransactionHost, long>? LeadershipStarted { get; init; }
 

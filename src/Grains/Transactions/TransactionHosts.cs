@@ -46,7 +46,8 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     {
         (_options, _trees, ParticipantRegistry, _ensemble, _liveness, _failures, _logger) = (options, trees, kinds, ensemble, liveness, failures, logger);
         _grains = grains;
-        Router = new TransactionMessageRouter(options, LeaderOf, kinds, ensemble, liveness, grains, logger);
+        Router = new TransactionMessageRouter(
+            options, LeaderOf, kinds, ensemble, liveness, grains, trees.Capacity.Transactions, logger);
         Existence = new TreeExistenceChecker(options.Self, trees, grains, liveness, CallTimeout, logger);
         trees.ReplicaStarted = OnReplicaStarted;
     }
@@ -128,7 +129,8 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         var commit = _options.Transactions.Commit with { MayHaveLostVotes = _horizon.MayHaveLostVotes };
         var context = Context("the acceptor", null) with { Options = _options.Transactions with { Commit = commit } };
         var acceptor = _acceptor = new TransactionHost(context);
-        acceptor.Lead(log, incarnation, log.Stored);
+        var records = log.CopyRecords();
+        acceptor.Lead(log, incarnation, StoredTransactionRole.TakeUnsettled(records), settled: records);
         _horizon.OnLeaderAvailable();
     }
 
@@ -211,6 +213,8 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         LeadershipStarted = (host, epoch) => ParticipantRegistry.Databases.Lead(tree, host, epoch),
         LeadershipEnded = epoch => ParticipantRegistry.Databases.Resign(tree, epoch),
         FindRemovalReason = WhyGoneAsync,
+        Memory = _trees.Capacity.Transactions,
+        HasWitness = () => _ensemble.Quorum is var quorum && quorum.Participants.Any(quorum.IsWitness),
         CountAcceptorRoles = () => _acceptor?.RoleCount ?? 0,
         NeedsTwoPhase = () => _trees.Standby.IsPaired,
         CrashesBefore = (machine, effect) => CrashesBefore?.Invoke(machine, effect) == true,

@@ -8,6 +8,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.Logging;
@@ -25,6 +26,7 @@ namespace GrainKeeper.Grains.Transactions;
 /// <param name="ensemble">The servers of the ensemble.</param>
 /// <param name="liveness">Which servers are up.</param>
 /// <param name="grains">For calls to other servers.</param>
+/// <param name="memory">Counts the queued messages.</param>
 /// <param name="logger">For batches that are refused or lost.</param>
 internal sealed class TransactionMessageRouter(
     GrainKeeperServerOptions options,
@@ -33,6 +35,7 @@ internal sealed class TransactionMessageRouter(
     EnsembleDirectory ensemble,
     IPeerLiveness liveness,
     IGrainFactory grains,
+    TransactionMemory memory,
     ILogger logger) : ITransactionMessageRouter
 {
     private const string Kind = "commit";
@@ -40,6 +43,7 @@ internal sealed class TransactionMessageRouter(
     private readonly CommitBatchAuthenticator _authenticator = new(options.Self, new PeerLinkSigner(options.Replica.Secret, options.ClusterId, TreeName.Root, Kind));
     private readonly GrainKeeperServerOptions _options = options;
     private readonly IPeerLiveness _liveness = liveness;
+    private readonly TransactionMemory _memory = memory;
     private readonly ILogger _logger = logger;
 
     /// <summary>Returns the server that hosts the acceptor and the Paxos Commit leader with the given number.</summary>
@@ -116,6 +120,7 @@ internal sealed class TransactionMessageRouter(
         private readonly Func<int, byte[], CommitBatch> _wrap = router._authenticator.WrapperFor(server);
         private readonly Lock _gate = new();
         private readonly Queue<(FrameBuffer Bytes, int Count)> _waiting = new();
+        private readonly TransactionMemory.Account _account = router._memory.Open();
         private FrameBuffer _filling = new(1024);
         private int _count;
         private long _queued;
@@ -133,6 +138,7 @@ internal sealed class TransactionMessageRouter(
 
                 CommitBatchCodec.Append(_filling, delivery);
                 _count++;
+                _account.Set(_queued + _filling.Length);
                 if (_filling.Length >= BatchBytes || _count >= CommitBatch.MaxCount)
                 {
                     Seal();
@@ -166,6 +172,7 @@ internal sealed class TransactionMessageRouter(
                 (FrameBuffer Bytes, int Count) batch;
                 lock (_gate)
                 {
+                    _account.Set(_queued + _filling.Length);
                     if (_waiting.Count == 0)
                     {
                         Seal();

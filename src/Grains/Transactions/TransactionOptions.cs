@@ -10,8 +10,11 @@ public sealed record TransactionOptions
     /// <summary>The timeouts of the protocols. The default of <see cref="CommitOptions.Retention"/> is 600,000 here.</summary>
     public CommitOptions Commit { get; init; } = new() { Retention = 600_000 };
 
-    /// <summary>The maximum number of roles on a tree's leader or a server's acceptor, including finished ones that are still remembered; further transactions are rejected. Default 1,000,000.</summary>
-    public int MaxParties { get; init; } = 1_000_000;
+    /// <summary>
+    /// The maximum number of roles on a tree's leader or a server's acceptor, including finished ones that are still
+    /// remembered; further transactions are rejected. Default 10,000,000. The server's memory may allow fewer.
+    /// </summary>
+    public int MaxParties { get; init; } = 10_000_000;
 
     /// <summary>The maximum time to make a record durable. After that the state of the log is unknown, and it is read again. Default 10,000.</summary>
     public int LogPatience { get; init; } = 10_000;

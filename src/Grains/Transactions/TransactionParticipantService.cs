@@ -34,13 +34,18 @@ internal sealed class TransactionParticipantService(TransactionHost host)
             return ParticipantClaimResult.Of(TransactionStatus.NotLeader, $"this server is still reading its records of {restarting.Key.Id}, which may have locked {participant}: try again");
         }
 
-        var limit = host.Context.Options.MaxParties;
+        var limit = Math.Min(
+            host.Context.Options.MaxParties, host.Context.Memory.Limit / 16 / HostIncarnation.ClaimBytes);
         if (incarnation.Claims.Count >= limit && !isKnown && !incarnation.RemoveIdleClaims())
         {
-            return ParticipantClaimResult.Of(TransactionStatus.Overloaded, $"{limit} participants have claimed their role on this server, which is the maximum: raise transactions.maxParties");
+            return ParticipantClaimResult.Of(
+                TransactionStatus.Overloaded,
+                $"{limit} participants have claimed their role on this server, which is the maximum: add memory, or "
+                    + "raise transactions.maxParties");
         }
 
         incarnation.Claims[participant] = activation;
+        incarnation.CountMemory();
         var mine = TransactionRole.Of(participant);
         var prepared = new List<PreparedTransaction>();
         foreach (var role in incarnation.RolesOf(participant))

@@ -1,9 +1,10 @@
+using System.Diagnostics;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Grains.Limits;
 
 namespace GrainKeeper.Grains.Transactions;
 
@@ -41,7 +42,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         Action<Decision>? onDecided = null)
     {
         var caller = new TaskCompletionSource<SubmissionOutcome?>(TaskCreationOptions.RunContinuationsAsynchronously);
-        return await host.InvokeAsync(() => Submit(id, request, until, caller, onDecided))
+        var parent = Activity.Current?.Context ?? default;
+        return await host.InvokeAsync(() => Submit(id, request, until, caller, onDecided, parent))
             ?? await WaitAsync(id, caller, wait);
     }
 
@@ -99,7 +101,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
         TransactionRequest request,
         long until,
         TaskCompletionSource<SubmissionOutcome?> caller,
-        Action<Decision>? onDecided)
+        Action<Decision>? onDecided,
+        ActivityContext parent)
     {
         if (host.Incarnation is not { Ids: { } ids } incarnation || id.Incarnation > incarnation.Number)
         {
@@ -136,6 +139,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
                 // An earlier incarnation may have written records: without them the coordinator would abort.
                 role.Read();
             }
+
+            role.Span = role.IsRemoved ? null : TransactionSpan.Start(id, request.Descriptor, parent);
         }
         else if (role.Protocol != request.Descriptor.Protocol || (role.Descriptor is { } terms && !IsSame(terms, request.Descriptor)))
         {
@@ -172,7 +177,9 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
             return TransactionAnswerFactory.Unknown(id);
         }
 
-        return id.Incarnation < incarnation.Number && incarnation.MayHaveForgotten(until, SerialExecutor.Now, Options.Commit.Retention) ? TooLate(id) : null;
+        var isTooLate = id.Incarnation < incarnation.Number
+            && incarnation.MayHaveForgotten(until, host.Now, Options.Commit.Retention);
+        return isTooLate ? TooLate(id) : null;
     }
 
     /// <summary>
@@ -182,7 +189,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     private TransactionAnswer? FindRecoveryRefusal(CommitProtocol protocol, TransactionId id, long until, HostIncarnation incarnation, TransactionIdAllocator ids) => protocol switch
     {
         CommitProtocol.TwoPhase => null,
-        CommitProtocol.ThreePhase when id.Incarnation == incarnation.Number => until < SerialExecutor.Now.Wall ? TooLate(id) : null,
+        CommitProtocol.ThreePhase when id.Incarnation == incarnation.Number =>
+            until < host.Now.Wall ? TooLate(id) : null,
         _ => FindRefusal(id, until, incarnation, ids),
     };
 
@@ -201,10 +209,18 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
                 $"this server's acceptor has {kept} parties, the limit is {Options.MaxParties}. It keeps a transaction until all its acceptors know the decision: start or repair the other servers, use 2PC, or raise transactions.maxParties");
         }
 
-        return incarnation.Roles.Count < Options.MaxParties
-            ? null
-            : TransactionAnswer.Of(
-                TransactionStatus.Overloaded, id.ToString(), $"{incarnation.Roles.Count} parties of transactions are on this server, the limit is {Options.MaxParties}: wait until it has forgotten older ones, or raise transactions.maxParties");
+        // A transaction of an earlier incarnation may hold locks, so it gets the limit of running transactions.
+        var (memory, isNew) = (host.Context.Memory, id.Incarnation == incarnation.Number);
+        var problem = incarnation.RoleCount >= Options.MaxParties
+            ? $"{incarnation.RoleCount} parties of transactions are on this server, the limit is {Options.MaxParties}: "
+                + "wait until it has forgotten older ones, or raise transactions.maxParties"
+            : memory.FindShortage(isNew ? TransactionStage.Begin : TransactionStage.Finish);
+        if (problem is null && isNew && request.Descriptor.Protocol == CommitProtocol.PaxosCommit)
+        {
+            problem = memory.FindPaxosShortage(host.Context.HasWitness?.Invoke() == true);
+        }
+
+        return problem is null ? null : TransactionAnswer.Of(TransactionStatus.Overloaded, id.ToString(), problem);
     }
 
     // A coordinator that was restored from its log knows only the participants that voted Yes.
@@ -213,8 +229,10 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
 
     private async Task<TransactionAnswer> WaitAsync(TransactionId id, TaskCompletionSource<SubmissionOutcome?> caller, int wait)
     {
-        var done = await Task.WhenAny(caller.Task, Task.Delay(Math.Clamp(wait, 0, TransactionSubmission.MaxWait), host.Stopping));
-        if (done != caller.Task)
+        var limit = TimeSpan.FromMilliseconds(Math.Clamp(wait, 0, TransactionSubmission.MaxWait));
+        await ((Task)caller.Task).WaitAsync(limit, host.Stopping)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!caller.Task.IsCompleted)
         {
             return await host.InvokeAsync(() =>
             {

@@ -1,23 +1,27 @@
+using System.Buffers.Binary;
+using System.Runtime.InteropServices;
+using System.Text;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// Stores the timeline of each transaction: the events that <c>gk tx show</c> displays. Events are stored as text, because
-/// the event objects would keep the operations in memory. The total number of lines is limited, and the oldest transactions
-/// are deleted first; each transaction has its own limit, too. Timelines are kept longer than the state machines.
+/// Stores the timelines of a host's transactions: the events that <c>gk tx show</c> displays. Events are appended to
+/// blocks of bytes, without the operations, and become lines only when they are read. The oldest block is deleted
+/// first. Timelines are independent of the state machines.
 /// </summary>
 /// <param name="server">This server.</param>
 /// <param name="host">The name of the host in lines: its tree, or empty.</param>
 /// <param name="limit">The maximum number of lines in total.</param>
-internal sealed class TransactionTimelineStore(int server, string host, int limit)
+/// <param name="memory">The blocks of all hosts of this server.</param>
+internal sealed class TransactionTimelineStore(int server, string host, int limit, TimelineBlocks memory)
 {
     private const int MaxOfOne = 2_000;
-    private const int MaxShared = 4_096;
-    private readonly Dictionary<TransactionId, List<TransactionLine>> _all = [];
-    private readonly Queue<TransactionId> _order = new();
-    private readonly HashSet<string> _shared = new(StringComparer.Ordinal);
+    private const int MaxText = 4_096;
+    private const int Texts = 4;
+    private readonly Queue<TimelineBlocks.Block> _blocks = new();
+    private TimelineBlocks.Block? _last;
     private int _lines;
 
     /// <summary>Removes the reasons of a No vote from a line: they contain names of nodes, keys and values.</summary>
@@ -42,43 +46,134 @@ internal sealed class TransactionTimelineStore(int server, string host, int limi
             return;
         }
 
-        if (!_all.TryGetValue(id, out var lines))
+        var (role, peer, detail) = (entry.Role.ToString(), entry.Peer?.ToString() ?? string.Empty, entry.Detail);
+        var characters = id.Home.Length + role.Length + peer.Length + Math.Min(detail.Length, MaxText);
+        var needed = Header.Size + (Texts * sizeof(ushort)) + Encoding.UTF8.GetMaxByteCount(characters);
+        if (_last is not { Data: { } data } block || data.Length - block.Length < needed || block.Lines > limit / 8)
         {
-            _all[id] = lines = [];
-            _order.Enqueue(id);
+            _blocks.Enqueue(block = _last = memory.Take(needed, out data));
         }
 
-        if (lines.Count >= MaxOfOne)
-        {
-            return;
-        }
-
-        lines.Add(new TransactionLine(entry.At, server, Share(entry.Role.ToString()), lines.Count < MaxOfOne - 1 ? Share(entry.What) : "further events are not recorded") { Host = host });
+        var rest = data.AsSpan(block.Length);
+        MemoryMarshal.Write(rest, new Header(entry.At, id.Incarnation, id.Sequence, entry.Kind));
+        rest = Write(Write(Write(Write(rest[Header.Size..], id.Home), role), peer), detail);
+        block.Length = data.Length - rest.Length;
+        block.Lines++;
         _lines++;
-        while (_lines > limit && _order.TryDequeue(out var oldest))
+        while (_blocks.TryPeek(out var oldest) && (_lines > limit || oldest.Data is null))
         {
-            _lines -= _all[oldest].Count;
-            _all.Remove(oldest);
+            _lines -= oldest.Lines;
+            memory.Release(_blocks.Dequeue());
         }
     }
 
     /// <summary>Returns the lines of a transaction, in order.</summary>
-    public TransactionLine[] Of(TransactionId id) => _all.TryGetValue(id, out var lines) ? [.. lines] : [];
-
-    /// <summary>Returns one object for equal texts. Most transactions have the same events, and their texts would take most of the memory.</summary>
-    private string Share(string text)
+    public TransactionLine[] Of(TransactionId id)
     {
-        if (_shared.TryGetValue(text, out var known))
+        var lines = new List<TransactionLine>();
+        foreach (var block in _blocks)
         {
-            return known;
+            ReadOnlySpan<byte> rest = block.Data is { } data ? data.AsSpan(0, block.Length) : [];
+            while (!rest.IsEmpty && lines.Count < MaxOfOne)
+            {
+                var header = MemoryMarshal.Read<Header>(rest);
+                rest = Read(Read(Read(rest[Header.Size..], out var home), out var role), out var peer);
+                rest = Read(rest, out var detail);
+                if (header.Sequence == id.Sequence && header.Incarnation == id.Incarnation && Text(home) == id.Home)
+                {
+                    var what = lines.Count < MaxOfOne - 1
+                        ? TimelineEntry.Format(header.Kind, Text(peer), Text(detail))
+                        : "further events are not recorded";
+                    lines.Add(new TransactionLine(header.At, server, Text(role), what) { Host = host });
+                }
+            }
         }
 
-        if (_shared.Count >= MaxShared)
+        return [.. lines];
+    }
+
+    private static Span<byte> Write(Span<byte> output, string text)
+    {
+        var length = Encoding.UTF8.GetBytes(text.AsSpan(0, Math.Min(text.Length, MaxText)), output[sizeof(ushort)..]);
+        BinaryPrimitives.WriteUInt16LittleEndian(output, (ushort)length);
+        return output[(sizeof(ushort) + length)..];
+    }
+
+    private static ReadOnlySpan<byte> Read(ReadOnlySpan<byte> input, out ReadOnlySpan<byte> text)
+    {
+        text = input.Slice(sizeof(ushort), BinaryPrimitives.ReadUInt16LittleEndian(input));
+        return input[(sizeof(ushort) + text.Length)..];
+    }
+
+    private static string Text(ReadOnlySpan<byte> bytes) => Encoding.UTF8.GetString(bytes);
+
+    /// <summary>The start of an event. The home, the role, the peer and the detail follow as texts.</summary>
+    [StructLayout(LayoutKind.Sequential, Pack = 1)]
+    private readonly record struct Header(long At, long Incarnation, long Sequence, TimelineKind Kind)
+    {
+        public const int Size = (3 * sizeof(long)) + sizeof(TimelineKind);
+    }
+}
+
+/// <summary>Limits the memory of all timelines of a server: a new block replaces the oldest one. Thread-safe.</summary>
+/// <param name="limit">The maximum size of all blocks. The newest block may exceed it.</param>
+/// <param name="count">Receives each change of that size.</param>
+internal sealed class TimelineBlocks(long limit, Action<long> count)
+{
+    private const int BlockBytes = 16 * 1024;
+    private readonly Lock _gate = new();
+    private readonly LinkedList<Block> _blocks = new();
+    private long _bytes;
+
+    /// <summary>Returns a new block.</summary>
+    /// <param name="size">Its minimum size.</param>
+    /// <param name="data">Its bytes, which stay valid even if the block is released at once.</param>
+    public Block Take(int size, out byte[] data)
+    {
+        var block = new Block { Data = data = new byte[Math.Max(size, BlockBytes)] };
+        lock (_gate)
         {
-            _shared.Clear();
+            while (_bytes + data.Length > limit && _blocks.First is { } oldest)
+            {
+                Release(oldest.Value);
+            }
+
+            block.Node = _blocks.AddLast(block);
+            _bytes += data.Length;
+            count(data.Length);
         }
 
-        _shared.Add(text);
-        return text;
+        return block;
+    }
+
+    /// <summary>Deletes the bytes of a block, unless they are already deleted.</summary>
+    public void Release(Block block)
+    {
+        lock (_gate)
+        {
+            if (block.Data is { } data)
+            {
+                block.Data = null;
+                _blocks.Remove(block.Node!);
+                _bytes -= data.Length;
+                count(-data.Length);
+            }
+        }
+    }
+
+    /// <summary>Events of one host.</summary>
+    public sealed class Block
+    {
+        /// <summary>The bytes; null after the release, which any thread may cause.</summary>
+        public byte[]? Data { get; set; }
+
+        /// <summary>The number of bytes in use.</summary>
+        public int Length { get; set; }
+
+        /// <summary>The number of events.</summary>
+        public int Lines { get; set; }
+
+        /// <summary>The position among all blocks.</summary>
+        public LinkedListNode<Block>? Node { get; set; }
     }
 }

@@ -8,8 +8,6 @@ namespace GrainKeeper.Silo.Configuration;
 /// <summary>Keys of transactions over several trees, grains and databases.</summary>
 internal static class TransactionKeys
 {
-    private const string Remembered = "1,000,000, at most one per 8 KiB of memory, at least 200,000";
-
     private static readonly NumberKey VoteTimeout = KeyFactories.Commit.Number(
         "transactions.voteTimeout", "ms", nameof(CommitOptions.VoteTimeout), "coordinator's wait for votes before it aborts", (o, v) => o with { VoteTimeout = (int)v });
 
@@ -70,11 +68,11 @@ internal static class TransactionKeys
             KeyFactories.Transactions.Number(
                 "transactions.maxParties", "roles", nameof(TransactionOptions.MaxParties),
                 "coordinators, participants and acceptors, including remembered ones, that a tree's leader or a server's acceptor hosts. More are rejected",
-                (o, v) => o with { MaxParties = (int)v }) with { Default = Remembered },
+                (o, v) => o with { MaxParties = (int)v }),
             KeyFactories.Replica.Number(
                 "transactions.maxRecords", "roles", nameof(ReplicaOptions.MaxCommits),
                 "the same for roles with records in a tree. Ensemble-wide",
-                (o, v) => o with { MaxCommits = (int)v }) with { Default = "1,000,000, as above" },
+                (o, v) => o with { MaxCommits = (int)v }),
             KeyFactories.Replica.Number(
                 "transactions.maxRecordBytes", "bytes", nameof(ReplicaOptions.MaxCommitBytes),
                 "size of these records; transactions in progress can use as much again. Ensemble-wide",
@@ -82,7 +80,7 @@ internal static class TransactionKeys
             KeyFactories.Transactions.Number(
                 "transactions.maxQueuedBytes", "bytes", nameof(TransactionOptions.MaxQueuedBytes),
                 "message queue for one server. Further messages are dropped and sent again later",
-                (o, v) => o with { MaxQueuedBytes = v }),
+                (o, v) => o with { MaxQueuedBytes = v }) with { Default = "67,108,864, at most 1/32 of the memory" },
             KeyFactories.Transactions.Number(
                 "transactions.maxTimelineLines", "lines", nameof(TransactionOptions.MaxTimelineLines), "timeline entries that each host of roles stores",
                 (o, v) => o with { MaxTimelineLines = (int)v }),

@@ -43,6 +43,8 @@ internal sealed class FailureFreeTransaction
     /// <summary>The number of messages and forced writes before the caller received the outcome.</summary>
     public (int Messages, int Forced) CountsAtOutcome { get; private set; }
 
+    public IEnumerable<TransactionStateMachine> Machines => _machines.Values;
+
     public IEnumerable<ParticipantStateMachine> ParticipantMachines => _machines.Values.OfType<ParticipantStateMachine>();
 
     /// <summary>Runs until no event is left at the present time.</summary>

@@ -43,7 +43,7 @@ public sealed class AcceptorLogTests
             {
                 var after = files.LosePower(new Random((call * 31) + disk));
                 await using var log = Open(after);
-                var found = log.Stored.ToDictionary(s => s.Key, s => s.Records.Count);
+                var found = Stored(log).ToDictionary(s => s.Key, s => s.Records.Count);
                 foreach (var (key, count) in confirmed)
                 {
                     Assert.True(forgotten.Contains(key) || found.GetValueOrDefault(key) >= count, $"call {call}, disk {disk}: {key} has {found.GetValueOrDefault(key)} records, {count} were confirmed");
@@ -69,7 +69,7 @@ public sealed class AcceptorLogTests
 
         var path = Assert.Single(files.List(Directory), n => n != "horizon");
         var whole = files.ReadAll(Path.Combine(Directory, path));
-        var shorter = Stored(files).Count;
+        var shorter = Stored(files).Length;
         Assert.Equal(2, shorter);
         var last = 0;
         for (var length = whole.Length - 1; length > 0 && Count(whole[..length]) is var found && found > 0; length--)
@@ -176,7 +176,7 @@ public sealed class AcceptorLogTests
             {
                 Assert.True(failure is null, $"{struck} ends the server");
                 Assert.InRange(refused, 0, 1);
-                Assert.InRange(Stored(files).Count, 0, 1);
+                Assert.InRange(Stored(files).Length, 0, 1);
             }
         }
     }
@@ -213,7 +213,9 @@ public sealed class AcceptorLogTests
             await using var log = Open(files);
             for (var disk = 0; disk < 6; disk++)
             {
-                Assert.Equal(Describe(log.Stored), Describe(Stored(files.LosePower(new Random((call * 31) + disk)))));
+                Assert.Equal(
+                    Describe(Stored(log)),
+                    Describe(Stored(files.LosePower(new Random((call * 31) + disk)))));
             }
         }
 
@@ -222,12 +224,15 @@ public sealed class AcceptorLogTests
 
     private static AcceptorLog Open(SimFileSystem files, Action<Exception>? fail = null) => AcceptorLog.Open(files, Directory, "cluster", new ServerId(3), fail ?? (_ => { }), rewriteAbove: 2_000);
 
-    private static IReadOnlyList<StoredTransactionRole> Stored(SimFileSystem files)
+    private static StoredTransactionRole[] Stored(AcceptorLog log) =>
+        [.. log.CopyRecords().Snapshot().Select(StoredTransactionRole.Of)];
+
+    private static StoredTransactionRole[] Stored(SimFileSystem files)
     {
         var log = Open(files);
         try
         {
-            return log.Stored;
+            return Stored(log);
         }
         finally
         {
@@ -242,7 +247,7 @@ public sealed class AcceptorLogTests
         files.Overwrite(Path.Combine(Directory, "acceptor-0000000000000001.log"), content);
         try
         {
-            return Stored(files).Count;
+            return Stored(files).Length;
         }
         catch (StorageCorruptException)
         {

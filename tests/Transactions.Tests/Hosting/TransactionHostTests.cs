@@ -190,6 +190,7 @@ public sealed class TransactionHostTests
     {
         await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { MaxParties = 16 });
         var (participants, busy, activation) = (rig["a"].Participants, new ParticipantId("account.a"), Guid.NewGuid());
+        rig.DropsMessage = d => d.Envelope.Message is TransactionMessage.Decide;
         await rig.RunAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)));
         await participants.ClaimAsync(busy, activation, fresh: true, []);
 

@@ -39,6 +39,33 @@ public sealed class PaxosAcceptor : TransactionStateMachine
     /// <summary>An acceptor that may have lost promises and votes must not be part of a majority.</summary>
     private bool Abstains => Options.MayHaveLostVotes?.Invoke(Id) == true;
 
+    private protected override bool HasFinalState => Decision is not null;
+
+    private protected override TransactionTimer LastTimer =>
+        IsSet(TransactionTimer.Termination) ? TransactionTimer.Termination : TransactionTimer.Forget;
+
+    /// <summary>
+    /// Returns the answer of an acceptor that has no records of a transaction, and no memory for them; null if it stays
+    /// silent. It may acknowledge Done, because it has no votes from which it could start a recovery later. Without the
+    /// answer, the other acceptors would have to keep the decision.
+    /// </summary>
+    public static TransactionEnvelope? AnswerWithoutMemory(TransactionEnvelope request) =>
+        request is { To.Kind: TransactionRoleKind.Acceptor, Message: TransactionMessage.Done }
+            ? new TransactionEnvelope(request.Id, request.To, request.From, new TransactionMessage.Ack())
+            : null;
+
+    internal override void Recall(FinishedRole state)
+    {
+        base.Recall(state);
+        Descriptor = state.Descriptor;
+    }
+
+    private protected override FinishedRole Summarize(long deadline) =>
+        new(CommitProtocol.PaxosCommit, Decision, Descriptor, deadline)
+        {
+            AwaitsForget = IsSet(TransactionTimer.Termination),
+        };
+
     private protected override void OnStart()
     {
         foreach (var record in _records)

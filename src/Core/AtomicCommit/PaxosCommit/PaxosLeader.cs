@@ -44,6 +44,20 @@ public sealed class PaxosLeader : CoordinatorStateMachine
 
     private protected override int RollbackResends => int.MaxValue;
 
+    /// <summary>
+    /// Stops repeating Done, if all participants have acknowledged the decision and an acceptor has stored it. That
+    /// acceptor asks its own leader until all acceptors have the decision. A host calls this to free memory while an
+    /// acceptor is down.
+    /// </summary>
+    public void LeaveToAcceptors()
+    {
+        if (IsEnded && _noted.Count > 0 && IsSet(TransactionTimer.Resend))
+        {
+            Clear(TransactionTimer.Resend);
+            ScheduleForget();
+        }
+    }
+
     private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload) => new TransactionMessage.Prepare(Descriptor!, payload) { LockWait = LockWait };
 
     private protected override void OnStart()

@@ -33,6 +33,12 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
     /// <summary>False, because in 3PC a decision by hand is sent to all other participants, and they treat it like a decision of the protocol.</summary>
     private protected override bool InquiresAfterManualDecision => false;
 
+    internal override void Recall(FinishedRole state)
+    {
+        base.Recall(state);
+        _done = true;
+    }
+
     private protected override void ReplayRecord(TransactionRecord record)
     {
         switch (record)

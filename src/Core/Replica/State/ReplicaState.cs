@@ -125,7 +125,8 @@ public sealed class ReplicaState
 
     /// <summary>Begins a fuzzy copy of the state. It is read in slices between transactions. A transaction that is applied during the copy may or may not be included.</summary>
     public IStateReader OpenState() => new ReplicaStateReader(
-        Tree.OpenState(), Sessions.ToCopy(), TransactionRecordTable.ToArray(), CommittedMembership, LatestMembership, Standby, PairSessionKey, new ReplyCacheSerializer(ReplyCache));
+        Tree.OpenState(), Sessions.ToCopy(), TransactionRecordTable.Snapshot(), CommittedMembership,
+        LatestMembership, Standby, PairSessionKey, new ReplyCacheSerializer(ReplyCache));
 
     /// <summary>Copies what a witness keeps of this state.</summary>
     public IStateReader OpenWitnessState()
@@ -157,8 +158,8 @@ public sealed class ReplicaState
     /// <summary>The number of times that the whole content was replaced.</summary>
     internal int Restores { get; private set; }
 
-    /// <summary>A measure of the work to read the nodes from a snapshot: their bytes, and a fixed cost for each.</summary>
-    internal long ReadingCost => (Tree.Count * (long)RecordCost) + Tree.DataBytes;
+    /// <summary>The work to read a snapshot: the nodes' bytes, and a fixed cost for each node and role.</summary>
+    internal long ReadingCost => ((Tree.Count + TransactionRecordTable.RoleCount) * (long)RecordCost) + Tree.DataBytes;
 
     /// <summary>The estimated work to replay the log since the last snapshot, in the same unit as <see cref="ReadingCost"/>.</summary>
     internal long ReplayCost { get; private set; }

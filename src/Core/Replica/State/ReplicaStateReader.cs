@@ -14,7 +14,9 @@ namespace GrainKeeper.Core.Replica.State;
 /// are fuzzy. The cached replies come last. See <see cref="SessionTable.ToCopy"/> for sessions that are listed twice.
 /// </summary>
 internal sealed class ReplicaStateReader(
-    TreeStateReader tree, KeyValuePair<long, int>[] sessions, TransactionRecordSet[] roles, Membership? settled, Membership? latest, StandbyRecord? standby, ReadOnlyMemory<byte> pairSessionKey, ReplyCacheSerializer results) : IStateReader
+    TreeStateReader tree, KeyValuePair<long, int>[] sessions, IEnumerable<TransactionRecordSet> roles,
+    Membership? settled, Membership? latest, StandbyRecord? standby, ReadOnlyMemory<byte> pairSessionKey,
+    ReplyCacheSerializer results) : IStateReader
 {
     /// <summary>The first byte of a slice of sessions.</summary>
     public const byte Section = (byte)'S';

@@ -109,7 +109,7 @@ public abstract record TransactionLogEvent
     /// transactions; null if none was received.
     /// </param>
     public sealed record LeadershipStarted(
-        Epoch Epoch, IReadOnlyList<TransactionRecordSet> Records, long? PreviousLeaderClock) : TransactionLogEvent
+        Epoch Epoch, TransactionRecordList Records, long? PreviousLeaderClock) : TransactionLogEvent
     {
         /// <summary>Shows which records may be missing because of a promotion.</summary>
         public Lineage Lineage { get; init; }

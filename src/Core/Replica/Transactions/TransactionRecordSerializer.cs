@@ -8,16 +8,17 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// Writes and reads the slices of a state that contain the records of atomic commit. Without records no slices are written,
 /// so earlier versions can read such a state.
 /// </summary>
-internal sealed class TransactionRecordSerializer(TransactionRecordSet[] roles)
+internal sealed class TransactionRecordSerializer(IEnumerable<TransactionRecordSet> roles)
 {
     /// <summary>The first byte of a slice.</summary>
     public const byte Section = (byte)'A';
 
     private const byte Format = 1;
-    private int _role;
+    private readonly IEnumerator<TransactionRecordSet> _roles = roles.GetEnumerator();
+    private TransactionRecordSet? _role;
     private int _entry;
 
-    public bool IsDone => _role == roles.Length;
+    public bool IsDone => (_role ??= _roles.MoveNext() ? _roles.Current : null) is null;
 
     /// <summary>Writes the next slice. A record is never split.</summary>
     public void WriteNext(IBufferWriter<byte> output, int targetBytes)
@@ -27,21 +28,21 @@ internal sealed class TransactionRecordSerializer(TransactionRecordSet[] roles)
         writer.Byte(Format);
         for (var size = 0; !IsDone && size < targetBytes;)
         {
-            var entry = roles[_role].Entries[_entry++];
+            var entry = _role!.Entries[_entry++];
             writer.Unsigned((uint)entry.Length + 1UL);
             writer.Raw(entry.Span);
             size += entry.Length;
-            if (_entry == roles[_role].Entries.Count)
+            if (_entry == _role.Entries.Count)
             {
-                if (roles[_role].IsFinished)
+                if (_role.IsFinished)
                 {
                     var key = new ArrayBufferWriter<byte>();
-                    TransactionRecordCodec.EncodeKey(key, roles[_role].Key);
+                    TransactionRecordCodec.EncodeKey(key, _role.Key);
                     writer.Unsigned(1);
                     writer.Bytes(key.WrittenSpan);
                 }
 
-                _role++;
+                _role = null;
                 _entry = 0;
             }
         }

@@ -1,7 +1,9 @@
 using System.Buffers;
+using System.Collections;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Transactions;
 
@@ -9,16 +11,31 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// The records of atomic commit that a tree keeps beside its nodes. They are built from the log, transaction by transaction, and are the same on every
 /// server. Unlike the tree, this table is not fuzzy in a snapshot, so a replay never applies a transaction to it twice.
 /// </summary>
+/// <remarks>
+/// Most roles are <i>settled</i>: they hold nothing, and are kept only for late messages. Their records are packed, and
+/// decoded on demand. The log of an acceptor keeps its records in such a table, too.
+/// </remarks>
 public sealed class TransactionRecordTable
 {
     private const int BytesOfEntry = 64;
-    private readonly Dictionary<TransactionRoleKey, TransactionRecordSet> _all = [];
+    private const int BytesOfSettledRole = 32;
+    private const int BytesOfUnsettledRole = 384;
+    private readonly Dictionary<TransactionRoleKey, TransactionRecordSet> _unsettled = [];
+    private readonly ByteBuffer _buffer = new();
+    private PackedRoles _settled = new();
+    private long _unsettledBytes;
 
     /// <summary>The number of transaction roles with records.</summary>
-    public int RoleCount => _all.Count;
+    public int RoleCount => _unsettled.Count + _settled.Count;
 
-    /// <summary>The approximate size of all records in bytes.</summary>
-    public long Bytes { get; private set; }
+    /// <summary>The approximate size of all records in bytes. It is the same on every server.</summary>
+    public long Bytes => _unsettledBytes + ((long)_settled.Count * BytesOfSettledRole);
+
+    /// <summary>The memory that the table takes on this server.</summary>
+    public long MemoryBytes => _unsettledBytes + ((long)_unsettled.Count * BytesOfUnsettledRole) + _settled.Bytes;
+
+    /// <summary>The roles that are not settled, in no particular order. They include all unfinished ones.</summary>
+    public IReadOnlyCollection<TransactionRecordSet> Unsettled => _unsettled.Values;
 
     /// <summary>The number of roles that have not finished their transaction, see <see cref="TransactionRecordSet.IsOpen"/>.</summary>
     public int UnfinishedCount { get; private set; }
@@ -32,25 +49,52 @@ public sealed class TransactionRecordTable
     public long KnownSince { get; private set; }
 
     /// <summary>The records of a role, or null.</summary>
-    public TransactionRecordSet? Find(TransactionRoleKey key) => _all.GetValueOrDefault(key);
+    public TransactionRecordSet? Find(TransactionRoleKey key) => _unsettled.GetValueOrDefault(key)
+        ?? (_settled.Find(key) is { } packed ? TransactionRecordSet.Unpack(key, packed.Span) : null);
 
-    /// <summary>All records, in no particular order.</summary>
-    public TransactionRecordSet[] ToArray() => _all.Count == 0 ? [] : [.. _all.Values];
+    /// <summary>The role that was settled first; null if none is settled.</summary>
+    public TransactionRoleKey? FindOldestSettled() => _settled.FindOldest()?.Key;
 
-    /// <summary>The number of bytes that a record counts towards the limits.</summary>
-    internal static int Cost(int length) => length + BytesOfEntry;
+    /// <summary>A copy of all records, in no particular order. They stay packed until they are read.</summary>
+    public TransactionRecordList ToArray() => new(Copy());
 
-    /// <summary>Copies the table, so that more transactions can be applied to the copy. The records are shared.</summary>
-    internal TransactionRecordTable Copy()
+    /// <summary>The present records, which are decoded one by one. Later changes do not affect the result.</summary>
+    public IEnumerable<TransactionRecordSet> Snapshot() => _unsettled.Values.ToArray()
+        .Concat(_settled.Snapshot().Select(static role => TransactionRecordSet.Unpack(role.Key, role.Value.Span)));
+
+    /// <summary>Copies the table, so that the copy can be changed. The records are shared.</summary>
+    public TransactionRecordTable Copy()
     {
-        var copy = new TransactionRecordTable { KnownSince = KnownSince, Bytes = Bytes, UnfinishedCount = UnfinishedCount, UnappliedCount = UnappliedCount };
-        foreach (var (key, role) in _all)
+        var copy = new TransactionRecordTable { KnownSince = KnownSince, _settled = _settled.Copy() };
+        foreach (var role in _unsettled.Values)
         {
-            copy._all.Add(key, role);
+            copy.Add(role);
         }
 
         return copy;
     }
+
+    /// <summary>Appends an entry to those of its role. The entry must not change afterwards.</summary>
+    /// <param name="key">The role.</param>
+    /// <param name="entry">The entry, in the format of <see cref="TransactionRecordCodec"/>.</param>
+    /// <param name="time">See <see cref="TransactionRecordSet.Since"/>.</param>
+    public void Append(TransactionRoleKey key, ReadOnlyMemory<byte> entry, long time = 0) =>
+        Add(Remove(key)?.With(entry) ?? new TransactionRecordSet(key, entry, time));
+
+    /// <summary>Removes the records of a role, and returns them; null if it has none.</summary>
+    public TransactionRecordSet? Remove(TransactionRoleKey key)
+    {
+        if (_unsettled.Remove(key, out var known))
+        {
+            Count(known, -1);
+            return known;
+        }
+
+        return _settled.Remove(key) is { } packed ? TransactionRecordSet.Unpack(key, packed.Span) : null;
+    }
+
+    /// <summary>The number of bytes that a record counts towards the limits.</summary>
+    internal static int Cost(int length) => length + BytesOfEntry;
 
     /// <summary>Records that a transaction of any kind is applied to the state.</summary>
     internal void Pass(long time)
@@ -74,34 +118,30 @@ public sealed class TransactionRecordTable
         }
         else
         {
-            Forget(TransactionRecordCodec.DecodeKey(bytes));
+            Remove(TransactionRecordCodec.DecodeKey(bytes));
         }
     }
 
     internal void Finish(TransactionRoleKey key)
     {
-        if (_all.TryGetValue(key, out var known) && !known.IsFinished)
+        if (Remove(key) is { } known)
         {
-            Count(known, -1);
-            _all[key] = known = known.Finish();
-            Count(known, 1);
+            Add(known.IsFinished ? known : known.Finish());
         }
     }
 
-    internal void Append(TransactionRoleKey key, ReadOnlyMemory<byte> entry, long time = 0)
+    private void Add(TransactionRecordSet role)
     {
-        var known = _all.GetValueOrDefault(key);
-        var next = _all[key] = known?.With(entry) ?? new TransactionRecordSet(key, entry, time);
-        UnfinishedCount += (next.IsOpen ? 1 : 0) - (known?.IsOpen == true ? 1 : 0);
-        UnappliedCount += (next.IsUnapplied ? 1 : 0) - (known?.IsUnapplied == true ? 1 : 0);
-        Bytes += Cost(entry.Length);
-    }
-
-    private void Forget(TransactionRoleKey key)
-    {
-        if (_all.Remove(key, out var known))
+        if (role.IsSettled)
         {
-            Count(known, -1);
+            _buffer.Clear();
+            role.Pack(_buffer);
+            _settled.Add(role.Key, _buffer.Written);
+        }
+        else
+        {
+            _unsettled.Add(role.Key, role);
+            Count(role, 1);
         }
     }
 
@@ -111,21 +151,50 @@ public sealed class TransactionRecordTable
         UnappliedCount += role.IsUnapplied ? sign : 0;
         foreach (var entry in role.Entries)
         {
-            Bytes += sign * Cost(entry.Length);
+            _unsettledBytes += sign * Cost(entry.Length);
         }
     }
+}
+
+/// <summary>The roles of a table, which an enumeration decodes one by one. The indexer decodes all of them.</summary>
+/// <param name="table">A copy of a table.</param>
+public sealed class TransactionRecordList(TransactionRecordTable table) : IReadOnlyList<TransactionRecordSet>
+{
+    private TransactionRecordSet[]? _decoded;
+
+    /// <summary>The copy. The owner of the list may change it instead of reading the list.</summary>
+    public TransactionRecordTable Table => table;
+
+    /// <inheritdoc/>
+    public int Count => table.RoleCount;
+
+    /// <inheritdoc/>
+    public TransactionRecordSet this[int index] => (_decoded ??= [.. table.Snapshot()])[index];
+
+    /// <inheritdoc/>
+    public IEnumerator<TransactionRecordSet> GetEnumerator() => table.Snapshot().GetEnumerator();
+
+    IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
 }
 
 /// <summary>A role's records of a transaction, as a tree keeps them. Immutable.</summary>
 public sealed class TransactionRecordSet
 {
+    /// <summary>A role with more entries is not packed, because each further entry would unpack them all.</summary>
+    private const int MaxPackedEntries = 16;
+
     internal TransactionRecordSet(TransactionRoleKey key, ReadOnlyMemory<byte> entry, long since)
-        : this(key, [entry], since, isFinished: false, TransactionRecordCodec.LeavesUnfinished(entry) == true) => IsUnapplied = TransactionRecordCodec.LeavesUnapplied(entry) == true;
+        : this(key, [entry], since, isFinished: false, TransactionRecordCodec.LeavesUnfinished(entry) == true)
+    {
+        IsUnapplied = TransactionRecordCodec.LeavesUnapplied(entry) == true;
+        HasWork = TransactionRecordCodec.LeavesWork(entry) == true;
+    }
 
     private TransactionRecordSet(TransactionRoleKey key, ReadOnlyMemory<byte>[] entries, long since, bool isFinished, bool isOpen) =>
         (Key, Entries, Since, IsFinished, IsOpen) = (key, entries, since, isFinished, isOpen);
 
     /// <summary>The time of the first record by the leader's clock, in milliseconds since the Unix epoch. 0 for records from a snapshot, because snapshots do not contain this time.</summary>
+    /// <remarks>It is also 0 for a settled role.</remarks>
     public long Since { get; }
 
     /// <summary>For the tree's own participant: whether the transaction is applied or aborted. Then its redo and undo are deleted.</summary>
@@ -146,6 +215,13 @@ public sealed class TransactionRecordSet
     /// <summary>Whether the role is a grain or database that has logged a commit, but not its completion.</summary>
     internal bool IsUnapplied { get; private init; }
 
+    /// <summary>Whether the role holds nothing, and its records are kept only for late messages.</summary>
+    internal bool IsSettled => !IsOpen && !IsUnapplied && !HasWork && Entries.Count <= MaxPackedEntries
+        && Entries.All(static entry => TransactionRecordCodec.IsKnown(entry.Span));
+
+    /// <summary>See <see cref="TransactionRecordCodec.LeavesWork"/>.</summary>
+    private bool HasWork { get; init; }
+
     /// <summary>Decodes the records, for the state machine that continues from them.</summary>
     /// <exception cref="FormatException">One of them was written by a newer version.</exception>
     public IReadOnlyList<TransactionRecord> Records()
@@ -159,13 +235,66 @@ public sealed class TransactionRecordSet
         return records;
     }
 
-    internal TransactionRecordSet With(ReadOnlyMemory<byte> entry) => new(Key, [.. Entries, entry], Since, IsFinished, !IsFinished && (TransactionRecordCodec.LeavesUnfinished(entry) ?? IsOpen))
+    /// <summary>Reads the bytes of <see cref="Pack"/>.</summary>
+    internal static TransactionRecordSet Unpack(TransactionRoleKey key, ReadOnlySpan<byte> packed)
     {
-        IsUnapplied = TransactionRecordCodec.LeavesUnapplied(entry) ?? IsUnapplied,
-    };
+        var buffer = new ByteBuffer();
+        TransactionRecordCodec.EncodeKey(buffer, key);
+        var reader = new CompactReader(packed);
+        var isFinished = reader.Byte("finished") == 1;
+        var entries = new ReadOnlyMemory<byte>[reader.Byte("entries")];
+        for (var i = 0; i < entries.Length; i++)
+        {
+            var header = reader.Raw(TransactionRecordCodec.KeyOffset, "header");
+            entries[i] = (byte[])[.. header, .. buffer.Written, .. reader.Bytes("fields")];
+        }
+
+        return new TransactionRecordSet(key, entries, since: 0, isFinished, isOpen: false);
+    }
+
+    /// <summary>Writes the entries of a settled role, without the key that each of them contains.</summary>
+    internal void Pack(ByteBuffer output)
+    {
+        TransactionRecordCodec.EncodeKey(output, Key);
+        var fields = TransactionRecordCodec.KeyOffset + output.Length;
+        output.Clear();
+        var writer = new CompactWriter(output);
+        writer.Byte(IsFinished ? (byte)1 : (byte)0);
+        writer.Byte((byte)Entries.Count);
+        foreach (var entry in Entries)
+        {
+            writer.Raw(entry.Span[..TransactionRecordCodec.KeyOffset]);
+            writer.Bytes(entry.Span[fields..]);
+        }
+    }
+
+    internal TransactionRecordSet With(ReadOnlyMemory<byte> entry)
+    {
+        var hasWork = !IsFinished && (TransactionRecordCodec.LeavesWork(entry) ?? HasWork);
+        var isOpen = !IsFinished && (TransactionRecordCodec.LeavesUnfinished(entry) ?? IsOpen);
+        var earlier = HasWork && !hasWork && IsCompletedBy(entry) ? WithoutPayloads() : Entries;
+        return new TransactionRecordSet(Key, [.. earlier, entry], Since, IsFinished, isOpen)
+        {
+            IsUnapplied = TransactionRecordCodec.LeavesUnapplied(entry) ?? IsUnapplied,
+            HasWork = hasWork,
+        };
+    }
 
     /// <summary>Returns the same records without the data that is needed to apply the transaction.</summary>
-    internal TransactionRecordSet Finish()
+    internal TransactionRecordSet Finish() => new(Key, WithoutPayloads(), Since, isFinished: true, isOpen: false);
+
+    /// <summary>
+    /// Whether an entry repeats a grain's decision, which shows that the grain has carried it out. A database's records
+    /// keep their data, because it identifies the transaction there.
+    /// </summary>
+    private bool IsCompletedBy(ReadOnlyMemory<byte> entry) => Key.Role.Kind == TransactionRoleKind.Participant
+        && Entries.All(static e => TransactionRecordCodec.IsKnown(e.Span))
+        && Records() is [TransactionRecord.Prepared, ..] records
+        && records.OfType<TransactionRecord.Decided>().LastOrDefault() is { } decided
+        && TransactionRecordCodec.Decode(entry).Record is TransactionRecord.Decided repeated
+        && repeated.Decision == decided.Decision;
+
+    private ReadOnlyMemory<byte>[] WithoutPayloads()
     {
         var entries = Entries.ToArray();
         for (var i = 0; i < entries.Length; i++)
@@ -179,6 +308,6 @@ public sealed class TransactionRecordSet
             }
         }
 
-        return new TransactionRecordSet(Key, entries, Since, isFinished: true, isOpen: false);
+        return entries;
     }
 }

@@ -46,7 +46,7 @@ internal sealed class TreeResourceManager
         (_state, _leader, _validatingPreparer, _replayingPreparer, _effects) = (state, leader, trial, sure, effects);
         Self = RoleOf(tree);
         _locks = new PathLockTable<TransactionId>(seed);
-        foreach (var role in state.TransactionRecordTable.ToArray())
+        foreach (var role in state.TransactionRecordTable.Unsettled)
         {
             if (role.Key.Role == Self && !role.IsFinished && PreparedOf(role) is { } prepared)
             {
@@ -384,6 +384,11 @@ internal sealed class TreeResourceManager
         _parts.Remove(id);
         _locks.Release(id, preparedOperations.Needs);
         _freed = true;
+        while (_tentative.TryPeek(out var first)
+            && !(_parts.GetValueOrDefault(first.Id) is { IsRecorded: false } part && part.Number == first.Number))
+        {
+            _tentative.Dequeue();
+        }
     }
 
     private void Vote(long ticket, TransactionVote vote) => Report(new TransactionLogEvent.Prepared(ticket, vote, default));

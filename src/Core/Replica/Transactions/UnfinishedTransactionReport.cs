@@ -21,7 +21,7 @@ internal static class UnfinishedTransactionReport
     public static IEnumerable<UnfinishedTransaction> Of(TransactionRecordTable table, IReadOnlyList<Txn> logged, TransactionRole self)
     {
         var all = With(table, logged);
-        return all.ToArray()
+        return all.Unsettled
             .Where(c => c.IsOpen || (c.Key.Role == self && !c.IsFinished && TreeResourceManager.PreparedOf(c) is not null))
             .OrderBy(c => c.Key.Id)
             .ThenBy(c => c.Key.Role.ToString(), StringComparer.Ordinal)

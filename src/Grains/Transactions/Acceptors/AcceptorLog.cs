@@ -28,22 +28,34 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
     private readonly Action<Exception> _fail;
     private readonly IDisposable _lock;
     private readonly SerialWorker _worker = new("gk-acceptor", MaxQueued);
-    private readonly Dictionary<TransactionRoleKey, List<byte[]>> _live;
+    private readonly TransactionRecordTable _live;
     private List<(AcceptorLogOperation Operation, TaskCompletionSource<bool>? Done)> _pending = [];
     private bool _posted;
     private AcceptorLogFile _file;
     private long _liveBytes;
+    private long _memoryBytes;
     private readonly int _rewriteAbove;
     private bool _failed;
 
-    private AcceptorLog(IFileSystem files, string directory, string identity, IDisposable held, AcceptorLogFile file, Dictionary<TransactionRoleKey, List<byte[]>> live, Action<Exception> fail, int rewriteAbove)
+    private AcceptorLog(
+        IFileSystem files,
+        string directory,
+        string identity,
+        IDisposable held,
+        AcceptorLogFile file,
+        TransactionRecordTable live,
+        Action<Exception> fail,
+        int rewriteAbove)
     {
         (_files, _directory, _identity, _lock, _file, _live, _fail, _rewriteAbove) = (files, directory, identity, held, file, live, fail, rewriteAbove);
-        _liveBytes = live.Values.Sum(l => l.Sum(e => (long)e.Length));
+        _memoryBytes = live.MemoryBytes;
     }
 
-    /// <summary>The records found when the log was opened.</summary>
-    public IReadOnlyList<StoredTransactionRole> Stored => [.. _live.Select(l => new StoredTransactionRole(l.Key, RecordsOf(l.Value)))];
+    /// <inheritdoc/>
+    public long Bytes => Volatile.Read(ref _memoryBytes);
+
+    /// <summary>Returns the records found when the log was opened. Call it before the first write.</summary>
+    public TransactionRecordTable CopyRecords() => _live.Copy();
 
     /// <summary>Opens the log of a directory, and creates the directory if it is missing.</summary>
     /// <param name="files">The file system.</param>
@@ -60,9 +72,12 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
         try
         {
             var identity = $"cluster {cluster}, server {server}";
-            var live = new Dictionary<TransactionRoleKey, List<byte[]>>();
-            var file = AcceptorLogFile.Open(files, directory, identity, operation => Apply(live, operation));
-            return new AcceptorLog(files, directory, identity, held, file, live, fail, rewriteAbove);
+            var (live, bytes) = (new TransactionRecordTable(), 0L);
+            var file = AcceptorLogFile.Open(files, directory, identity, operation => bytes += Apply(live, operation));
+            return new AcceptorLog(files, directory, identity, held, file, live, fail, rewriteAbove)
+            {
+                _liveBytes = bytes,
+            };
         }
         catch
         {
@@ -89,7 +104,7 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
     public Task<IReadOnlyList<TransactionRecord>?> ReadAsync(long incarnation, TransactionRoleKey key)
     {
         var done = new TaskCompletionSource<IReadOnlyList<TransactionRecord>?>(TaskCreationOptions.RunContinuationsAsynchronously);
-        if (!_worker.TryPost(() => done.SetResult(_failed ? null : RecordsOf(_live.GetValueOrDefault(key) ?? []))))
+        if (!_worker.TryPost(() => done.SetResult(_failed ? null : _live.Find(key)?.Records() ?? [])))
         {
             done.SetResult(null);
         }
@@ -105,23 +120,16 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
         _lock.Dispose();
     }
 
-    private static List<TransactionRecord> RecordsOf(List<byte[]> entries) => entries.ConvertAll(e => TransactionRecordCodec.Decode(e).Record);
-
     /// <returns>The change in the size of the live records, in bytes.</returns>
-    private static long Apply(Dictionary<TransactionRoleKey, List<byte[]>> live, AcceptorLogOperation operation)
+    private static long Apply(TransactionRecordTable live, AcceptorLogOperation operation)
     {
         if (operation.Entry is { } entry)
         {
-            if (!live.TryGetValue(operation.Key, out var entries))
-            {
-                live[operation.Key] = entries = [];
-            }
-
-            entries.Add(entry);
+            live.Append(operation.Key, entry);
             return entry.Length;
         }
 
-        return live.Remove(operation.Key, out var gone) ? -gone.Sum(e => (long)e.Length) : 0;
+        return -live.Remove(operation.Key)?.Entries.Sum(e => (long)e.Length) ?? 0;
     }
 
     private void Add(AcceptorLogOperation operation, TaskCompletionSource<bool>? done)
@@ -177,6 +185,7 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
                 _liveBytes += Apply(_live, operation);
             }
 
+            Volatile.Write(ref _memoryBytes, _live.MemoryBytes);
             if (_file.Length > _rewriteAbove && _file.Length > _liveBytes * 2)
             {
                 Rewrite();
@@ -206,7 +215,9 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
     {
         try
         {
-            _file = AcceptorLogFile.Replace(_files, _directory, _identity, _file, _live.SelectMany(l => l.Value.Select(e => new AcceptorLogOperation(l.Key, e))));
+            var operations = _live.Snapshot()
+                .SelectMany(role => role.Entries.Select(entry => new AcceptorLogOperation(role.Key, entry.ToArray())));
+            _file = AcceptorLogFile.Replace(_files, _directory, _identity, _file, operations);
         }
         catch (DiskFullException)
         {

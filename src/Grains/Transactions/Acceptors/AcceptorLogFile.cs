@@ -234,22 +234,17 @@ internal sealed class AcceptorLogFile : IDisposable
 
     private void Read(string identity, Func<AcceptorLogOperation, long> apply)
     {
-        var bytes = new byte[checked((int)_file.Length)];
-        if (_file.Read(0, bytes) != bytes.Length)
+        // The file may be larger than the memory, so it is read frame by frame.
+        var (at, end) = (0L, _file.Length);
+        while (at < end)
         {
-            throw Corrupt(0, "it cannot be read completely");
-        }
-
-        var at = 0;
-        while (at < bytes.Length)
-        {
-            if (FrameAt(bytes, at) is not { } frame || frame.Number != _next)
+            if (FrameAt(at, end) is not { } frame || frame.Number != _next)
             {
-                CutTornTail(bytes, at);
+                CutTornTail(at, end);
                 break;
             }
 
-            var payload = bytes.AsMemory(at + HeaderSize, frame.Length);
+            var payload = frame.Payload;
             if (_next == 0)
             {
                 var owner = Encoding.UTF8.GetString(payload.Span);
@@ -264,7 +259,7 @@ internal sealed class AcceptorLogFile : IDisposable
             }
 
             _next++;
-            at += HeaderSize + frame.Length;
+            at += HeaderSize + payload.Length;
         }
 
         if (_next == 0)
@@ -275,13 +270,21 @@ internal sealed class AcceptorLogFile : IDisposable
         Length = at;
     }
 
-    private void CutTornTail(byte[] bytes, int at)
+    private void CutTornTail(long at, long end)
     {
-        for (var later = at + 1; later <= bytes.Length - HeaderSize; later++)
+        // Windows overlap, so that each contains the magic numbers that begin in its first RewriteFrame bytes.
+        for (var start = at + 1; start <= end - HeaderSize; start += RewriteFrame)
         {
-            if (FrameAt(bytes, later) is { } frame && frame.Number >= _next)
+            var window = ReadAt(start, (int)Math.Min(RewriteFrame + sizeof(uint) - 1, end - start)).Span;
+            for (var i = 0; i <= window.Length - sizeof(uint); i++)
             {
-                throw Corrupt(at, $"frame {_next} is damaged, but the later frame {frame.Number} is valid, so it was durable");
+                if (BinaryPrimitives.ReadUInt32LittleEndian(window[i..]) == Magic
+                    && FrameAt(start + i, end) is { } frame && frame.Number >= _next)
+                {
+                    throw Corrupt(
+                        at,
+                        $"frame {_next} is damaged, but the later frame {frame.Number} is valid, so it was durable");
+                }
             }
         }
 
@@ -289,7 +292,7 @@ internal sealed class AcceptorLogFile : IDisposable
         _file.Flush();
     }
 
-    private void Apply(ReadOnlyMemory<byte> payload, int offset, Func<AcceptorLogOperation, long> apply)
+    private void Apply(ReadOnlyMemory<byte> payload, long offset, Func<AcceptorLogOperation, long> apply)
     {
         while (!payload.IsEmpty)
         {
@@ -321,22 +324,30 @@ internal sealed class AcceptorLogFile : IDisposable
         }
     }
 
-    private static (int Length, long Number)? FrameAt(byte[] bytes, int at)
+    private (ReadOnlyMemory<byte> Payload, long Number)? FrameAt(long at, long end)
     {
-        if (bytes.Length - at < HeaderSize || BinaryPrimitives.ReadUInt32LittleEndian(bytes.AsSpan(at)) != Magic)
+        var header = ReadAt(at, (int)Math.Min(HeaderSize, end - at)).Span;
+        if (header.Length < HeaderSize || BinaryPrimitives.ReadUInt32LittleEndian(header) != Magic)
         {
             return null;
         }
 
-        var length = BinaryPrimitives.ReadUInt32LittleEndian(bytes.AsSpan(at + 4));
-        var number = BinaryPrimitives.ReadInt64LittleEndian(bytes.AsSpan(at + 8));
-        if (length > MaxFrame || length > bytes.Length - at - HeaderSize || number < 0)
+        var length = BinaryPrimitives.ReadUInt32LittleEndian(header[4..]);
+        var number = BinaryPrimitives.ReadInt64LittleEndian(header[8..]);
+        if (length > MaxFrame || length > end - at - HeaderSize || number < 0)
         {
             return null;
         }
 
-        var checksum = BinaryPrimitives.ReadUInt32LittleEndian(bytes.AsSpan(at + 16));
-        return ChecksumOf(length, number, bytes.AsSpan(at + HeaderSize, (int)length)) == checksum ? ((int)length, number) : null;
+        var payload = ReadAt(at + HeaderSize, (int)length);
+        var checksum = BinaryPrimitives.ReadUInt32LittleEndian(header[16..]);
+        return ChecksumOf(length, number, payload.Span) == checksum ? (payload, number) : null;
+    }
+
+    private ReadOnlyMemory<byte> ReadAt(long offset, int length)
+    {
+        var bytes = new byte[length];
+        return _file.Read(offset, bytes) == length ? bytes : throw Corrupt(offset, "it cannot be read completely");
     }
 
     private StorageCorruptException Corrupt(long offset, string what) => new(_file.Path, offset, what, Remedy);
