@@ -107,7 +107,15 @@ internal sealed class MigrationOperator(MigrationSimulation world, List<Migratin
             return ErrorCode.NewConfigNoQuorum;
         }
 
+        var isFaulty = IsCommitting && world.Random.Chance(0.5);
         ZooKeeper.ProposeSwitch(world.NewServers);
+        if (isFaulty)
+        {
+            // Servers that connect again find a switch that is proposed, but perhaps not committed.
+            _events = world.Random.Between(0, 300);
+            servers.Where(_ => world.Random.Chance(0.5)).ToList().ForEach(s => s.BreakConnection());
+        }
+
         return ErrorCode.ConnectionLoss;
     }
 
