@@ -32,6 +32,14 @@ public sealed partial class CodeConventionTests
     }
 
     [Fact]
+    public void Native_calls_and_special_files_are_only_in_the_folder_Platforms() => Assert.Empty(
+        from file in Repository.SourceFiles("src")
+        where !Repository.Relative(file).StartsWith("src/Messages/Platforms/", StringComparison.Ordinal)
+        from line in File.ReadLines(file)
+        where PlatformSpecific().IsMatch(line)
+        select $"{Repository.Relative(file)}: {line.Trim()}");
+
+    [Fact]
     public void Type_names_are_unique_across_namespaces()
     {
         var offences = Repository.SourceFiles("src")
@@ -123,6 +131,11 @@ public sealed partial class CodeConventionTests
 
     [GeneratedRegex(@"\.(GetDataAsync|ExistsAsync|GetStatAsync|GetAclAsync|GetChildren\w*Async|GetSubtree\w*Async|GetNodeAsync|GetAllChildrenNumberAsync)\(")]
     private static partial Regex Read();
+
+    // Paths below /proc/self/fd are exempt, because users give them as names of streams.
+    [GeneratedRegex(
+        @"\[(Library|Dll)Import|OperatingSystem\.Is(Linux|MacOS)|""/proc/(?!self/fd/)|""/dev/(null|shm)""")]
+    private static partial Regex PlatformSpecific();
 
     [GeneratedRegex(@"^namespace (?<name>[\w.]+);", RegexOptions.Multiline)]
     private static partial Regex Namespace();
