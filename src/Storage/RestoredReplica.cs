@@ -7,7 +7,7 @@ namespace GrainKeeper.Storage;
 /// <summary>Marks a replica as an older copy, if the servers cannot detect that because a quorum has data.</summary>
 public static class RestoredReplica
 {
-    /// <summary>Raises the accepted epoch, so that the next leader recognizes a restore. Can be repeated.</summary>
+    /// <summary>Raises the accepted epoch, so that the next leader recognizes a restore.</summary>
     /// <param name="directory">The replica's directory, which must not be open.</param>
     /// <exception cref="StorageException">The replica is in use, is damaged, or belongs to a pair.</exception>
     public static void Mark(string directory)
@@ -24,7 +24,7 @@ public static class RestoredReplica
                 $"{directory} belongs to a pair: use 'gk standby promote' instead. Nothing was changed");
         }
 
-        var later = Lineage.EpochAfterRestore(history.LastLogged.Epoch);
+        var later = Lineage.EpochAfterRestore(history.LastLogged.Epoch, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
         var epoch = history.AcceptedEpoch > later ? history.AcceptedEpoch : later;
         EpochFile.Write(files, directory, FileNames.AcceptedEpoch, epoch);
     }

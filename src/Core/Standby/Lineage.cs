@@ -30,6 +30,9 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// <summary>More epochs than a history uses between a copy and its restore, and than a migration skips.</summary>
     private const int EpochsOfRestore = 1 << 21;
 
+    private const long StartOf2020 = 1_577_836_800_000;
+    private const long MaxMinutes = 1 << 26;
+
     /// <summary>
     /// Names fences and prepared transactions in databases. Both ensembles of a pair have the same one, and the active
     /// one keeps it. A detached standby gets a new one. 0 before the first pair.
@@ -47,8 +50,15 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
 
     /// <summary>Returns the lowest epoch for a restored tree. It exceeds the epochs of the lost history.</summary>
     /// <param name="last">The last epoch in the restored data.</param>
-    public static Epoch EpochAfterRestore(Epoch last) =>
-        new((int)Math.Min((long)last.Value + EpochsOfRestore, int.MaxValue - 1));
+    /// <param name="time">
+    /// The wall-clock time in ms. Each minute since 2020 adds an epoch, so that a later restore of the same data also
+    /// skips the epochs that followed the earlier one.
+    /// </param>
+    public static Epoch EpochAfterRestore(Epoch last, long time = 0)
+    {
+        var minutes = Math.Clamp((time - StartOf2020) / 60_000, 0, MaxMinutes);
+        return new((int)Math.Min(last.Value + minutes + EpochsOfRestore, int.MaxValue - 1));
+    }
 
     /// <summary>Adds that transactions before an epoch may be missing.</summary>
     public Lineage WithLossBefore(Epoch epoch) => this with { CompleteFrom = Epoch.Max(CompleteFrom, epoch) };

@@ -102,6 +102,7 @@ public sealed class WitnessTests
         await cluster.StartAsync(Witness);
         await cluster.WaitForLeaderAsync("orders");
         Assert.All([TreeName.Root, "orders"], tree => Assert.True(cluster[Witness].Log.Contains($"Tree {tree}: the witness has no data"), cluster.Describe(tree)));
+        Assert.DoesNotMatch("Warning.*(history|is lost)", cluster[Witness].Log.ToString());
     }
 
     [Fact]

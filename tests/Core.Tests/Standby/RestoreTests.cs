@@ -47,6 +47,16 @@ public class RestoreTests
     }
 
     [Fact]
+    public void Later_restore_of_the_same_copy_skips_the_epochs_of_the_earlier_one()
+    {
+        var (copy, time) = (_copied.Epoch, _ensemble.Now.Wall);
+
+        var (first, second) = (Lineage.EpochAfterRestore(copy, time), Lineage.EpochAfterRestore(copy, time + 600_000));
+
+        Assert.Equal(first.Value + 10, second.Value);
+    }
+
+    [Fact]
     public void Replacing_a_minority_of_the_disks_loses_nothing()
     {
         _ensemble[2].Empty(EmptyReason.Unknown);

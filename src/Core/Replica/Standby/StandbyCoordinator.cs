@@ -551,7 +551,7 @@ internal sealed class StandbyCoordinator
     /// <summary>See <see cref="IRestorableApplication"/>. A pair detects losses by its permissions instead.</summary>
     public Epoch FindEpochAfterLoss() => IsPaired || _state.Standby is not null || _peer.LastLogged == Zxid.Zero
         ? Epoch.None
-        : Lineage.EpochAfterRestore(_peer.LastLogged.Epoch);
+        : Lineage.EpochAfterRestore(_peer.LastLogged.Epoch, _now.Wall);
 
     /// <inheritdoc cref="Promotion.MayPromise"/>
     public bool MayPromise(Epoch epoch) => _promotion.MayPromise(epoch);
