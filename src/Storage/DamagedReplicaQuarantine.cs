@@ -84,10 +84,11 @@ public static class DamagedReplicaQuarantine
         var options = ServerIdentity.Read(files, directory)
             ?? throw new WrongDirectoryException($"{directory} has no valid identity: restore its file '{FileNames.Identity}', or stop the server and move the directory away", isDamaged: true);
         var intact = LoadIfIntact(files, options, state, logger);
-        if (intact is { EmptyReason: not EmptyReason.NothingToRecover } && intact.CurrentEpoch == Epoch.None)
+        if (intact is { EmptyReason: EmptyReason.Unknown or EmptyReason.JoinedLater }
+            && intact.CurrentEpoch == Epoch.None)
         {
             // The server was started with an empty directory, and no leader has synchronized it since.
-            OriginFiles.MarkVoter(files, directory);
+            OriginFiles.MarkVoter(files, directory, hasLost: true);
             return;
         }
 
@@ -97,7 +98,7 @@ public static class DamagedReplicaQuarantine
         }
 
         SetAside(files, options, Epoch.None, logger);
-        OriginFiles.MarkVoter(files, directory);
+        OriginFiles.MarkVoter(files, directory, hasLost: true);
         EpochFile.Write(files, directory, FileNames.CurrentEpoch, Epoch.None);
         ClearLossMark(files, directory);
     }

@@ -10,6 +10,7 @@ internal static class OriginFiles
 {
     private const string Magic = "GKHISTORY1";
     private const string VoterMark = "GKVOTER1\n";
+    private const string LossMark = "GKVOTER1 lost\n";
 
     /// <summary>Reads the identity; <see cref="HistoryId.None"/> if the directory has none.</summary>
     /// <exception cref="StorageCorruptException">The file is damaged.</exception>
@@ -48,14 +49,17 @@ internal static class OriginFiles
         AtomicFile.Replace(files, directory, FileNames.HistoryId, Format(id));
 
     /// <summary>Returns why a replica that has not entered an epoch is empty.</summary>
-    public static EmptyReason ReadEmptyReason(IFileSystem files, StorageOptions options) =>
-        files.FileExists(Path.Combine(options.Directory, FileNames.Voter)) ? EmptyReason.NothingToRecover
-        : options.JoinedLater ? EmptyReason.JoinedLater
-        : EmptyReason.Unknown;
+    public static EmptyReason ReadEmptyReason(IFileSystem files, StorageOptions options)
+    {
+        var path = Path.Combine(options.Directory, FileNames.Voter);
+        return files.FileExists(path)
+            ? AtomicFile.Read(files, path) == VoterMark ? EmptyReason.NothingToRecover : EmptyReason.LossAccepted
+            : options.JoinedLater ? EmptyReason.JoinedLater : EmptyReason.Unknown;
+    }
 
-    /// <summary>Records durably that an empty replica has nothing to recover.</summary>
-    public static void MarkVoter(IFileSystem files, string directory) =>
-        AtomicFile.Replace(files, directory, FileNames.Voter, VoterMark);
+    /// <summary>Records durably that an empty replica votes: its tree is new, or its loss is accepted.</summary>
+    public static void MarkVoter(IFileSystem files, string directory, bool hasLost = false) =>
+        AtomicFile.Replace(files, directory, FileNames.Voter, hasLost ? LossMark : VoterMark);
 
     /// <summary>Removes that mark. This need not be durable: the mark is ignored once an epoch is entered.</summary>
     public static void ClearVoterMark(IFileSystem files, string directory)

@@ -40,7 +40,7 @@ public sealed class OriginFilesTests
     {
         Assert.Equal(EmptyReason.Unknown, Load(_files).EmptyReason);
         DamagedReplicaQuarantine.AcceptLoss(_files, StorageHarness.Directory, new FakeState(), NullLogger.Instance);
-        Assert.Equal(EmptyReason.NothingToRecover, Load(_files).EmptyReason);
+        Assert.Equal(EmptyReason.LossAccepted, Load(_files).EmptyReason);
     }
 
     private static RecoveredHistory Load(SimFileSystem files)

@@ -17,6 +17,7 @@ internal sealed class EmptyVoters
     private readonly ZabPeer _peer;
     private readonly EpochNegotiation _choice;
     private readonly SortedSet<ServerId> _empty = [];
+    private readonly HashSet<ServerId> _lossAccepted = [];
     private ServerId? _emptyWitness;
     private bool _historyExists;
     private bool _epochExists;
@@ -41,8 +42,8 @@ internal sealed class EmptyVoters
     /// <summary>Whether a quorum may have committed transactions that none of the promising servers has.</summary>
     public bool MayHaveLostHistory =>
         _historyExists
-        && _empty.Count > 0
-        && !_peer.History.Configurations.MeetsEveryQuorum([.. _choice.Promised.Except(_empty)]);
+        && _empty.Count + _lossAccepted.Count > 0
+        && !_peer.History.Configurations.MeetsEveryQuorum([.. _choice.Promised.Except(_empty).Except(_lossAccepted)]);
 
     private IEnumerable<ServerId> Missing =>
         _peer.History.Configurations.Voters.Except(_choice.Promised).Where(v => v != _emptyWitness);
@@ -58,6 +59,12 @@ internal sealed class EmptyVoters
         _historyExists |= last != Zxid.Zero;
         _epochExists |= last != Zxid.Zero || current != Epoch.None;
         _empty.Remove(server);
+        if (current == Epoch.None && origin?.EmptyReason == EmptyReason.LossAccepted)
+        {
+            _lossAccepted.Add(server);
+            return false;
+        }
+
         return _peer.Options.ChecksOrigin
             && current == Epoch.None
             && origin?.EmptyReason != EmptyReason.NothingToRecover

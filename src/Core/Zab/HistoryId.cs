@@ -57,9 +57,12 @@ public enum EmptyReason
     /// <summary>The server is new, or it has lost its data.</summary>
     Unknown = 0,
 
-    /// <summary>The tree is newer than the server's other data, or the operator has accepted the loss.</summary>
+    /// <summary>The tree is newer than the server's other data.</summary>
     NothingToRecover = 1,
 
     /// <summary>The tree is older than the server's data directory, so other servers may have its history.</summary>
     JoinedLater = 2,
+
+    /// <summary>The operator has accepted the loss of the server's data.</summary>
+    LossAccepted = 3,
 }

@@ -273,7 +273,7 @@ public static class ZabEnvelopeCodec
         var bits = packed >> HistoryId.Bits;
         var reason = (EmptyReason)(bits & EmptyReasonMask);
         var origin = new HistoryOrigin(new HistoryId(packed), (bits & TransactionsFlag) != 0, reason);
-        return reason <= EmptyReason.JoinedLater && Pack(origin) == packed
+        return Pack(origin) == packed
             ? info with { ConfigurationVersion = default, Origin = origin }
             : throw r.CreateError("origin", $"0x{packed:x} has unknown flags");
     }

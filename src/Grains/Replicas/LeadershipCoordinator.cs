@@ -67,7 +67,11 @@ internal sealed class LeadershipCoordinator(
                     break;
                 case QuorumPeerEffect.RequestLeaderVote(var leader, var ticket):
                     loader.OnRepaired();
-                    logger.LogWarning("Tree {Tree}: this server's replica has recovered its whole history from server {Leader}", context.Tree, leader);
+                    logger.Log(
+                        context.Options.Replica.Zab.IsWitness ? LogLevel.Information : LogLevel.Warning,
+                        "Tree {Tree}: this server's replica has recovered its whole history from server {Leader}",
+                        context.Tree,
+                        leader);
                     _ = AskAsync(ticket, async () => await EnsembleStatusPoll.GetVoteAsync(context, leader, stopping) is var (vote, round) ? new QuorumPeerInput.LeaderVoteReceived(vote, round, ticket) : null);
                     break;
                 default:

@@ -172,7 +172,7 @@ public sealed class HistoryOriginTests
         Assert.Equal(0x7f06_ffff_ffff_ffff, BitConverter.ToInt64(bytes.AsSpan(^8)));
         Assert.Equal(info, ZabEnvelopeCodec.Decode(bytes).Message);
 
-        bytes[^2] = 3;
+        bytes[^2] = 8;
         Assert.Throws<FormatException>(() => ZabEnvelopeCodec.Decode(bytes));
     }
 
