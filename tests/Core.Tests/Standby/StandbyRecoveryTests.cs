@@ -75,6 +75,33 @@ public class StandbyRecoveryTests
         Assert.Equal(epoch.Next(), server.Peer.CurrentEpoch);
     }
 
+    [Fact]
+    public void Leader_steps_down_after_copying_a_state_that_makes_its_ensemble_active()
+    {
+        var (source, server) = (new TestEnsemble(1).Leader, new TestEnsemble(1).Leader);
+        var record = RecordOf(source);
+
+        // A source gives copies only after it has written in an epoch of the pair.
+        Command(source, new StandbyCommand.SetRecord(record));
+        Run(source, new ReplicaInput.Zab(new ZabInput.StepDown("a test")));
+        Elect(source);
+        Command(source, new StandbyCommand.SetRecord(null));
+        Command(source, new StandbyCommand.SetRecord(record with { Generation = 2 }));
+        Command(server, new StandbyCommand.SetRecord(record with { IsSecond = true, NeedsCopy = true }));
+        Elect(source);
+        Elect(server);
+
+        for (var i = 0; server.State.Standby!.NeedsCopy; i++)
+        {
+            var ask = server.StandbyEffects.OfType<ReplicaEffect.AskRemote>().ElementAt(i);
+            Run(source, new ReplicaInput.RemoteAsked(ask.Ticket, ask.Question));
+            var answer = source.StandbyEffects.OfType<ReplicaEffect.AnswerRemote>().Last();
+            Run(server, new ReplicaInput.RemoteAnswered(answer.Ticket, answer.Answer));
+        }
+
+        Assert.Equal((true, ZabPhase.Election), (server.State.Standby.IsActive, server.Core.Status.Phase));
+    }
+
     private static StandbyRecord RecordOf(TestServer server) => new()
     {
         Pair = 7,

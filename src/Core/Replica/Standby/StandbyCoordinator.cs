@@ -603,6 +603,13 @@ internal sealed class StandbyCoordinator
 
     private void ContinueLeading(bool isServing)
     {
+        if (_copier?.MustStepDown is { } reason && (Role != PairRole.Standby || _roles.IsLeaving))
+        {
+            // A copied state may contain a switch, and so end the copying. The learners still lack that state.
+            Leave(reason);
+            return;
+        }
+
         _commands.OnApplied(_state.LastApplied);
         if (_commands.AreConfirming)
         {
@@ -671,7 +678,8 @@ internal sealed class StandbyCoordinator
 
     private void DropCopier()
     {
-        if (_copier is not null)
+        // A copier that requires a step-down stays until the leadership has ended.
+        if (_copier is { MustStepDown: null })
         {
             _copier = null;
             _calls.Forget();
