@@ -86,6 +86,7 @@ internal sealed class ZNodeTreeGrain(LocalServer local, TreeHosts trees, GrainKe
             Trees = trees.Names,
             DamagedTrees = trees.Damaged,
             SecurityWarning = options.SecurityWarning,
+            ServerListWarning = options.FindServerListWarning?.Invoke(),
         });
     }
 

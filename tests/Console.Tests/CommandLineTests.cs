@@ -35,7 +35,7 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
     [InlineData("setquota -n 10K /a", "--nodes 10K: give 0 or more")]
     [InlineData("top --once -i 2m", "--interval 2m: give 0.2 to 60 seconds, as a number or with a unit: 90, 90s, 5m")]
     [InlineData("tree -d deep /", "--depth deep: give 1 to 100")]
-    [InlineData("set /a x -v one", "--version-is one: give -1 or more")]
+    [InlineData("set /a x -v one", "--version-is one: give -2147483648 to 2147483647")]
     [InlineData("move-leader first", "server first: give 0 to 65535")]
     [InlineData("lab run zab-write --seed x", "--seed x: give a whole number")]
     [InlineData("ls --deep /", "unknown option --deep: 'gk ls --help' lists the options")]

@@ -34,7 +34,7 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
         await _client.CreateAsync("/a/ürgend", default);
         await _client.CreateAsync("/a/gone", "x"u8.ToArray(), CreateMode.Ephemeral);
         await CreateManyAsync("/a/many", 699);
-        Assert.Equal((0, $"704 nodes in {File}; 1 ephemeral nodes omitted\n", string.Empty), await GkAsync("export", "/a", File));
+        Assert.Equal(Exported(704, ", 1 ephemeral nodes"), await GkAsync("export", "/a", File));
         Assert.Equal(2, (await GkAsync("export", "/a", File)).Code);
         Assert.Equal([Path.GetFileName(File)], Directory.EnumerateFiles(_folder.Path).Select(f => Path.GetFileName(f)));
 
@@ -50,8 +50,8 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
     public async Task Export_omits_the_records_of_transactions_unless_they_are_its_root()
     {
         Assert.Equal(0, (await GkAsync("create", "-p", "/shop/grainkeeper/transactions/record")).Code);
-        Assert.Equal((0, $"2 nodes in {File}\n", string.Empty), await GkAsync("export", "/shop", File));
-        Assert.Equal((0, $"2 nodes in {File}\n", string.Empty), await GkAsync("export", "/shop/grainkeeper/transactions", File, "--force"));
+        Assert.Equal(Exported(2, ", records of transactions"), await GkAsync("export", "/shop", File));
+        Assert.Equal(Exported(2), await GkAsync("export", "/shop/grainkeeper/transactions", File, "--force"));
     }
 
     [Fact]
@@ -119,10 +119,16 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
         await _client.CreateAsync("/a", mode: CreateMode.Container);
         await _client.CreateAsync("/a/t", "x"u8.ToArray(), CreateMode.PersistentTtl, new AclList([new AclEntry(Permissions.Read | Permissions.Create, "world", "anyone")]), TimeSpan.FromMilliseconds(86_400_001));
         await _client.CreateAsync("/a/t/p");
-        Assert.Equal((0, $"3 nodes in {File}\n", string.Empty), await GkAsync("export", "/a", File));
+        Assert.Equal(Exported(3), await GkAsync("export", "/a", File));
         var lines = await System.IO.File.ReadAllLinesAsync(File);
         Assert.Equal(
-            ["""{"path":"/","kind":"container"}""", """{"path":"/t","data":"eA==","acl":[{"perms":"cr","scheme":"world","id":"anyone"}],"kind":"ttl","ttlMs":86400001}""", """{"path":"/t/p"}"""], lines[1..4]);
+            [
+                """{"path":"/","kind":"container","sequence":1}""",
+                """{"path":"/t","data":"eA==","acl":[{"perms":"cr","scheme":"world","id":"anyone"}],"kind":"ttl","""
+                    + "\"ttlMs\":86400001,\"sequence\":1}",
+                """{"path":"/t/p"}""",
+            ],
+            lines[1..4]);
 
         Assert.Equal((0, "3 nodes created\n", string.Empty), await GkAsync("import", File, "--to", "/b"));
         Assert.Equal(["Container -", "Ttl 86400001", "Persistent -"], await KindsAsync("/b", "/b/t", "/b/t/p"));
@@ -130,7 +136,9 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
         Assert.Equal((0, "3 nodes created\n", string.Empty), await GkAsync("import", File, "--to", "/c", "--persistent"));
         Assert.Equal(["Persistent -", "Persistent -", "Persistent -"], await KindsAsync("/c", "/c/t", "/c/t/p"));
         Assert.Equal(await StateAsync("/a"), await StateAsync("/c"));
-        Assert.Equal((0, "0 nodes created, 3 already existed\n", string.Empty), await GkAsync("import", File, "--to", "/c"));
+        const string Warning = "gk: warning: 2 existing nodes, for example /c, keep another ACL, kind or time to live "
+            + "than in the file: delete them, and repeat the command\n";
+        Assert.Equal((0, "0 nodes created, 3 already existed\n", Warning), await GkAsync("import", File, "--to", "/c"));
         Assert.Equal("Persistent -", Assert.Single(await KindsAsync("/c/t")));
     }
 
@@ -201,7 +209,7 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
     [InlineData("", "the file is empty")]
     [InlineData("{}", "the file does not start with the first line of an export")]
     [InlineData("no json", "line 1 is not valid JSON")]
-    [InlineData("{\"gk\":\"export\",\"version\":3,\"tree\":\"root\",\"from\":\"/\",\"time\":\"\",\"zxid\":\"\"}", "format version 3")]
+    [InlineData("{\"gk\":\"export\",\"version\":4,\"from\":\"/\"}", "format version 4")]
     [InlineData(Header + "{\"path\":\"a\"}", "line 2: path 'a' does not begin with /")]
     [InlineData(Header + "{\"path\":\"/a\",\"data\":\"%\"}", "line 2: ")]
     [InlineData(Header + "{\"path\":\"/a\",\"color\":\"red\"}", "line 2: ")]
@@ -233,6 +241,9 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
     }
 
     private const string Header = "{\"gk\":\"export\",\"version\":1,\"tree\":\"root\",\"from\":\"/\",\"time\":\"\",\"zxid\":\"\"}\n";
+
+    private (int Code, string Output, string Error) Exported(int nodes, string more = "") =>
+        (0, $"{nodes} nodes in {File}; not kept: versions, times, zxids{more}\n", string.Empty);
 
     private async Task CreateManyAsync(string parent, int count)
     {

@@ -6,6 +6,7 @@ namespace GrainKeeper.Console.Tests;
 /// <summary>Tests the history of nodes, and the restoration of earlier states, with a real silo.</summary>
 public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAsyncLifetime
 {
+    private const string NewStats = "gk: warning: the restored nodes have new versions, times and zxids\n";
     private string _servers = string.Empty;
 
     public async Task InitializeAsync() => _servers = await silo.NewChrootAsync();
@@ -73,13 +74,18 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
 
         Assert.Equal(2, (await GkAsync("restore", "/r", "-r", "--at", moment)).Code);
         Assert.Equal((0, "0 created, 0 changed, 0 deleted, 0 ACLs replaced\n", string.Empty), await GkAsync("restore", "/r", "--at", moment, "--yes"));
-        Assert.Equal((0, "2 created, 1 changed, 2 deleted, 1 ACLs replaced\n", string.Empty), await GkAsync("restore", "/r", "-r", "--at", moment, "--yes"));
+        var skipped = Skipped(5, "/r/chroot/grainkeeper/transactions");
+        Assert.Equal(
+            (0, "2 created, 1 changed, 2 deleted, 1 ACLs replaced\n", NewStats + skipped),
+            await GkAsync("restore", "/r", "-r", "--at", moment, "--yes"));
         Assert.Equal((0, "/r\n/r/changed\n/r/chroot\n/r/chroot/grainkeeper\n/r/chroot/grainkeeper/transactions\n/r/gone\n/r/gone/deep\n/r/grainkeeper\n/r/grainkeeper/transactions\n/r/grainkeeper/transactions/id\n/r/mine\n/r/same\n", string.Empty), await GkAsync("ls", "-R", "/r"));
         Assert.Equal((0, "before\n", string.Empty), await GkAsync("get", "/r/changed"));
         Assert.Equal((0, "deep\n", string.Empty), await GkAsync("get", "/r/gone/deep"));
         Assert.Equal((0, "decided\n", string.Empty), await GkAsync("get", "/r/grainkeeper/transactions/id"));
         Assert.Equal((0, "world:anyone:cdrwa\n", string.Empty), await GkAsync("getAcl", "/r/same"));
-        Assert.Equal((0, "0 created, 0 changed, 0 deleted, 0 ACLs replaced\n", string.Empty), await GkAsync("restore", "/r", "-r", "--at", moment));
+        Assert.Equal(
+            (0, "0 created, 0 changed, 0 deleted, 0 ACLs replaced\n", skipped),
+            await GkAsync("restore", "/r", "-r", "--at", moment));
     }
 
     [Fact]
@@ -92,7 +98,9 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
         await client.CreateAsync("/r/locks/held/holder", mode: Core.Jute.CreateMode.Ephemeral);
         await client.CreateAsync("/r/locks/free");
 
-        Assert.Equal((0, "0 created, 0 changed, 1 deleted, 0 ACLs replaced\n", string.Empty), await GkAsync("restore", "/r", "-r", "--at", moment, "--yes"));
+        Assert.Equal(
+            (0, "0 created, 0 changed, 1 deleted, 0 ACLs replaced\n", NewStats + Skipped(3, "/r/locks/held/holder")),
+            await GkAsync("restore", "/r", "-r", "--at", moment, "--yes"));
         Assert.Equal((0, "/r\n/r/locks\n/r/locks/held\n/r/locks/held/holder\n", string.Empty), await GkAsync("ls", "-R", "/r"));
     }
 
@@ -126,6 +134,10 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
 
         Assert.Equal(all.Select(c => (c.Zxid, c.Type, c.Path)), single.Select(c => (c.Zxid, c.Type, c.Path)));
     }
+
+    private static string Skipped(int nodes, string first) =>
+        $"gk: warning: {nodes} nodes, for example {first}, keep a later state: ephemeral nodes, records of "
+        + "transactions, their ancestors, and the kind of a node whose children stay\n";
 
     /// <summary>Returns the kind of a change and its old and new data, with a question mark for data that the output omits.</summary>
     private static string Describe(JsonElement change) => $"{change.GetProperty("change").GetString()}-{Text(change, "from")}-{Text(change, "to")}";

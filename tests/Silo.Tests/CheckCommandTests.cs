@@ -40,6 +40,22 @@ public sealed class CheckCommandTests
         Assert.Equal(["clientPort", "tickTime"], errors.Split('\n').Where(l => l.StartsWith("error: ", StringComparison.Ordinal)).Select(l => l.Split(": ")[2].Split(' ')[0]).Order());
     }
 
+    [Fact]
+    public void Check_names_the_stored_list_and_warns_while_it_overrides_an_address()
+    {
+        using var configuration = TemporaryConfiguration.With("secret=0123456789abcdef0123\n");
+        var file = Path.Combine(configuration.Directory, "ensemble.dynamic");
+        var (list, setting) = (TemporaryConfiguration.Servers + "version=5\n", $"dataDir={configuration.Directory}");
+        File.WriteAllText(file, list.Replace("=b", "=old", StringComparison.Ordinal));
+        var (code, output, errors) = Check(configuration, setting);
+        Assert.Equal(0, code);
+        Assert.Contains($"{file} overrides the server lines:\nserver.1=a:11:12\n", output, StringComparison.Ordinal);
+        Assert.Contains("server 2 is old:11:12, not b:11:12. If the servers", errors, StringComparison.Ordinal);
+
+        File.WriteAllText(file, list);
+        Assert.DoesNotContain(file, Check(configuration, setting).Errors, StringComparison.Ordinal);
+    }
+
     private static (int Code, string Output, string Errors) Check(TemporaryConfiguration temporaryConfiguration, params string[] settings)
     {
         using var output = new StringWriter { NewLine = "\n" };

@@ -24,4 +24,13 @@ public sealed record NodeChange(long Zxid, DateTimeOffset Time, long Session, No
 
     /// <summary>The time to live of a created TTL node.</summary>
     public TimeSpan? TimeToLive { get; init; }
+
+    /// <inheritdoc cref="NodeDetails.DataIsNull"/>
+    internal bool DataIsNull { get; init; }
+
+    /// <summary>After a creation: the next sequence number of the parent; null from servers up to 0.3.0.</summary>
+    internal int? ParentSequence { get; init; }
+
+    /// <inheritdoc cref="NodeDetails.IsAclStored"/>
+    internal bool IsAclStored { get; init; }
 }

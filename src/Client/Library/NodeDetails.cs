@@ -13,4 +13,13 @@ public sealed record NodeDetails(ReadOnlyMemory<byte> Data, AclList Acl, NodeKin
 {
     /// <summary>The server and state from which it was read.</summary>
     public ReadSource Source { get; init; }
+
+    /// <summary>Whether the data is null instead of empty, which ZooKeeper's clients distinguish.</summary>
+    internal bool DataIsNull { get; init; }
+
+    /// <summary>The number of the next sequential child.</summary>
+    internal int Sequence { get; init; }
+
+    /// <summary>Whether the server has stated that it masked nothing in the ACL.</summary>
+    internal bool IsAclStored { get; init; }
 }

@@ -17,7 +17,19 @@ public abstract record TreeOperation
     /// <param name="Acl">Its ACL; null for an open ACL.</param>
     /// <param name="TimeToLive">Only for TTL nodes.</param>
     public sealed record Create(
-        string Path, ReadOnlyMemory<byte> Data, CreateMode Mode = CreateMode.Persistent, AclList? Acl = null, TimeSpan? TimeToLive = null) : TreeOperation;
+        string Path,
+        ReadOnlyMemory<byte> Data,
+        CreateMode Mode = CreateMode.Persistent,
+        AclList? Acl = null,
+        TimeSpan? TimeToLive = null)
+        : TreeOperation
+    {
+        /// <inheritdoc cref="NodeDetails.DataIsNull"/>
+        internal bool DataIsNull { get; init; }
+
+        /// <summary>Whether the node is restored, so that its ACL may have a scheme that is unknown here.</summary>
+        internal bool IsCopy { get; init; }
+    }
 
     /// <summary>Deletes a node.</summary>
     /// <param name="Path">Its path.</param>
@@ -28,7 +40,11 @@ public abstract record TreeOperation
     /// <param name="Path">Its path.</param>
     /// <param name="Data">The data.</param>
     /// <param name="Version">The expected version; −1 for any.</param>
-    public sealed record SetData(string Path, ReadOnlyMemory<byte> Data, int Version = -1) : TreeOperation;
+    public sealed record SetData(string Path, ReadOnlyMemory<byte> Data, int Version = -1) : TreeOperation
+    {
+        /// <inheritdoc cref="NodeDetails.DataIsNull"/>
+        internal bool DataIsNull { get; init; }
+    }
 
     /// <summary>Fails the multi unless the node has this version.</summary>
     /// <param name="Path">Its path.</param>

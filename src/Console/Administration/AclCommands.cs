@@ -51,7 +51,12 @@ internal static class AclCommands
     {
         var path = context.PathArgument();
         var acl = new Argument<string>("acl") { Description = "scheme:id:permissions, separated by commas: world:anyone:r,auth::cdrwa. c creates children, d deletes them, r reads, w writes, a sets the ACL. auth stands for your identities, which 'gk whoami' prints" };
-        var version = new Option<int>("--version-is", "-v") { Description = "Replace the ACL only if it has this version", DefaultValueFactory = _ => -1, CustomParser = NumberParser.Between(-1, int.MaxValue) };
+        var version = new Option<int>("--version-is", "-v")
+        {
+            Description = "Replace the ACL only if it has this version",
+            DefaultValueFactory = _ => -1,
+            CustomParser = NumberParser.Between(int.MinValue, int.MaxValue),
+        };
         var recursive = new Option<bool>("--recursive", "-R") { Description = "Also replace the ACLs of all nodes below; asks for confirmation" };
         var stat = new Option<bool>("--stat", "-s") { Description = "Print the node's stat" };
         var yes = Confirmation.Option();

@@ -31,6 +31,12 @@ internal static class ReconfigCommands
             {
                 var found = await client.GetConfigurationAsync(limited);
                 var json = OutputFormat.IsJson(parsed, output);
+                if ((await client.ReadSettingsAsync(limited)).GetValueOrDefault("reconfigured") == "true")
+                {
+                    await context.Terminal.Error.WriteLineAsync(
+                        "gk: this list is stored in ensemble.dynamic, which overrides the configured server lines");
+                }
+
                 if (parsed.GetValue(clients))
                 {
                     var addresses = string.Join(',', Read(found).Servers.Where(s => s.ClientPort is not null).Select(s => $"{AddressOf(s)}:{s.ClientPort}"));

@@ -14,36 +14,32 @@ internal static class BackupCommand
 {
     internal static Command Make(CommandContext context)
     {
-        var file = new Argument<string>("file") { Description = "The file to write" };
+        var file = new Argument<string>("file") { Description = "The file to write; - for standard output" };
         var force = new Option<bool>("--force", "-f") { Description = "Replace an existing file" };
         var output = OutputFormat.Make();
         var command = new Command("backup", "Write a consistent snapshot of all trees to a file while the ensemble serves; 'gk restore FILE' restores it in a new ensemble") { file, force, output };
         command.SetAction(async (parsed, token) =>
         {
             var name = parsed.GetValue(file)!;
-            if (File.Exists(name) && !parsed.GetValue(force))
+            await using var target = await OutputFile.OpenAsync(context.Terminal, name, parsed.GetValue(force), token);
+            var (trees, nodes, notKept) = await WriteAsync(context, parsed, target, token);
+            await target.CompleteAsync(token);
+            var moments = string.Join(", ", trees.Select(t => $"{t.Tree} after {t.Zxid}"));
+            var summary = $"{nodes} nodes in {name}: {moments}; not kept: {string.Join(", ", notKept)}";
+            if (target.IsStandardOutput)
             {
-                throw new UsageException($"{name} already exists: choose another file, or add --force to replace it");
+                // .NET ignores writes to a closed standard output.
+                await context.Terminal.Error.WriteLineAsync(context.Terminal.IsOutputClosed()
+                    ? throw new IOException("the reader of the backup has closed the pipe: the backup is incomplete")
+                    : $"gk: {summary}");
             }
-
-            // The backup gets its final name only when it is complete.
-            var unfinished = name + ".part";
-            try
+            else if (OutputFormat.IsJson(parsed, output))
             {
-                var (trees, nodes) = await WriteAsync(context, parsed, unfinished, token);
-                File.Move(unfinished, name, overwrite: true);
-                if (OutputFormat.IsJson(parsed, output))
-                {
-                    context.Terminal.Json(new { file = name, nodes, trees });
-                }
-                else
-                {
-                    context.Terminal.Line($"{nodes} nodes in {name}: {string.Join(", ", trees.Select(t => $"{t.Tree} after {t.Zxid}"))}");
-                }
+                context.Terminal.Json(new { file = name, nodes, trees, notKept });
             }
-            finally
+            else
             {
-                File.Delete(unfinished);
+                context.Terminal.Line(summary);
             }
 
             return ExitCode.Ok;
@@ -54,29 +50,34 @@ internal static class BackupCommand
     /// <summary>Returns client options that address the complete tree.</summary>
     internal static GrainKeeperClientOptions WithoutChroot(GrainKeeperClientOptions options, string tree) => options with { Tree = tree, Servers = options.Servers with { Chroot = string.Empty } };
 
-    private static async Task<(IReadOnlyList<BackupTreeEntry> Trees, long Nodes)> WriteAsync(CommandContext context, ParseResult parsed, string file, CancellationToken token)
+    private static async Task<(IReadOnlyList<BackupTreeEntry> Trees, long Nodes, List<string> NotKept)> WriteAsync(
+        CommandContext context, ParseResult parsed, OutputFile target, CancellationToken token)
     {
         var options = context.ClientOptions(parsed);
         var backups = new List<TreeBackup>();
         try
         {
-            var (zxids, problem) = await CopyAsync(context, parsed, options, file, backups, token);
+            var (zxids, problem) = await CopyAsync(context, parsed, options, target.ScratchDirectory, backups, token);
             if (problem is not null)
             {
                 await context.Terminal.Error.WriteLineAsync($"gk: each tree is consistent, but the trees may be some milliseconds apart, because writes were not paused: {problem}");
             }
 
             BackupTreeEntry[] trees = [.. backups.Zip(zxids, (b, z) => new BackupTreeEntry(b.Tree, OutputFormat.Zxid(z)))];
-            await using var output = Create(file, FileOptions.None);
-            await BackupFile.WriteHeaderAsync(output, trees, token);
             var nodes = 0L;
-            foreach (var (backup, zxid) in backups.Zip(zxids))
-            {
-                nodes += await backup.WriteAsync(output, zxid, token);
-            }
-
-            await BackupFile.WriteChecksumAsync(output, token);
-            return (trees, nodes);
+            await BackupFile.WriteAsync(
+                target.Stream,
+                async output =>
+                {
+                    await BackupFile.WriteHeaderAsync(output, trees, token);
+                    foreach (var (backup, zxid) in backups.Zip(zxids))
+                    {
+                        nodes += await backup.WriteAsync(output, zxid, token);
+                    }
+                },
+                token);
+            var (records, quotas) = (backups.Exists(b => b.LacksRecords), backups.Exists(b => b.LacksQuotas));
+            return (trees, nodes, Exporter.NotKept(backups.Sum(b => b.Ephemerals), records, quotas));
         }
         finally
         {
@@ -89,7 +90,12 @@ internal static class BackupCommand
 
     /// <summary>Copies all trees and determines the cut. A tree that was created during the copy is copied too, because it may have participated in an earlier transaction.</summary>
     private static async Task<(IReadOnlyList<long> Zxids, string? Problem)> CopyAsync(
-        CommandContext context, ParseResult parsed, GrainKeeperClientOptions options, string file, List<TreeBackup> backups, CancellationToken token)
+        CommandContext context,
+        ParseResult parsed,
+        GrainKeeperClientOptions options,
+        string scratch,
+        List<TreeBackup> backups,
+        CancellationToken token)
     {
         var names = await NamesAsync(context, parsed, options, token);
         while (true)
@@ -97,8 +103,9 @@ internal static class BackupCommand
             foreach (var tree in names.Skip(backups.Count))
             {
                 var client = await context.ConnectAsync(parsed, WithoutChroot(options, tree), token);
-                var backup = new TreeBackup(client, tree, Create($"{file}.{tree}", FileOptions.DeleteOnClose));
+                var backup = new TreeBackup(client, tree, OutputFile.CreateScratch(scratch));
                 backups.Add(backup);
+                await context.AdoptFrameLimitAsync(parsed, client, token);
                 await ConsoleProgressBar.ShowAsync(context.Terminal, $"backup of tree {tree}", async progress =>
                 {
                     await backup.CopyAsync(progress, token);
@@ -121,18 +128,6 @@ internal static class BackupCommand
     {
         await using var root = await context.ConnectAsync(parsed, WithoutChroot(options, TreeName.Root), token);
         return await new TreeDirectory(root).ListAsync(token);
-    }
-
-    /// <summary>Creates a file that only its owner can read, because nodes may contain secrets.</summary>
-    private static FileStream Create(string name, FileOptions file)
-    {
-        var options = new FileStreamOptions { Mode = FileMode.Create, Access = FileAccess.ReadWrite, BufferSize = 256 * 1024, Options = file | FileOptions.Asynchronous };
-        if (!OperatingSystem.IsWindows())
-        {
-            options.UnixCreateMode = UnixFileMode.UserRead | UnixFileMode.UserWrite;
-        }
-
-        return new FileStream(name, options);
     }
 }
 

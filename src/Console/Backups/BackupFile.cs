@@ -8,8 +8,9 @@ namespace GrainKeeper.Console.Backups;
 /// <summary>The file format of a backup (docs/use/backup.md): a line that lists the trees, an export of each tree, and a line with the checksum of everything before it.</summary>
 internal static class BackupFile
 {
-    internal const int Version = 1;
+    internal const int Version = 2;
     private const string Begin = "backup";
+    private const string NoBackup = "this file was not written by 'gk backup', or is compressed";
     private const string EndBefore = "{\"gk\":\"backup-end\",\"sha256\":\"";
     private const string EndBehind = "\"}\n";
     private static readonly int _endLength = EndBefore.Length + (2 * SHA256.HashSizeInBytes) + EndBehind.Length;
@@ -20,14 +21,45 @@ internal static class BackupFile
         output.WriteByte((byte)'\n');
     }
 
-    /// <summary>Completes a file by appending the line with its checksum.</summary>
-    internal static async Task WriteChecksumAsync(FileStream file, CancellationToken token)
+    /// <summary>Writes the content of a backup, and then the line with its checksum.</summary>
+    internal static async Task WriteAsync(Stream output, Func<Stream, Task> content, CancellationToken token)
     {
-        await file.FlushAsync(token);
-        var end = EndBefore + await HashAsync(file, file.Length, token) + EndBehind;
-        file.Seek(0, SeekOrigin.End);
-        await file.WriteAsync(Encoding.ASCII.GetBytes(end), token);
-        file.Flush(flushToDisk: true);
+        using var hash = SHA256.Create();
+        await using (var hashed = new CryptoStream(output, hash, CryptoStreamMode.Write, leaveOpen: true))
+        await using (var buffered = new BufferedStream(hashed, 256 * 1024))
+        {
+            await content(buffered);
+        }
+
+        var end = EndBefore + Convert.ToHexStringLower(hash.Hash!) + EndBehind;
+        await output.WriteAsync(Encoding.ASCII.GetBytes(end), token);
+    }
+
+    /// <summary>Copies a backup from a pipe to a temporary file, because it must be verified before its use.</summary>
+    /// <exception cref="FormatException">The input is not a backup.</exception>
+    internal static async Task<FileStream> SpoolAsync(Stream input, CancellationToken token)
+    {
+        var expected = Encoding.ASCII.GetBytes($"{{\"gk\":\"{Begin}\"");
+        var start = new byte[expected.Length];
+        await input.ReadAtLeastAsync(start, start.Length, throwOnEndOfStream: false, token);
+        if (!start.AsSpan().SequenceEqual(expected))
+        {
+            throw new FormatException(NoBackup);
+        }
+
+        var file = OutputFile.CreateScratch(Path.GetTempPath());
+        try
+        {
+            await file.WriteAsync(start, token);
+            await input.CopyToAsync(file, token);
+            file.Seek(0, SeekOrigin.Begin);
+            return file;
+        }
+        catch
+        {
+            await file.DisposeAsync();
+            throw;
+        }
     }
 
     /// <summary>Reads the first line of a file and verifies the checksum of the whole file.</summary>
@@ -39,12 +71,13 @@ internal static class BackupFile
             var header = await lines.ReadAsync(token) is { } first ? Read(first) : null;
             if (header?.Gk != Begin)
             {
-                throw new FormatException("this file was not written by 'gk backup'");
+                throw new FormatException(NoBackup);
             }
 
-            if (header.Version != Version)
+            if (header.Version is < 1 or > Version)
             {
-                throw new FormatException($"the backup has format version {header.Version}, but this gk reads version {Version}: use the gk that wrote it, or a later version");
+                throw new FormatException($"the backup has format version {header.Version}, but this gk reads versions "
+                    + $"1 to {Version}: use the gk that wrote it, or a later version");
             }
 
             var tail = new byte[_endLength];

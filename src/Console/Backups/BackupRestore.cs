@@ -1,10 +1,13 @@
 using System.CommandLine;
+using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Console.Backups;
 
@@ -13,14 +16,14 @@ internal static class BackupRestore
 {
     internal static async Task<int> RunAsync(CommandContext context, ParseResult parsed, string file, bool isSure, bool json, CancellationToken token)
     {
-        if (!File.Exists(file))
+        if (file != "-" && !File.Exists(file))
         {
             throw new UsageException($"the file {file} does not exist: name a backup, or a node with --at and the zxid to restore");
         }
 
-        await using var stream = new FileStream(file, FileMode.Open, FileAccess.Read, FileShare.Read, 256 * 1024, useAsync: true);
         try
         {
+            await using var stream = await OpenAsync(context.Terminal, file, token);
             var backup = await BackupFile.CheckAsync(stream, token);
             var options = context.ClientOptions(parsed);
             var what = $"this creates all nodes of {string.Join(", ", backup.Trees.Select(t => $"tree '{t.Tree}'"))}, as they were at {backup.Time}, in the ensemble at {options.Servers with { Chroot = string.Empty }}. Existing nodes get the backup's data; nodes that are not in the backup are kept";
@@ -29,7 +32,7 @@ internal static class BackupRestore
                 return ExitCode.Failed;
             }
 
-            await CreateTreesAsync(context, parsed, options, backup, token);
+            var obstacle = await CreateTreesAsync(context, parsed, options, backup, token);
             stream.Seek(0, SeekOrigin.Begin);
             await using var lines = new BoundedLineReader(stream, ExportReader.MaxLineLength);
             await lines.ReadAsync(token);
@@ -37,6 +40,20 @@ internal static class BackupRestore
             foreach (var tree in backup.Trees)
             {
                 await using var client = await context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, tree.Tree), token);
+                await context.AdoptFrameLimitAsync(parsed, client, token);
+                var warnings = new List<string>();
+                var last = new Zxid(OutputFormat.ParseZxid("the zxid in the backup", tree.Zxid));
+                var floor = EpochFloor.After(last, AgeOf(backup));
+
+                // An earlier run of the same restore may have raised the epoch to a slightly lower floor.
+                var timeout = context.TimeoutOf(parsed);
+                if ((obstacle ?? await EpochCommand.RaiseAsync(client, floor, timeout, token)) is { } reason
+                    && new Zxid(client.LastZxid).Epoch < EpochFloor.After(last, TimeSpan.Zero))
+                {
+                    warnings.Add($"fencing tokens may be lower than those of the backup's ensemble: {reason}, and run "
+                        + $"'gk raise-epoch --by {floor}'");
+                }
+
                 var reader = new ExportReader(lines);
                 await reader.BeginAsync(token);
                 var importer = new Importer(client, reader, "/", ExistingNodes.Replace, persistent: false);
@@ -45,6 +62,8 @@ internal static class BackupRestore
                     await importer.RunAsync(() => progress.Report(lines.Bytes, stream.Length), token);
                     return importer.Created + importer.Replaced + importer.Same;
                 });
+                warnings.AddRange(importer.Warnings);
+                await context.Terminal.WarnAsync(warnings.Select(w => $"tree {tree.Tree}: {w}"));
             }
 
             if (json)
@@ -65,7 +84,37 @@ internal static class BackupRestore
         }
     }
 
-    private static async Task CreateTreesAsync(CommandContext context, ParseResult parsed, GrainKeeperClientOptions options, BackupHeader backup, CancellationToken token)
+    /// <summary>Opens a backup as a file that can be read twice.</summary>
+    private static async Task<FileStream> OpenAsync(Terminal terminal, string file, CancellationToken token)
+    {
+        // Opening a named pipe waits for its writer.
+        var input = file == "-"
+            ? terminal.In()
+            : await Task.Run(() => new FileStream(file, FileMode.Open, FileAccess.Read, FileShare.ReadWrite), token)
+                .WaitAsync(token);
+        if (input is FileStream { CanSeek: true } regular)
+        {
+            return regular;
+        }
+
+        await using (input)
+        {
+            return await BackupFile.SpoolAsync(input, token);
+        }
+    }
+
+    private static TimeSpan AgeOf(BackupHeader backup) =>
+        DateTimeOffset.TryParse(backup.Time, CultureInfo.InvariantCulture, out var time)
+            ? DateTimeOffset.UtcNow - time
+            : TimeSpan.Zero;
+
+    /// <returns>The remedy if the ensemble cannot raise its epochs; otherwise null.</returns>
+    private static async Task<string?> CreateTreesAsync(
+        CommandContext context,
+        ParseResult parsed,
+        GrainKeeperClientOptions options,
+        BackupHeader backup,
+        CancellationToken token)
     {
         await using var root = await context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, TreeName.Root), token);
         var directory = new TreeDirectory(root);
@@ -85,5 +134,7 @@ internal static class BackupRestore
                 throw TreesCommand.AdministratorRequired();
             }
         }
+
+        return await EpochCommand.FindObstacleAsync(root, token);
     }
 }

@@ -16,7 +16,10 @@ namespace GrainKeeper.Console.Backups;
 /// <param name="copy">An empty file for the first copy.</param>
 internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStream copy) : IAsyncDisposable
 {
+    private const string ServerList = "/zookeeper/config";
+    private const string TreeList = "/zookeeper/trees";
     private readonly Dictionary<string, HistoricalNode> _changed = new(StringComparer.Ordinal);
+    private readonly SequenceNumbers _sequences = new();
     private long _begun;
     private long _nodes;
 
@@ -24,13 +27,25 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
 
     internal GrainKeeperClient Client => client;
 
+    /// <summary>The number of omitted ephemeral nodes.</summary>
+    internal long Ephemerals { get; private set; }
+
+    /// <summary>Whether records of transactions were omitted.</summary>
+    internal bool LacksRecords { get; private set; }
+
+    /// <summary>Whether all of <c>/zookeeper</c> is omitted, because the credentials cannot read a part.</summary>
+    internal bool LacksQuotas { get; private set; }
+
     /// <summary>Copies all nodes.</summary>
     internal async Task CopyAsync(ConsoleProgressBar progress, CancellationToken token)
     {
         await client.SyncAsync(cancellationToken: token);
         _begun = client.LastZxid;
-        var exporter = new Exporter(client, "/", ExportCommand.Reserved, new BufferedStream(copy, 256 * 1024));
+        var output = new BufferedStream(copy, 256 * 1024);
+        var exporter = new Exporter(client, "/", ServerList, output) { ToleratesSystemNodes = true };
         var end = await exporter.RunAsync(tree, progress, token);
+        (Ephemerals, LacksRecords) = (end.Ephemerals, exporter.HasOmittedRecords);
+        LacksQuotas = exporter.HasSkippedSystemNodes;
         if (end.Unreadable > 0)
         {
             throw new UsageException($"{exporter.FirstUnreadable} cannot be read with these credentials: a backup requires the administrator's credentials in the variable GK_AUTH");
@@ -64,7 +79,7 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
             await WriteNodeAsync(output, ExportNode.Of(created.Path, DetailsOf(created)), token);
         }
 
-        await WriteLineAsync(output, new ExportFooter(ExportFormat.End, _nodes, 0, 0), token);
+        await WriteLineAsync(output, new ExportFooter(ExportFormat.End, _nodes, Ephemerals, 0), token);
         return _nodes;
     }
 
@@ -82,10 +97,24 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
             change.Data is null ? node.Data : changed.Data,
             change.Acl is null ? node.Acl : changed.Acl,
             change.Kind is null ? node.Kind : changed.Kind,
-            change.Kind is null ? node.TtlMs : changed.TtlMs);
+            change.Kind is null ? node.TtlMs : changed.TtlMs)
+        {
+            Sequence = change.Kind is null ? node.Sequence : 0,
+            DataIsNull = change.Data is null ? node.DataIsNull : changed.DataIsNull,
+            AclIsStored = change.Acl is null ? node.AclIsStored : changed.AclIsStored,
+        };
     }
 
-    private static NodeDetails DetailsOf(HistoricalNode node) => new(node.Data ?? default, node.Acl ?? AclList.Open, node.Kind ?? NodeKind.Persistent, node.TimeToLive, default);
+    private static bool IsOfEnsemble(string path) => path is ServerList or TreeList
+        || path.StartsWith(ServerList + "/", StringComparison.Ordinal)
+        || path.StartsWith(TreeList + "/", StringComparison.Ordinal);
+
+    private static NodeDetails DetailsOf(HistoricalNode node) =>
+        new(node.Data ?? default, node.Acl ?? AclList.Open, node.Kind ?? NodeKind.Persistent, node.TimeToLive, default)
+        {
+            DataIsNull = node.DataIsNull,
+            IsAclStored = node.IsAclStored,
+        };
 
     private async Task CollectAsync(long moment, CancellationToken token)
     {
@@ -97,7 +126,13 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
         var pages = new HistoryPageReader(client, "/", recursive: true, _begun, moment);
         await foreach (var change in pages.ReadAsync((_, _) => { }, token))
         {
-            if (change.Path == ExportCommand.Reserved || change.Path.StartsWith(ExportCommand.Reserved + "/", StringComparison.Ordinal) || EnlistedTransactionRecord.IsOmitted("/", change.Path))
+            _sequences.Apply(change);
+            if (change.Type == NodeChangeType.Created)
+            {
+                _sequences.Forget(change.Path);
+            }
+
+            if (IsOfEnsemble(change.Path) || EnlistedTransactionRecord.IsOmitted("/", change.Path))
             {
                 continue;
             }
@@ -118,8 +153,15 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
 
     private async Task WriteNodeAsync(Stream output, ExportNode node, CancellationToken token)
     {
-        ExportAclEntry.RequireDigests(node.Path, node.Acl);
-        await WriteLineAsync(output, node, token);
+        // Every tree has these two nodes, so only changed ones are written.
+        var isInitial = node is { Path: ExportCommand.Reserved or "/zookeeper/quota", Data: null, Acl: null };
+        if (isInitial || (LacksQuotas && ExportCommand.IsReserved(node.Path)))
+        {
+            return;
+        }
+
+        ExportAclEntry.RequireDigests(node.Path, node.AclIsStored ? null : node.Acl);
+        await WriteLineAsync(output, node with { Sequence = _sequences.NextOf(node.Path, node.Sequence) }, token);
         _nodes++;
     }
 

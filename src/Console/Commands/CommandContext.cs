@@ -175,6 +175,10 @@ internal sealed class CommandContext
         return await action(client);
     }
 
+    /// <summary>Lets a session send the largest requests that the servers accept, unless a limit is given.</summary>
+    internal Task AdoptFrameLimitAsync(ParseResult parsed, GrainKeeperClient client, CancellationToken token) =>
+        IsGiven(parsed, _maxFrame) ? Task.CompletedTask : client.AdoptFrameLimitAsync(token);
+
     /// <summary>Opens a session with the identities of the command line.</summary>
     internal async Task<GrainKeeperClient> ConnectAsync(ParseResult parsed, GrainKeeperClientOptions options, CancellationToken token)
     {

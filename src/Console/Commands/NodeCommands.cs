@@ -161,7 +161,12 @@ internal static class NodeCommands
     private static Option<string?> FileOption() => new("--file", "-f") { Description = "Read the data from a file; - for standard input" };
 
     internal static Option<int> VersionOption() =>
-        new("--version-is", "-v") { Description = "Change the node only if its data has this version", DefaultValueFactory = _ => -1, CustomParser = NumberParser.Between(-1, int.MaxValue) };
+        new("--version-is", "-v")
+        {
+            Description = "Change the node only if its data has this version",
+            DefaultValueFactory = _ => -1,
+            CustomParser = NumberParser.Between(int.MinValue, int.MaxValue),
+        };
 
     private static CreateMode ModeOf(bool ephemeral, bool sequential, bool container, bool ttl)
     {

@@ -36,7 +36,9 @@ internal static class NumberParser
         }
 
         var name = result.Parent is OptionResult option ? option.Option.Name : result.Argument.Name;
-        var range = max == T.MaxValue ? min == T.MinValue ? "a whole number" : $"{Text(min)} or more" : $"{Text(min)} to {Text(max)}";
+        var range = max != T.MaxValue || (min == T.MinValue && typeof(T) == typeof(int)) ? $"{Text(min)} to {Text(max)}"
+            : min == T.MinValue ? "a whole number"
+            : $"{Text(min)} or more";
         result.AddError($"{name} {token.Value}: give {range}{(unit is null ? string.Empty : $" {unit.Name}, as a number or with a unit: {unit.Examples}")}");
         return null;
     }

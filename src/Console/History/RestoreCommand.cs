@@ -17,7 +17,8 @@ internal static class RestoreCommand
 
     internal static Command Make(CommandContext context)
     {
-        var path = context.PathArgument("With --at the path of a node, otherwise a file written by 'gk backup'");
+        var path = context.PathArgument(
+            "With --at the path of a node, otherwise a file written by 'gk backup'; - for standard input");
         var at = new Option<string?>("--at") { Description = "The zxid to restore, from 'gk history'. The changes of that transaction are included" };
         var recursive = new Option<bool>("--recursive", "-r") { Description = "Also restore all nodes below" };
         var yes = Confirmation.Option();
@@ -38,7 +39,20 @@ internal static class RestoreCommand
                 parsed,
                 async client =>
                 {
-                    var plan = await PlanAsync(context.Terminal, client, new HistoryPageReader(client, node, parsed.GetValue(recursive)), node, moment, token);
+                    await context.AdoptFrameLimitAsync(parsed, client, token);
+                    var pages = new HistoryPageReader(client, node, parsed.GetValue(recursive));
+                    var sequences = new SequenceNumbers();
+                    var plan = await PlanAsync(context.Terminal, client, pages, sequences, node, moment, token);
+                    if (!parsed.GetValue(recursive) && plan.Created > 0)
+                    {
+                        // Only the history of the children shows the sequence numbers that they have used.
+                        var below = new HistoryPageReader(client, node, recursive: true);
+                        await foreach (var change in below.ReadAsync((_, _) => { }, token))
+                        {
+                            sequences.Apply(change);
+                        }
+                    }
+
                     var what = $"this creates {plan.Created}, changes {plan.Changed} and deletes {plan.Deleted} nodes and replaces {plan.Acls.Count} ACLs, to restore {node} to its state after {OutputFormat.Zxid(moment)}";
                     if (!plan.IsEmpty && !await Confirmation.AskAsync(context.Terminal, parsed.GetValue(yes), what, token))
                     {
@@ -46,6 +60,7 @@ internal static class RestoreCommand
                     }
 
                     await ApplyAsync(client, plan, token);
+                    await context.Terminal.WarnAsync(await CompleteAsync(client, plan, sequences, token));
                     if (OutputFormat.IsJson(parsed, output))
                     {
                         context.Terminal.Json(new { path = node, at = OutputFormat.Zxid(moment), created = plan.Created, changed = plan.Changed, deleted = plan.Deleted, acls = plan.Acls.Count });
@@ -62,16 +77,59 @@ internal static class RestoreCommand
         return command;
     }
 
-    private static async Task<RestorePlan> PlanAsync(Terminal terminal, GrainKeeperClient client, HistoryPageReader pages, string node, long at, CancellationToken token)
+    /// <summary>Raises the sequence numbers of the created nodes and their parents.</summary>
+    /// <returns>Warnings about everything that differs from the earlier state.</returns>
+    private static async Task<List<string>> CompleteAsync(
+        GrainKeeperClient client, RestorePlan plan, SequenceNumbers sequences, CancellationToken token)
+    {
+        var warnings = new List<string>();
+        var numbers = plan.CreatedPaths
+            .Union(plan.CreatedPaths.Select(SequenceNumbers.ParentOf), StringComparer.Ordinal)
+            .Select(path => (Path: path, Next: sequences.NextOf(path, 0)))
+            .Where(n => n.Next != 0);
+        if (await SequenceNumbers.RaiseAsync(client, numbers, token) is { } warning)
+        {
+            warnings.Add(warning);
+        }
+
+        if (!plan.IsEmpty)
+        {
+            warnings.Add("the restored nodes have new versions, times and zxids");
+        }
+
+        if (plan.Skipped.Count > 0)
+        {
+            warnings.Add($"{plan.Skipped.Count} nodes, for example {plan.Skipped[0]}, keep a later state: ephemeral "
+                + "nodes, records of transactions, their ancestors, and the kind of a node whose children stay");
+        }
+
+        return warnings;
+    }
+
+    private static async Task<RestorePlan> PlanAsync(
+        Terminal terminal,
+        GrainKeeperClient client,
+        HistoryPageReader pages,
+        SequenceNumbers sequences,
+        string node,
+        long at,
+        CancellationToken token)
     {
         var nodes = new Dictionary<string, HistoricalNode>(StringComparer.Ordinal);
         var ancestors = new HashSet<string>(StringComparer.Ordinal);
+        var records = new SortedSet<string>(StringComparer.Ordinal);
         await ConsoleProgressBar.ShowAsync(terminal, $"history of {node}", async progress =>
         {
             await foreach (var change in pages.ReadAsync(progress.Report, token))
             {
+                sequences.Apply(change);
                 if (EnlistedTransactionRecord.IsOmitted(node, change.Path))
                 {
+                    if (change.Zxid > at)
+                    {
+                        records.Add(change.Path);
+                    }
+
                     // Transaction records are never restored, because an earlier version may lack a decision that databases have already applied.
                     AddAncestors(ancestors, change.Path);
                     continue;
@@ -93,6 +151,7 @@ internal static class RestoreCommand
         }
 
         var plan = new RestorePlan();
+        plan.Skipped.AddRange(records);
 
         // Children are planned before their parents, because the ancestors of an ephemeral node cannot be deleted.
         foreach (var part in nodes.Values.Where(n => n.HasChangedSince).OrderByDescending(n => n.Path, StringComparer.Ordinal).Chunk(Width))
@@ -107,6 +166,10 @@ internal static class RestoreCommand
                 if (past.Exists != false || !ancestors.Contains(past.Path))
                 {
                     plan.Add(past, present);
+                }
+                else if (present is not null)
+                {
+                    plan.Skipped.Add(past.Path);
                 }
             }
         }
@@ -141,10 +204,11 @@ internal static class RestoreCommand
     private static async Task ApplyAsync(GrainKeeperClient client, RestorePlan plan, CancellationToken token)
     {
         var (batch, bytes) = (new List<TreeOperation>(), 0);
+        var maxBytes = Math.Min(MaxBytes, client.MaxMultiBytes);
         foreach (var operation in plan.Operations)
         {
-            var size = operation switch { TreeOperation.Create c => c.Data.Length + (c.Acl?.Encoded.Length ?? 0), TreeOperation.SetData s => s.Data.Length, _ => 0 };
-            if (batch.Count == MaxOperations || (batch.Count > 0 && bytes + size > MaxBytes))
+            var size = client.SizeOf(operation);
+            if (batch.Count == MaxOperations || (batch.Count > 0 && bytes + size > maxBytes))
             {
                 await SendAsync(client, batch, token);
                 (batch, bytes) = ([], 0);
@@ -167,7 +231,7 @@ internal static class RestoreCommand
 
     private static async Task SendAsync(GrainKeeperClient client, List<TreeOperation> batch, CancellationToken token)
     {
-        var done = await client.MultiAsync(batch, token);
+        var done = await client.ApplyAsync(batch, token);
         if (!done.Succeeded)
         {
             var (name, path) = batch[done.FailedAt] switch

@@ -1,5 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.History;
@@ -10,6 +11,7 @@ internal sealed class RestorePlan
     private readonly List<TreeOperation.Create> _created = [];
     private readonly List<TreeOperation.SetData> _changed = [];
     private readonly List<TreeOperation.Delete> _deleted = [];
+    private readonly Dictionary<string, int> _deletedChildren = new(StringComparer.Ordinal);
 
     internal int Created => _created.Count;
 
@@ -22,6 +24,12 @@ internal sealed class RestorePlan
 
     /// <summary>Nodes with an unknown earlier state: the log does not contain it.</summary>
     internal List<string> Unknown { get; } = [];
+
+    /// <summary>Nodes that keep a later state, because of ephemeral nodes, records or children.</summary>
+    internal List<string> Skipped { get; } = [];
+
+    /// <summary>The nodes that are created.</summary>
+    internal IEnumerable<string> CreatedPaths => _created.Select(c => c.Path);
 
     internal bool IsEmpty => Created + Changed + Deleted + Acls.Count == 0;
 
@@ -38,6 +46,11 @@ internal sealed class RestorePlan
     {
         if (past.Kind == NodeKind.Ephemeral || present?.Kind == NodeKind.Ephemeral)
         {
+            if (past.Exists != false || present is not null)
+            {
+                Skipped.Add(past.Path);
+            }
+
             return;
         }
 
@@ -46,21 +59,34 @@ internal sealed class RestorePlan
             if (present is not null)
             {
                 _deleted.Add(new TreeOperation.Delete(past.Path));
+                var parent = SequenceNumbers.ParentOf(past.Path);
+                _deletedChildren[parent] = _deletedChildren.GetValueOrDefault(parent) + 1;
             }
         }
         else if (present is null)
         {
             Create(past);
         }
+        else if (past.Kind is null || (past.Kind, past.TimeToLive) == (present.Kind, present.TimeToLive))
+        {
+            Change(past, present);
+        }
+        else if (present.Stat.NumChildren == _deletedChildren.GetValueOrDefault(past.Path))
+        {
+            // The node was deleted, and created again as another kind.
+            _deleted.Add(new TreeOperation.Delete(past.Path));
+            Create(past);
+        }
         else
         {
+            Skipped.Add(past.Path);
             Change(past, present);
         }
     }
 
-    private static AclList WithoutHiddenDigests(string path, AclList acl)
+    private static AclList WithoutHiddenDigests(HistoricalNode past, AclList acl)
     {
-        ExportAclEntry.RequireDigests(path, acl.Select(ExportAclEntry.Of));
+        ExportAclEntry.RequireDigests(past.Path, past.IsAclStored ? null : acl.Select(ExportAclEntry.Of));
         return acl;
     }
 
@@ -72,8 +98,12 @@ internal sealed class RestorePlan
             return;
         }
 
-        var mode = kind switch { NodeKind.Container => Core.Jute.CreateMode.Container, NodeKind.Ttl => Core.Jute.CreateMode.PersistentTtl, _ => Core.Jute.CreateMode.Persistent };
-        _created.Add(new TreeOperation.Create(past.Path, data, mode, WithoutHiddenDigests(past.Path, acl), past.TimeToLive));
+        var mode = RestoreRequests.ModeOf(kind);
+        _created.Add(new TreeOperation.Create(past.Path, data, mode, WithoutHiddenDigests(past, acl), past.TimeToLive)
+        {
+            DataIsNull = past.DataIsNull,
+            IsCopy = true,
+        });
     }
 
     private void Change(HistoricalNode past, NodeDetails present)
@@ -84,14 +114,16 @@ internal sealed class RestorePlan
             return;
         }
 
-        if (past is { HasDataChangedSince: true, Data: { } data } && !data.Span.SequenceEqual(present.Data.Span))
+        if (past is { HasDataChangedSince: true, Data: { } data }
+            && (!data.Span.SequenceEqual(present.Data.Span) || past.DataIsNull != present.DataIsNull))
         {
-            _changed.Add(new TreeOperation.SetData(past.Path, data, present.Stat.Version));
+            var change = new TreeOperation.SetData(past.Path, data, present.Stat.Version);
+            _changed.Add(change with { DataIsNull = past.DataIsNull });
         }
 
         if (past is { HasAclChangedSince: true, Acl: { } acl } && !acl.Equals(present.Acl))
         {
-            Acls.Add((past.Path, WithoutHiddenDigests(past.Path, acl)));
+            Acls.Add((past.Path, WithoutHiddenDigests(past, acl)));
         }
     }
 }
@@ -108,7 +140,12 @@ internal sealed class HistoricalNode(string path, long at)
 
     internal ReadOnlyMemory<byte>? Data { get; private set; }
 
+    internal bool DataIsNull { get; private set; }
+
     internal AclList? Acl { get; private set; }
+
+    /// <summary>Whether the server has masked nothing in the ACL.</summary>
+    internal bool IsAclStored { get; private set; }
 
     internal NodeKind? Kind { get; private set; }
 
@@ -136,6 +173,8 @@ internal sealed class HistoricalNode(string path, long at)
         }
 
         Exists = change.Type != NodeChangeType.Deleted;
+        DataIsNull = change.Type == NodeChangeType.AclChanged ? DataIsNull : change.DataIsNull;
+        IsAclStored = change.IsAclStored;
         switch (change.Type)
         {
             case NodeChangeType.Created:

@@ -39,7 +39,13 @@ internal static class MigrateCheckCommand
                 report.Problem(e.Message);
             }
 
-            await CheckClientsAsync(context, parsed, AddressesOf(source, members, report), timeout, report, token);
+            var addresses = AddressesOf(source, members, report);
+            var ours = await CheckClientsAsync(context, parsed, addresses, timeout, report, token);
+            if (timeout > 0)
+            {
+                await new SourceSettings(source).CompareAsync(ours, report, token);
+            }
+
             report.Print(context.Terminal, OutputFormat.IsJson(parsed, output));
             return report.HasProblems ? ExitCode.Failed : ExitCode.Ok;
         });
@@ -162,8 +168,16 @@ internal static class MigrateCheckCommand
     }
 
     /// <summary>Checks the new servers, and prints the connect string that clients need before the switch.</summary>
-    private static async Task CheckClientsAsync(CommandContext context, ParseResult parsed, IReadOnlyList<ServerEndpoint> source, int timeout, CheckReport report, CancellationToken token)
+    /// <returns>The settings of the servers that report them.</returns>
+    private static async Task<List<IReadOnlyDictionary<string, string>>> CheckClientsAsync(
+        CommandContext context,
+        ParseResult parsed,
+        IReadOnlyList<ServerEndpoint> source,
+        int timeout,
+        CheckReport report,
+        CancellationToken token)
     {
+        var settings = new List<IReadOnlyDictionary<string, string>>();
         MigrationProgress progress;
         try
         {
@@ -173,7 +187,7 @@ internal static class MigrateCheckCommand
         catch (Exception e) when (e is ConnectionLossException or IOException)
         {
             report.Warning($"the new servers cannot be checked: {e.Message}. Start them, and put their addresses into the variable GK_SERVER and their administrator into GK_AUTH");
-            return;
+            return settings;
         }
 
         var addresses = source.ToList();
@@ -183,6 +197,12 @@ internal static class MigrateCheckCommand
             if (port > 0)
             {
                 addresses.Add(new ServerEndpoint(server.Host, port));
+                var credentials = context.Credentials(parsed) is [var first, ..] ? first : null;
+                if (status is not null
+                    && await SourceSettings.ReadOursAsync(addresses[^1], credentials, token) is { } own)
+                {
+                    settings.Add(own);
+                }
             }
 
             if (status is null || port == 0)
@@ -202,6 +222,7 @@ internal static class MigrateCheckCommand
 
         // A client whose connect string lacks some of the new servers might reach no server after the switch.
         report.ConnectString = addresses.Count == source.Count + progress.Servers.Count ? string.Join(',', addresses) : null;
+        return settings;
     }
 }
 
@@ -217,6 +238,8 @@ internal sealed class CheckReport
     internal string? ConnectString { get; set; }
 
     internal void Good(string text) => _lines.Add(("ok", text));
+
+    internal void Note(string text) => _lines.Add(("note", text));
 
     internal void Warning(string text) => _lines.Add(("warning", text));
 

@@ -36,7 +36,7 @@ internal sealed class MigrationSource
     private const int MaxServerId = 254;
 
     /// <summary>A version that no node has.</summary>
-    private const int ImpossibleVersion = int.MaxValue - 1;
+    internal const int ImpossibleVersion = int.MaxValue - 1;
 
     private MigrationSource(IReadOnlyList<ServerEndpoint> servers, ClientCredentials? credentials) => (Servers, Credentials) = (servers, credentials);
 

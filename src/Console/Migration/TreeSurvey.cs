@@ -20,6 +20,7 @@ internal sealed class TreeSurvey
     private long _unreadableCount;
     private (string Path, int Bytes) _largest = (string.Empty, 0);
     private string? _foreign;
+    private string? _otherDigest;
 
     /// <summary>The number of nodes.</summary>
     internal long Nodes { get; private set; }
@@ -87,6 +88,12 @@ internal sealed class TreeSurvey
             yield return $"{_largest.Path} has {_largest.Bytes} bytes: set jute.maxbuffer on the new servers to the value that ZooKeeper has";
         }
 
+        if (_otherDigest is not null)
+        {
+            yield return $"the ACL of {_otherDigest} has a digest that is not SHA-1. If ZooKeeper sets "
+                + "DigestAuthenticationProvider.digestAlg, its users get NoAuth here: add their SHA-1 digests";
+        }
+
         foreach (var warning in _locked.Warnings())
         {
             yield return warning;
@@ -123,6 +130,10 @@ internal sealed class TreeSurvey
         if (node.Error == ErrorCode.Ok)
         {
             _locked.Add(node.Path, node.Acl);
+
+            // SHA-1 has 28 characters in base64, and all other algorithms of ZooKeeper have more.
+            var isOther = node.Acl.Any(e => e.Scheme == "digest" && e.Id.Split(':')[^1].Length > 28);
+            _otherDigest ??= isOther ? node.Path : null;
             return;
         }
 

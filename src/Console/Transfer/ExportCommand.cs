@@ -1,5 +1,6 @@
 using System.CommandLine;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 
 namespace GrainKeeper.Console.Transfer;
@@ -9,6 +10,9 @@ internal static class ExportCommand
 {
     /// <summary>The nodes that the servers maintain.</summary>
     internal const string Reserved = "/zookeeper";
+
+    /// <summary>Whether a node is <see cref="Reserved"/> or below it.</summary>
+    internal static bool IsReserved(string path) => (path + "/").StartsWith(Reserved + "/", StringComparison.Ordinal);
 
     internal static Command Make(CommandContext context)
     {
@@ -20,77 +24,79 @@ internal static class ExportCommand
         command.SetAction(async (parsed, token) =>
         {
             var name = parsed.GetValue(file)!;
-            if (name != "-" && File.Exists(name) && !parsed.GetValue(force))
-            {
-                throw new UsageException($"{name} already exists: choose another file, or add --force to replace it");
-            }
-
+            await using var target = await OutputFile.OpenAsync(context.Terminal, name, parsed.GetValue(force), token);
             return await context.WithClientAsync(
-                parsed, client => RunAsync(context, client, parsed, context.PathOf(parsed, path), name, OutputFormat.IsJson(parsed, output), token), token);
+                parsed,
+                async client =>
+                {
+                    var from = context.PathOf(parsed, path);
+                    var (end, notKept, unreadable) = await WriteAsync(context, client, parsed, from, target, token);
+                    if (target.IsStandardOutput)
+                    {
+                        await context.Terminal.Error.WriteLineAsync($"gk: not kept: {string.Join(", ", notKept)}");
+                    }
+                    else
+                    {
+                        Report(context.Terminal, name, end, notKept, OutputFormat.IsJson(parsed, output));
+                    }
+
+                    if (unreadable is null)
+                    {
+                        return ExitCode.Ok;
+                    }
+
+                    await context.Terminal.Error.WriteLineAsync(
+                        $"gk: {end.Unreadable} nodes, for example {unreadable}, cannot be read with these credentials; "
+                        + "they and all nodes below them are omitted: give other credentials in the variable GK_AUTH");
+                    return ExitCode.Failed;
+                },
+                token);
         });
         return command;
     }
 
-    private static async Task<int> RunAsync(CommandContext context, GrainKeeperClient client, ParseResult parsed, string from, string file, bool json, CancellationToken token)
+    private static async Task<(ExportFooter End, List<string> NotKept, string? Unreadable)> WriteAsync(
+        CommandContext context,
+        GrainKeeperClient client,
+        ParseResult parsed,
+        string from,
+        OutputFile target,
+        CancellationToken token)
     {
+        await context.AdoptFrameLimitAsync(parsed, client, token);
         var without = context.ClientOptions(parsed).Servers.Chroot.Length == 0 && from == "/" ? Reserved : null;
-        var (end, unreadable) = await ConsoleProgressBar.ShowAsync(context.Terminal, $"export of {from}", async progress =>
-        {
-            if (file == "-")
-            {
-                return await WriteAsync(context.Terminal.Out, progress);
-            }
 
-            // The export gets its final name only when it is complete.
-            var unfinished = file + ".part";
+        // The exporter flushes the buffer. Disposing it would close the stream, which belongs to the target.
+        var exporter = new Exporter(client, from, without, new BufferedStream(target.Stream, 256 * 1024));
+        var end = await ConsoleProgressBar.ShowAsync(
+            context.Terminal, $"export of {from}", bar => exporter.RunAsync(context.Tree(parsed), bar, token));
+        var notKept = Exporter.NotKept(end.Ephemerals, exporter.HasOmittedRecords, await HasQuotasAsync());
+        await target.CompleteAsync(token);
+        return (end, without is null ? notKept : [.. notKept, Reserved], exporter.FirstUnreadable);
+
+        async Task<bool> HasQuotasAsync()
+        {
             try
             {
-                (ExportFooter, string?) written;
-                await using (var stream = new FileStream(unfinished, FileMode.Create, FileAccess.Write, FileShare.Read, bufferSize: 256 * 1024, useAsync: true))
-                {
-                    written = await WriteAsync(stream, progress);
-                }
-
-                File.Move(unfinished, file, overwrite: true);
-                return written;
+                return await client.HasQuotasAsync(from, token);
             }
-            catch
+            catch (NoAuthException)
             {
-                File.Delete(unfinished);
-                throw;
+                return true;
             }
-        });
-        if (file != "-")
-        {
-            Report(context.Terminal, file, end, json);
-        }
-
-        if (unreadable is null)
-        {
-            return ExitCode.Ok;
-        }
-
-        await context.Terminal.Error.WriteLineAsync($"gk: {end.Unreadable} nodes, for example {unreadable}, cannot be read with these credentials; they and all nodes below them are omitted: give other credentials in the variable GK_AUTH");
-        return ExitCode.Failed;
-
-        async Task<(ExportFooter End, string? Unreadable)> WriteAsync(Stream stream, ConsoleProgressBar progress)
-        {
-            // The exporter flushes the buffered stream. The underlying stream belongs to the caller, so the buffer is not disposed.
-            var exporter = new Exporter(client, from, without, new BufferedStream(stream, 256 * 1024));
-            var written = await exporter.RunAsync(context.Tree(parsed), progress, token);
-            return (written, exporter.FirstUnreadable);
         }
     }
 
-    private static void Report(Terminal terminal, string file, ExportFooter end, bool json)
+    private static void Report(Terminal terminal, string file, ExportFooter end, List<string> notKept, bool json)
     {
         if (json)
         {
-            terminal.Json(new { file, nodes = end.Nodes, ephemerals = end.Ephemerals, unreadable = end.Unreadable });
+            terminal.Json(
+                new { file, nodes = end.Nodes, ephemerals = end.Ephemerals, unreadable = end.Unreadable, notKept });
         }
         else
         {
-            terminal.Line($"{end.Nodes} nodes in {file}{(end.Ephemerals > 0 ? $"; {end.Ephemerals} ephemeral nodes omitted" : string.Empty)}");
+            terminal.Line($"{end.Nodes} nodes in {file}; not kept: {string.Join(", ", notKept)}");
         }
     }
 }

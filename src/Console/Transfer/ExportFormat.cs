@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.Json.Serialization;
@@ -14,7 +15,7 @@ internal static class ExportFormat
 {
     internal const string Header = "export";
     internal const string End = "end";
-    internal const int Version = 2;
+    internal const int Version = 3;
 
     internal static readonly JsonSerializerOptions Options = new()
     {
@@ -30,7 +31,7 @@ internal static class ExportFormat
 
 /// <summary>The first line of an export.</summary>
 /// <param name="Gk">The kind of line: <c>export</c>.</param>
-/// <param name="Version">The format's version, 2. Files of version 1 have no node kinds: all their nodes are persistent.</param>
+/// <param name="Version">The format's version, 3. Version 2 has no sequence numbers, version 1 also no kinds.</param>
 /// <param name="Tree">The tree.</param>
 /// <param name="From">The root of the exported subtree. The paths of the other lines are relative to it.</param>
 /// <param name="Time">The start of the export, UTC.</param>
@@ -49,12 +50,32 @@ internal sealed record ExportNode([property: JsonRequired] string Path, ReadOnly
     private const string Ttl = "ttl";
     private const long MaxTtl = (1L << 40) - 1;
 
+    /// <summary>The number of the next sequential child; omitted when 0.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public int Sequence { get; init; }
+
+    /// <summary>Whether the data is null instead of empty; omitted when false.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool DataIsNull { get; init; }
+
+    /// <summary>Whether the ACL has a digest that looks hidden, but is stored like that; omitted when false.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool AclIsStored { get; init; }
+
+    /// <summary>An entry of the ACL whose digest the server has hidden; null if there is none.</summary>
+    internal ExportAclEntry? HiddenEntry => AclIsStored ? null : Acl?.FirstOrDefault(a => a.IsHidden);
+
     internal static ExportNode Of(string path, NodeDetails node) => new(
         path,
         node.Data.IsEmpty ? (ReadOnlyMemory<byte>?)null : node.Data,
         node.Acl.Equals(AclList.Open) ? null : [.. node.Acl.Select(ExportAclEntry.Of)],
         node.Kind switch { NodeKind.Container => Container, NodeKind.Ttl => Ttl, _ => null },
-        (long?)node.TimeToLive?.TotalMilliseconds);
+        (long?)node.TimeToLive?.TotalMilliseconds)
+    {
+        Sequence = node.Sequence,
+        DataIsNull = node.DataIsNull,
+        AclIsStored = node.IsAclStored && node.Acl.Any(e => ExportAclEntry.Of(e).IsHidden),
+    };
 
     /// <summary>Converts the line to a node to create.</summary>
     /// <param name="path">The path of the new node.</param>
@@ -64,7 +85,17 @@ internal sealed record ExportNode([property: JsonRequired] string Path, ReadOnly
     {
         try
         {
-            if (Acl?.FirstOrDefault(a => a.IsHidden) is { } hidden)
+            if (Acl?.Count > AclList.MaxEntries || Acl?.Contains(null) == true)
+            {
+                throw new FormatException($"its ACL must be a list of at most {AclList.MaxEntries} objects");
+            }
+
+            if (DataIsNull && Data is { IsEmpty: false })
+            {
+                throw new FormatException("it has both data and dataIsNull: omit one of them");
+            }
+
+            if (HiddenEntry is { } hidden)
             {
                 throw new FormatException($"its ACL has '{hidden.Id}' in place of a digest, which would match no client: export it again with the administrator's credentials");
             }
@@ -72,7 +103,7 @@ internal sealed record ExportNode([property: JsonRequired] string Path, ReadOnly
             var (kind, timeToLive) = ReadKind();
             return new BulkNode(path, Data ?? default, Acl is null ? null : new AclList(Acl.Select(a => a.ToEntry())), persistent ? NodeKind.Persistent : kind, persistent ? null : timeToLive);
         }
-        catch (Exception e) when (e is FormatException or ArgumentException)
+        catch (FormatException e)
         {
             throw new FormatException($"node {Path}: {e.Message}");
         }
@@ -88,7 +119,7 @@ internal sealed record ExportNode([property: JsonRequired] string Path, ReadOnly
 }
 
 /// <summary>An entry of an ACL.</summary>
-/// <param name="Perms">The permissions as letters, as in ZooKeeper's tools: c d r w a.</param>
+/// <param name="Perms">The permissions as letters, as in ZooKeeper's tools: cdrwa. Other bits follow as +N.</param>
 /// <param name="Scheme">The scheme.</param>
 /// <param name="Id">The identity; for the scheme <c>digest</c> it contains the hash, never a password.</param>
 internal sealed record ExportAclEntry([property: JsonRequired] string Perms, [property: JsonRequired] string Scheme, [property: JsonRequired] string Id)
@@ -100,7 +131,11 @@ internal sealed record ExportAclEntry([property: JsonRequired] string Perms, [pr
     internal bool IsHidden => Scheme == "digest" && Id.EndsWith(":x", StringComparison.Ordinal);
 
     internal static ExportAclEntry Of(AclEntry entry) =>
-        new(string.Concat(_letters.Where(l => entry.Permissions.HasFlag(l.Permission)).Select(l => l.Letter)), entry.Scheme, entry.Id);
+        new(
+            string.Concat(_letters.Where(l => entry.Permissions.HasFlag(l.Permission)).Select(l => l.Letter))
+                + ((uint)(entry.Permissions & ~Permissions.All) is > 0 and var other ? $"+{other}" : string.Empty),
+            entry.Scheme,
+            entry.Id);
 
     /// <summary>Checks that an ACL can be applied to another node.</summary>
     /// <exception cref="UsageException">The ACL has a hidden digest.</exception>
@@ -114,8 +149,11 @@ internal sealed record ExportAclEntry([property: JsonRequired] string Perms, [pr
 
     internal AclEntry ToEntry()
     {
-        var permissions = Permissions.None;
-        foreach (var letter in Perms)
+        var (letters, permissions) = Perms.Split('+') is [var first, var second]
+            && uint.TryParse(second, NumberStyles.None, CultureInfo.InvariantCulture, out var other)
+            ? (first, (Permissions)other)
+            : (Perms, Permissions.None);
+        foreach (var letter in letters)
         {
             permissions |= Array.Find(_letters, l => l.Letter == letter) is { Permission: not Permissions.None } found
                 ? found.Permission

@@ -1,6 +1,9 @@
 using System.Buffers;
 using System.IO.Pipelines;
+using System.Text;
 using System.Text.Json;
+using System.Text.Unicode;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Transfer;
 
@@ -11,6 +14,9 @@ internal sealed class ExportReader(BoundedLineReader lines)
     internal const int MaxLineLength = 48 * 1024 * 1024;
 
     private long _nodes;
+
+    /// <summary>Whether the file has sequence numbers, and distinguishes null from empty data.</summary>
+    internal bool IsExact { get; private set; }
 
     /// <summary>Reads the first line.</summary>
     /// <exception cref="FormatException">The file is not an export; the message states the reason.</exception>
@@ -28,7 +34,10 @@ internal sealed class ExportReader(BoundedLineReader lines)
             throw new FormatException($"the export has format version {number}, but this gk reads versions 1 to {ExportFormat.Version}: use the gk that wrote it, or a later version");
         }
 
-        return Read<ExportHeader>(document);
+        var header = Read<ExportHeader>(document, "the first line needs the member 'from'");
+        IsExact = header.Version >= 3;
+        RequireValid(header.From);
+        return header;
     }
 
     /// <summary>Reads the next node.</summary>
@@ -41,17 +50,18 @@ internal sealed class ExportReader(BoundedLineReader lines)
         using var document = Parse(line);
         if (KindOf(document) is { } kind)
         {
-            return kind == ExportFormat.End && Read<ExportFooter>(document).Nodes == _nodes
+            return kind == ExportFormat.End && Read<ExportFooter>(document, "the last line is invalid").Nodes == _nodes
                 ? null
                 : throw new FormatException($"line {lines.Number}: expected the last line of an export of {_nodes} nodes: nodes are missing, or were added");
         }
 
-        var node = Read<ExportNode>(document);
+        var node = Read<ExportNode>(document, "a node is an object with the member 'path'");
         if (!node.Path.StartsWith('/') || (node.Path.Length > 1 && node.Path.EndsWith('/')))
         {
             throw new FormatException($"line {lines.Number}: path '{node.Path}' does not begin with /, or ends with /");
         }
 
+        RequireValid(node.Path);
         _nodes++;
         return node;
     }
@@ -72,27 +82,72 @@ internal sealed class ExportReader(BoundedLineReader lines)
     private static string? KindOf(JsonDocument line) =>
         line.RootElement.ValueKind == JsonValueKind.Object && line.RootElement.TryGetProperty("gk", out var kind) && kind.ValueKind == JsonValueKind.String ? kind.GetString() : null;
 
+    /// <summary>Returns what a member must contain; null if no line has such a member.</summary>
+    private static string? ContentOf(string member) => member switch
+    {
+        "gk" or "tree" or "from" or "time" or "zxid" or "path" or "kind" or "perms" or "scheme" or "id" => "a text",
+        "version" or "nodes" or "ephemerals" or "unreadable" or "ttlMs" => "a whole number",
+        "sequence" => "a whole number of 32 bits",
+        "dataIsNull" or "aclIsStored" => "true or false",
+        "data" => "a text in base64",
+        "acl" => "a list of objects with the members 'perms', 'scheme' and 'id'",
+        _ => null,
+    };
+
+    private void RequireValid(string path)
+    {
+        if (PathValidator.Check(Encoding.UTF8.GetBytes(path)) is { IsValid: false } problem)
+        {
+            throw new FormatException($"line {lines.Number}: path '{path}': {problem}");
+        }
+    }
+
     private JsonDocument Parse(byte[] line)
     {
         try
         {
+            if (!Utf8.IsValid(line))
+            {
+                throw new FormatException($"line {lines.Number} is not UTF-8: convert or decompress the file");
+            }
+
+            // Only reading a text reveals an escape such as \ud800, which is half of a character.
+            for (var reader = new Utf8JsonReader(line); line.AsSpan().IndexOf("\\u"u8) >= 0 && reader.Read();)
+            {
+                _ = reader.ValueIsEscaped ? reader.GetString() : null;
+            }
+
             return JsonDocument.Parse(line);
         }
         catch (JsonException e)
         {
-            throw new FormatException($"line {lines.Number} is not valid JSON: {e.Message}");
+            throw new FormatException(
+                $"line {lines.Number} is not valid JSON at byte {e.BytePositionInLine + 1}: write one object per line");
+        }
+        catch (InvalidOperationException)
+        {
+            throw new FormatException($"line {lines.Number}: a text has an escape that is not a whole character");
         }
     }
 
-    private T Read<T>(JsonDocument line)
+    /// <summary>Converts a line. The messages of the serializer name .NET types, so they are replaced.</summary>
+    /// <param name="line">The line.</param>
+    /// <param name="required">The message if the line as a whole is wrong.</param>
+    private T Read<T>(JsonDocument line, string required)
     {
         try
         {
-            return line.Deserialize<T>(ExportFormat.Options) ?? throw new FormatException($"line {lines.Number}: an object is expected");
+            return line.Deserialize<T>(ExportFormat.Options)
+                ?? throw new FormatException($"line {lines.Number}: {required}");
         }
-        catch (Exception e) when (e is JsonException or ArgumentException)
+        catch (JsonException e)
         {
-            throw new FormatException($"line {lines.Number}: {e.Message}");
+            // The path has the form $, $.data, $.acl[0], $.acl[0].id or $['an odd name'].
+            var place = (e.Path ?? "$")[1..].TrimStart('.');
+            var member = place.Split('.')[^1].Split('[')[0];
+            throw new FormatException($"line {lines.Number}: " + (place.Length == 0 ? required
+                : ContentOf(member) is { } content ? $"the member '{member}' must be {content}"
+                : $"the member '{place}' is unknown: remove it"));
         }
     }
 }
@@ -111,7 +166,7 @@ internal sealed class BoundedLineReader(Stream input, int maxLength) : IAsyncDis
     /// <summary>The total size of the lines read, in bytes.</summary>
     internal long Bytes { get; private set; }
 
-    /// <summary>Reads the next line that is not empty, without its line end, which may be LF, CR or CRLF; null at the end.</summary>
+    /// <summary>Reads the next line that is not blank, without its end (LF, CR or CRLF); null at the end.</summary>
     /// <exception cref="FormatException">The line is longer than allowed.</exception>
     internal async Task<byte[]?> ReadAsync(CancellationToken token)
     {
@@ -146,7 +201,7 @@ internal sealed class BoundedLineReader(Stream input, int maxLength) : IAsyncDis
             // A line feed after a carriage return belongs to the same line end.
             Number += _afterReturn && length == 0 && !isReturn ? 0 : 1;
             _afterReturn = isReturn;
-            if (length > 0)
+            if (line.AsSpan().ContainsAnyExcept(" \t"u8))
             {
                 return line;
             }

@@ -24,6 +24,24 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
     /// <summary>The path of the first node that could not be read; null when all could be read.</summary>
     internal string? FirstUnreadable { get; private set; }
 
+    /// <summary>Whether nodes below <c>/zookeeper</c> that the credentials cannot read exactly are skipped.</summary>
+    internal bool ToleratesSystemNodes { get; init; }
+
+    /// <summary>Whether such a node was skipped.</summary>
+    internal bool HasSkippedSystemNodes { get; private set; }
+
+    /// <summary>Whether records of transactions were omitted.</summary>
+    internal bool HasOmittedRecords { get; private set; }
+
+    /// <summary>Returns what exports lack, other than unreadable nodes.</summary>
+    internal static List<string> NotKept(long ephemerals, bool records, bool quotas) =>
+    [
+        "versions", "times", "zxids",
+        .. ephemerals > 0 ? [$"{ephemerals} ephemeral nodes"] : Array.Empty<string>(),
+        .. records ? ["records of transactions"] : Array.Empty<string>(),
+        .. quotas ? ["quotas"] : Array.Empty<string>(),
+    ];
+
     internal async Task<ExportFooter> RunAsync(string tree, ConsoleProgressBar progress, CancellationToken token)
     {
         await client.SyncAsync(from, token);
@@ -44,7 +62,9 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
 
     private async Task WriteChildrenAsync(string parent, Action onProgress, CancellationToken token)
     {
-        var paths = client.GetChildNamesAsync(parent, cancellationToken: token).Select(n => parent == "/" ? "/" + n : $"{parent}/{n}").Where(p => p != without && !EnlistedTransactionRecord.IsOmitted(from, p));
+        var paths = client.GetChildNamesAsync(parent, cancellationToken: token)
+            .Select(n => parent == "/" ? "/" + n : $"{parent}/{n}")
+            .Where(IsIncluded);
         try
         {
             await foreach (var children in paths.Chunk(Width).WithCancellation(token))
@@ -58,6 +78,24 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
             // The node was deleted during the export, and so were all nodes below it.
             return;
         }
+    }
+
+    private bool IsIncluded(string path)
+    {
+        var isRecord = EnlistedTransactionRecord.IsOmitted(from, path);
+        HasOmittedRecords |= isRecord;
+        return path != without && !isRecord;
+    }
+
+    private bool TrySkip(string path)
+    {
+        var isSkipped = ToleratesSystemNodes && ExportCommand.IsReserved(path);
+        if (isSkipped)
+        {
+            HasSkippedSystemNodes = true;
+        }
+
+        return isSkipped;
     }
 
     private async Task WriteNodesAsync(string[] paths, CancellationToken token)
@@ -78,7 +116,12 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
             }
 
             var line = ExportNode.Of(Relative(path), node);
-            ExportAclEntry.RequireDigests(path, line.Acl);
+            if (line.HiddenEntry is not null && TrySkip(path))
+            {
+                continue;
+            }
+
+            ExportAclEntry.RequireDigests(path, line.AclIsStored ? null : line.Acl);
             await WriteAsync(line, token);
             _nodes++;
             if (node.Stat.NumChildren > 0)
@@ -104,8 +147,12 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         }
         catch (NoAuthException)
         {
-            _unreadable++;
-            FirstUnreadable ??= path;
+            if (!TrySkip(path))
+            {
+                Interlocked.Increment(ref _unreadable);
+                FirstUnreadable ??= path;
+            }
+
             return null;
         }
     }

@@ -37,6 +37,7 @@ internal static class ImportCommand
                 parsed,
                 client => RunAsync(
                     context,
+                    parsed,
                     client,
                     new ImportArguments(
                         name,
@@ -52,8 +53,14 @@ internal static class ImportCommand
         return command;
     }
 
-    private static async Task<int> RunAsync(CommandContext context, GrainKeeperClient client, ImportArguments importArguments, CancellationToken token)
+    private static async Task<int> RunAsync(
+        CommandContext context,
+        ParseResult parsed,
+        GrainKeeperClient client,
+        ImportArguments importArguments,
+        CancellationToken token)
     {
+        await context.AdoptFrameLimitAsync(parsed, client, token);
         await using var text = await TextTranscoder.AsUtf8Async(importArguments.Stream, token);
         await using var lines = new BoundedLineReader(text, ExportReader.MaxLineLength);
         var reader = new ExportReader(lines);
@@ -81,6 +88,7 @@ internal static class ImportCommand
             throw;
         }
 
+        await context.Terminal.WarnAsync(importer.Warnings);
         if (importArguments.IsJson)
         {
             context.Terminal.Json(new { file = importArguments.File, created = importer.Created, same = importer.Same, kept = importer.Kept, replaced = importer.Replaced });

@@ -1,8 +1,10 @@
+using System.Collections.Concurrent;
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Transfer;
@@ -10,8 +12,18 @@ namespace GrainKeeper.Console.Transfer;
 /// <summary>Creates the nodes of an export by a bulk load. Existing nodes do not stop it, so an interrupted import continues when it is run again.</summary>
 internal sealed class Importer(GrainKeeperClient client, ExportReader reader, string to, ExistingNodes existing, bool persistent) : IProgress<BulkLoadProgress>
 {
+    /// <summary>Larger numbers at the end of a name are usually times.</summary>
+    private const int MaxOfLeadingZero = 1_000_000_000;
+
+    private readonly SequenceNumbers _sequences = new();
+    private readonly List<BulkNode> _quotaLimits = [];
+    private readonly ConcurrentDictionary<string, bool> _different = new(StringComparer.Ordinal);
     private BulkLoadProgress _done = new(0, 0, null);
+    private BulkLoadProgress _earlier = new(0, 0, null);
     private Action? _reported;
+
+    /// <summary>What differs from the file after the import.</summary>
+    internal List<string> Warnings { get; } = [];
 
     /// <summary>The number of created nodes.</summary>
     internal long Created => _done.Created;
@@ -33,9 +45,28 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     internal async Task RunAsync(Action reported, CancellationToken token)
     {
         _reported = reported;
+        await LoadAsync(NodesAsync(token), token);
+        if (await _sequences.RaiseAsync(client, token) is { } warning)
+        {
+            Warnings.Add(warning);
+        }
+
+        await LoadAsync(_quotaLimits.ToAsyncEnumerable(), token);
+        if (!_different.IsEmpty)
+        {
+            var first = _different.Keys.Min(StringComparer.Ordinal);
+            Warnings.Add($"{_different.Count} existing nodes, for example {first}, "
+                + "keep another ACL, kind or time to live than in the file: delete them, and repeat the command");
+        }
+    }
+
+    private async Task LoadAsync(IAsyncEnumerable<BulkNode> nodes, CancellationToken token)
+    {
+        _earlier = _done;
         try
         {
-            await client.BulkLoadAsync(NodesAsync(token), new BulkLoadOptions { Existing = existing }, this, token);
+            var options = new BulkLoadOptions { Existing = existing, Differs = path => _different[path] = true };
+            await client.BulkLoadAsync(nodes, options, this, token);
         }
         catch (BulkLoadException e) when (e.InnerException is GrainKeeperException reason)
         {
@@ -50,7 +81,10 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
 
     void IProgress<BulkLoadProgress>.Report(BulkLoadProgress value)
     {
-        _done = value;
+        _done = new BulkLoadProgress(_earlier.Created + value.Created, _earlier.Skipped + value.Skipped, value.LastPath)
+        {
+            Replaced = _earlier.Replaced + value.Replaced,
+        };
         _reported?.Invoke();
     }
 
@@ -58,7 +92,28 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     {
         while (await reader.NextAsync(token) is { } node)
         {
-            yield return node.ToNode(node.Path == "/" ? to : to == "/" ? node.Path : to + node.Path, persistent);
+            var path = node.Path == "/" ? to : to == "/" ? node.Path : to + node.Path;
+            var copy = node.ToNode(path, persistent) with
+            {
+                DataIsNull = reader.IsExact ? node.DataIsNull : null,
+                IsCopy = true,
+            };
+            if (RestoreRequests.IsQuotaLimit(path))
+            {
+                _quotaLimits.Add(copy);
+                continue;
+            }
+
+            // Only the name shows the number of a parent that is not in the file, or of any parent in an old file.
+            var next = SequenceNumbers.After(path);
+            if (node.Path == "/" ? next <= MaxOfLeadingZero : !reader.IsExact)
+            {
+                _sequences.Require(SequenceNumbers.ParentOf(path), next);
+            }
+
+            _sequences.Require(path, RestoreRequests.IsQuota(path) ? 0 : node.Sequence);
+            _sequences.CountCreate(path);
+            yield return copy;
         }
     }
 
@@ -75,7 +130,7 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
         ErrorCode.NoNode => "its parent does not exist",
         ErrorCode.NodeExists => "another client creates and deletes it at the same time",
         ErrorCode.NoAuth => "the session's identities do not have permission",
-        ErrorCode.InvalidAcl => "its ACL is not valid here",
+        ErrorCode.InvalidAcl => "its ACL is not valid here; only the administrator may restore an unknown scheme",
         ErrorCode.NoChildrenForEphemerals => "its parent is ephemeral",
         ErrorCode.QuotaExceeded => "a quota would be exceeded",
         ErrorCode.SystemError => "the servers have no memory for more data",

@@ -85,6 +85,7 @@ internal struct ServerStatusSurrogate
     [Id(25)] public bool IsIrreplaceable;
     [Id(26)] public string? LeadershipObstacle;
     [Id(27)] public string? SecurityWarning;
+    [Id(28)] public string? ServerListWarning;
 }
 
 [RegisterConverter]
@@ -120,6 +121,7 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         IsIrreplaceable = surrogate.IsIrreplaceable,
         LeadershipObstacle = surrogate.LeadershipObstacle,
         SecurityWarning = surrogate.SecurityWarning,
+        ServerListWarning = surrogate.ServerListWarning,
     };
 
     public ServerStatusSurrogate ConvertToSurrogate(in ServerStatus value) => new()
@@ -152,5 +154,6 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         IsIrreplaceable = value.IsIrreplaceable,
         LeadershipObstacle = value.LeadershipObstacle,
         SecurityWarning = value.SecurityWarning,
+        ServerListWarning = value.ServerListWarning,
     };
 }

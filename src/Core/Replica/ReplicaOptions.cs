@@ -125,6 +125,15 @@ public sealed record ReplicaOptions
     /// <summary>The server list in ZooKeeper's notation, without a version. A leader writes it to <c>/zookeeper/config</c> if the node has a different list. If this option is empty, the node does not change.</summary>
     public ReadOnlyMemory<byte> Membership { get; init; }
 
+    /// <summary>
+    /// The host's copy of the last reconfiguration's list, with its version; empty if it has none. An operator may have
+    /// changed its addresses. A leader then writes it to <c>/zookeeper/config</c>.
+    /// </summary>
+    public ReadOnlyMemory<byte> StoredMembership { get; init; }
+
+    /// <summary>Further lines of the <see cref="Clients.SettingsNode"/>, with settings of the host.</summary>
+    public string HostSettings { get; init; } = string.Empty;
+
     /// <summary>Whether clients may change the server list (ZooKeeper's reconfigEnabled). Default false.</summary>
     public bool Reconfiguration { get; init; }
 

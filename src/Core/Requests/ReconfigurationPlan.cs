@@ -14,7 +14,7 @@ internal static class ReconfigurationPlan
     /// <param name="current">The present list.</param>
     /// <param name="version">The zxid that the reconfiguration will have.</param>
     /// <param name="ensemble">Provides the addresses of the servers.</param>
-    /// <returns>The list, or null when the request is not allowed.</returns>
+    /// <returns>The list, or null when the request is malformed. <see cref="IsAllowed"/> checks the rest.</returns>
     public static MembershipList? Make(in ReconfigRequest request, MembershipList current, Zxid version, IReconfigurationContext ensemble)
     {
         try
@@ -23,7 +23,7 @@ internal static class ReconfigurationPlan
                 ? Change(current, Text(request.Joining), Text(request.Leaving))
                 : MembershipListFormat.Parse(Text(request.NewMembers).Replace(',', '\n'), current.Servers).Servers;
             var next = new MembershipList(version, [.. servers.Select(s => Find(s, current, ensemble))]);
-            return IsAllowed(next, current) && next.Servers.All(s => IsRoleAllowed(s, current, ensemble)) ? next : null;
+            return next.Servers.Count(s => s.Role == MemberRole.Participant) >= MinParticipants ? next : null;
         }
         catch (FormatException)
         {
@@ -66,7 +66,7 @@ internal static class ReconfigurationPlan
     /// <summary>
     /// Replaces a server's wildcard address, which ZooKeeper allows, by a real one: the address in the present list, or else the address at which the
     /// server is connected. The list needs a real address, because other servers and clients must find the server in it even when that server is
-    /// offline.
+    /// offline. The wildcard remains if neither is known.
     /// </summary>
     private static ServerEntry Find(ServerEntry server, MembershipList current, IReconfigurationContext ensemble) => !server.HasWildcardHost
         ? server
@@ -74,7 +74,7 @@ internal static class ReconfigurationPlan
         {
             Host = current.Find(server.Id) is { HasWildcardHost: false } known
                 ? known.Host
-                : ensemble.AddressOf(server.Id) ?? throw new FormatException($"the address of server {server.Id} is unknown"),
+                : ensemble.AddressOf(server.Id) ?? server.Host,
         };
 
     private static string[] Parts(string text) => text.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
@@ -87,17 +87,17 @@ internal static class ReconfigurationPlan
         (current.Find(server.Id) is not { } known || (known.Role == MemberRole.Witness) == (server.Role == MemberRole.Witness)) && ensemble.CanTake(server.Id, server.Role);
 
     /// <summary>
-    /// Whether the new list is acceptable. A server that stays must keep its address, because a silo cannot change its address while it runs. No two
-    /// servers may share an address and port, because all servers must find each other at the addresses in the list. The list must also have enough
-    /// participants, and must not be too long.
+    /// Whether a list that ZooKeeper would accept is possible here. A server that stays must keep its address, because
+    /// a silo cannot change its address while it runs. Each server needs a known address and ports of its own, because
+    /// all servers must find each other at the addresses in the list. The list must also not be too long.
     /// </summary>
-    private static bool IsAllowed(MembershipList next, MembershipList current)
+    public static bool IsAllowed(MembershipList next, MembershipList current, IReconfigurationContext ensemble)
     {
         var moved = next.Servers.Any(s => current.Find(s.Id) is { } known
             && ((known.SiloPort, known.GatewayPort) != (s.SiloPort, s.GatewayPort) || (known.Host != s.Host && !known.HasWildcardHost)));
         return !moved
             && next.FindSharedPort() is null
-            && next.Servers.Count(s => s.Role == MemberRole.Participant) >= MinParticipants
+            && next.Servers.All(s => !s.HasWildcardHost && IsRoleAllowed(s, current, ensemble))
             && Encoding.UTF8.GetByteCount(MembershipListFormat.Format(next.Servers, next.Version)) <= MembershipListFormat.MaxBytes;
     }
 }

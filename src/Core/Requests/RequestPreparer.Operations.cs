@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using System.Globalization;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
@@ -42,7 +43,9 @@ internal sealed partial class RequestPreparer
     private ErrorCode Create(
         OpCode type, ReadOnlyMemory<byte> path, CreateRequest record, in WriteRequest request, TxnWriter writer, Zxid zxid, long wall)
     {
-        var code = KindOf(type, record, out var kind, out var sequential);
+        // An atomic commit has no restore flags, because a leader of an earlier version may have to finish it.
+        var restoreFlag = request.SessionId == 0 ? 0 : RestoreFlagOf(record);
+        var code = KindOf(type, (CreateMode)(record.Flags - restoreFlag), record.Ttl, out var kind, out var sequential);
         if (code != ErrorCode.Ok)
         {
             return code;
@@ -59,11 +62,13 @@ internal sealed partial class RequestPreparer
             return ErrorCode.BadArguments;
         }
 
-        if (_acls.Resolve(record.Acl, request.Who) is not { } acl)
+        var acl = _acls.Resolve(record.Acl, request.Who);
+        if (acl is null && (restoreFlag != RestoreFlags.AnyAcl || !request.Who.IsSuper))
         {
             return ErrorCode.InvalidAcl;
         }
 
+        acl ??= AclJuteConverter.ToList(record.Acl);
         var parentPath = parentLength == 0 ? RootPath : path[..parentLength];
         if (!changes.TryGet(parentPath.Span, out var parent))
         {
@@ -71,6 +76,16 @@ internal sealed partial class RequestPreparer
         }
 
         if (!Allows(parent.Acl, Permissions.Create, request.Who))
+        {
+            if (!IsFloorOfEmptyTree(record, request))
+            {
+                return ErrorCode.NoAuth;
+            }
+
+            acl = AclList.ReadOnly;
+        }
+
+        if (restoreFlag == RestoreFlags.RaiseSequence && !Allows(parent.Acl, Permissions.Admin, request.Who))
         {
             return ErrorCode.NoAuth;
         }
@@ -117,7 +132,9 @@ internal sealed partial class RequestPreparer
             NodeKind.Ttl => record.Ttl,
             _ => 0,
         };
-        parent.CVersion = unchecked(parent.CVersion + 1);
+        parent.CVersion = restoreFlag == RestoreFlags.RaiseSequence
+            ? unchecked((int)Math.Max((uint)parent.CVersion, BinaryPrimitives.ReadUInt32BigEndian(record.Data)))
+            : unchecked(parent.CVersion + 1);
         parent.Children++;
         parent.Pzxid = zxid.Value;
         parent.Zxid = zxid;
@@ -142,10 +159,30 @@ internal sealed partial class RequestPreparer
         return ErrorCode.Ok;
     }
 
-    /// <summary>Decodes the create mode (CreateMode.fromFlag), and checks that the operation allows the kind of node.</summary>
-    private ErrorCode KindOf(OpCode type, CreateRequest record, out NodeKind kind, out bool sequential)
+    /// <summary>Returns the one of <see cref="RestoreFlags"/> that a request has; otherwise 0.</summary>
+    private static int RestoreFlagOf(CreateRequest record) => record.Flags switch
     {
-        var mode = (CreateMode)record.Flags;
+        RestoreFlags.RaiseSequence when record.Data.Length == sizeof(int) => RestoreFlags.RaiseSequence,
+        >= RestoreFlags.AnyAcl and < RestoreFlags.RaiseSequence => RestoreFlags.AnyAcl,
+        _ => 0,
+    };
+
+    /// <summary>
+    /// Whether a request gives an empty tree its <see cref="EpochFloor"/>. Every client that controls the root node may
+    /// do that once, so that a restore into a new ensemble needs no administrator.
+    /// </summary>
+    private bool IsFloorOfEmptyTree(CreateRequest record, in WriteRequest request) =>
+        record.Path.SequenceEqual(EpochFloor.Utf8Path)
+        && (CreateMode)record.Flags == CreateMode.Persistent
+        && request.SessionId != 0
+        && EpochFloor.Decode(record.Data).Value is > 0 and <= EpochFloor.MaxOfEmptyTree
+        && changes.TryGet(RootPath.Span, out var root)
+        && root.Children == 1
+        && Allows(root.Acl, Permissions.Admin, request.Who);
+
+    /// <summary>Decodes the create mode (CreateMode.fromFlag), and checks that the operation allows the kind of node.</summary>
+    private ErrorCode KindOf(OpCode type, CreateMode mode, long ttl, out NodeKind kind, out bool sequential)
+    {
         kind = mode switch
         {
             CreateMode.Ephemeral or CreateMode.EphemeralSequential => NodeKind.Ephemeral,
@@ -167,7 +204,7 @@ internal sealed partial class RequestPreparer
         var matches = type switch
         {
             OpCode.CreateContainer => kind == NodeKind.Container,
-            OpCode.CreateTtl => kind == NodeKind.Ttl && record.Ttl is > 0 and <= MaxTtl,
+            OpCode.CreateTtl => kind == NodeKind.Ttl && ttl is > 0 and <= MaxTtl,
             _ => kind is NodeKind.Persistent or NodeKind.Ephemeral,
         };
         return matches ? ErrorCode.Ok : ErrorCode.BadArguments;

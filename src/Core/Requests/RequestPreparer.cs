@@ -118,6 +118,10 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
                     return DeleteCollectable(PathAt(request.Body, 0, collectable.Path.Length), writer, zxid, wall);
                 case OpCode.Multi:
                     return Multi(request, ref reader, writer, zxid, wall);
+                case OpCode.Reconfig when request.SessionId == 0 && request.Body.Span.IndexOf("\nversion="u8) >= 0:
+                    // Only the addresses have changed, so the list keeps the version of its reconfiguration.
+                    SetServerList(request.Body.ToArray(), writer, zxid, wall);
+                    return ErrorCode.Ok;
                 case OpCode.Reconfig when request.SessionId == 0:
                     byte[] list = [.. request.Body.Span, .. Encoding.ASCII.GetBytes(string.Create(CultureInfo.InvariantCulture, $"\nversion={zxid.Value:x}"))];
                     SetServerList(list, writer, zxid, wall);
@@ -182,14 +186,21 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
             return ErrorCode.BadArguments;
         }
 
+        // ZooKeeper checks the permission last, so a malformed request gets the same error from every client. The rules
+        // that ZooKeeper lacks apply only to a client with permission.
+        Invariant.That(changes.TryGet(SystemPaths.Config, out var node), "the node of the configuration is missing");
+        var isPermitted = Allows(node.Acl, Permissions.Write, caller);
+        if (isPermitted && !ReconfigurationPlan.IsAllowed(next, current, ensemble))
+        {
+            return ErrorCode.BadArguments;
+        }
+
         if (!ensemble.IsQuorumSynced(quorum))
         {
             return ErrorCode.NewConfigNoQuorum;
         }
 
-        // ZooKeeper checks the permission last, so a malformed request gets the same error from every client.
-        Invariant.That(changes.TryGet(SystemPaths.Config, out var node), "the node of the configuration is missing");
-        if (!Allows(node.Acl, Permissions.Write, caller))
+        if (!isPermitted)
         {
             return ErrorCode.NoAuth;
         }

@@ -38,6 +38,9 @@ public sealed record GrainKeeperServerOptions
     /// <summary>See <see cref="ServerStatus.SecurityWarning"/>.</summary>
     internal string? SecurityWarning { get; init; }
 
+    /// <summary>Returns the present <see cref="ServerStatus.ServerListWarning"/>.</summary>
+    internal Func<string?>? FindServerListWarning { get; init; }
+
     /// <summary>The election algorithm (<c>electionAlg</c>): 0 LeaderElection, 2 AuthFastLeaderElection, 3 FastLeaderElection (default).</summary>
     public int ElectionAlgorithm { get; init; } = 3;
 

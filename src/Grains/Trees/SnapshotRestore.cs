@@ -1,4 +1,12 @@
+using System.Diagnostics;
+using System.Text;
+using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Storage.ZooKeeper;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 
@@ -11,6 +19,10 @@ namespace GrainKeeper.Grains.Trees;
 public sealed class SnapshotRestore(ITreeTransfer trees)
 {
     private const int MaxInFlight = 8;
+    private static readonly TimeSpan _electionTimeout = TimeSpan.FromSeconds(30);
+
+    /// <summary>The limits of the servers.</summary>
+    internal ReplicaOptions Options { get; init; } = new();
 
     /// <summary>Restores the tree.</summary>
     /// <param name="tree">The tree.</param>
@@ -22,26 +34,121 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
     {
         var wanted = await Task.Factory.StartNew(() => Read(snapshot), cancellationToken, TaskCreationOptions.LongRunning, TaskScheduler.Default);
         var present = await trees.CopyAsync(tree, cancellationToken) ?? throw new IOException($"tree {tree} is not served here at present: try again, or use another server");
-        var plan = new TreeRestorePlan(wanted, present.Tree);
+        var plan = new TreeRestorePlan(wanted, present.Tree, Options.MaxFrame, Options.EnforceQuota);
+        var ephemerals = wanted.Nodes.Count(n => n.Value.Owner.Kind == NodeKind.Ephemeral);
+        plan.Warnings.Add($"not restored: versions, times, zxids, transaction records, {ephemerals} ephemeral nodes");
+        if (!IsEarlierStateOf(present, wanted) && !await TryRaiseEpochAsync(tree, wanted, present, cancellationToken))
+        {
+            plan.Warnings.Add("fencing tokens may be lower than those of the snapshot's ensemble, because a pair or "
+                + "a leader of an earlier version keeps its epoch: end the pair or upgrade, and run 'gk raise-epoch'");
+        }
+
         await using var session = new InternalSession();
         await session.BeginAsync(sink => trees.OpenInternal(tree, sink), cancellationToken);
-        var inFlight = new Queue<(Task<ErrorCode> Outcome, string First)>();
-        foreach (var request in plan.Requests())
+        Check(await SendAsync(session, plan.Nodes(), cancellationToken));
+        var sequences = await SendAsync(session, plan.Sequences(), cancellationToken);
+        if (sequences.Error == ErrorCode.BadArguments)
         {
-            if (inFlight.Count == MaxInFlight)
+            plan.Warnings.Add($"sequence numbers are lower than before, for example below {sequences.First}, because "
+                + "the leader runs an earlier version: upgrade all servers, and restore again");
+        }
+        else
+        {
+            Check(sequences);
+        }
+
+        Check(await SendAsync(session, plan.Quotas(), cancellationToken));
+        var last = session.LastSeen > present.LastApplied ? session.LastSeen : present.LastApplied;
+        return new RestoreReport(last, plan.Created, plan.Changed, plan.Deleted, plan.Warnings);
+    }
+
+    /// <summary>
+    /// Whether the snapshot was taken from this tree, whose zxids then already exceed those of the snapshot. The proof
+    /// is a shared session, or a node that the same transaction has changed.
+    /// </summary>
+    private static bool IsEarlierStateOf(ReplicaState present, ImportedTree wanted) =>
+        wanted.NewestZxid <= present.LastApplied.Value
+        && (wanted.Sessions.Any(s => present.Sessions.TryGetTimeout(s, out _))
+            || wanted.Nodes.Any(n => n.Value.Stat.Mzxid != 0
+                && present.Tree.TryFind(Encoding.UTF8.GetBytes(n.Key), out var there)
+                && (there.Stat.Mzxid, there.Stat.Mtime) == (n.Value.Stat.Mzxid, n.Value.Stat.Mtime)));
+
+    /// <summary>Writes the <see cref="EpochFloor"/>, and waits for the election that it causes.</summary>
+    private async Task<bool> TryRaiseEpochAsync(
+        string tree, ImportedTree wanted, ReplicaState present, CancellationToken token)
+    {
+        // A snapshot does not contain its own time, so the last change stands for it.
+        var changed = wanted.Nodes.Values.Select(n => n.Stat.Mtime).DefaultIfEmpty().Max();
+        var age = changed <= 0 ? 0 : Math.Max(0, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - changed);
+        var floor = EpochFloor.After(new Zxid(wanted.NewestZxid), TimeSpan.FromMilliseconds(age));
+        if (present.LastApplied.Epoch >= floor || present.Standby is not null)
+        {
+            return present.LastApplied.Epoch >= floor;
+        }
+
+        var (path, data) = (Encoding.ASCII.GetBytes(EpochFloor.Path), EpochFloor.Encode(floor));
+        var node = new CopiedNode(path, data, DataIsNull: false, AclList.ReadOnly, CreateMode.Persistent, Ttl: 0);
+        for (var begun = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(begun) < _electionTimeout;)
+        {
+            try
             {
-                await CheckAsync(inFlight.Dequeue(), cancellationToken);
+                await using var session = new InternalSession();
+                await session.BeginAsync(sink => trees.OpenInternal(tree, sink), token);
+                var created = await session.SendAsync(node.Type, RestoreRequests.Create(node), token);
+                var exists = await created.WaitAsync(token) == ErrorCode.NodeExists;
+                if (session.LastSeen.Epoch >= floor)
+                {
+                    return true;
+                }
+
+                if (exists)
+                {
+                    var body = RestoreRequests.SetData(path, data, isNull: false);
+                    await (await session.SendAsync(OpCode.SetData, body, token)).WaitAsync(token);
+                }
+            }
+            catch (IOException)
+            {
+                // The election closes all connections.
             }
 
-            inFlight.Enqueue((await session.SendAsync(request.Type, request.End(), cancellationToken), request.First));
+            await Task.Delay(100, token);
         }
 
-        while (inFlight.TryDequeue(out var last))
+        return false;
+    }
+
+    /// <summary>Sends changes until one fails.</summary>
+    /// <returns>The error, with the first path of the failed request.</returns>
+    private async Task<(ErrorCode Error, string First)> SendAsync(
+        InternalSession session, IEnumerable<RestoreBatch> changes, CancellationToken token)
+    {
+        var inFlight = new Queue<(Task<ErrorCode> Outcome, string First)>();
+        using var requests = RestoreBatch.Combine(changes, Options.MaxFrame).GetEnumerator();
+        while (true)
         {
-            await CheckAsync(last, cancellationToken);
-        }
+            while (inFlight.Count < MaxInFlight && requests.MoveNext())
+            {
+                var (type, body, first) = requests.Current;
+                if (RequestHeader.Size + body.Length > Options.MaxFrame)
+                {
+                    throw new ImportException($"{first} needs a request of {RequestHeader.Size + body.Length} bytes, "
+                        + $"and jute.maxbuffer is {Options.MaxFrame}: raise it on all servers, and restore again");
+                }
 
-        return new RestoreReport(session.LastSeen > present.LastApplied ? session.LastSeen : present.LastApplied, plan.Created, plan.Changed, plan.Deleted, plan.Warnings);
+                inFlight.Enqueue((await session.SendAsync(type, body, token), first));
+            }
+
+            if (!inFlight.TryDequeue(out var oldest))
+            {
+                return (ErrorCode.Ok, string.Empty);
+            }
+
+            if (await oldest.Outcome.WaitAsync(token) is not ErrorCode.Ok and var error)
+            {
+                return (error, oldest.First);
+            }
+        }
     }
 
     private static ImportedTree Read(Stream snapshot)
@@ -52,11 +159,12 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
             : tree;
     }
 
-    private static async Task CheckAsync((Task<ErrorCode> Outcome, string First) request, CancellationToken cancellationToken)
+    private static void Check((ErrorCode Error, string First) result)
     {
-        if (await request.Outcome.WaitAsync(cancellationToken) is not ErrorCode.Ok and var error)
+        if (result.Error != ErrorCode.Ok)
         {
-            throw new ImportException($"a change of {request.First} or of nodes after it was rejected: {error}. Stop the clients, and restore again: completed changes are skipped");
+            throw new ImportException($"a change of {result.First} or of nodes after it was rejected: {result.Error}. "
+                + "Stop the clients, and restore again: completed changes are skipped");
         }
     }
 }

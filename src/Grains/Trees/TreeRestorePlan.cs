@@ -1,5 +1,9 @@
+using System.Buffers;
 using System.Text;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Storage.ZooKeeper;
@@ -12,22 +16,22 @@ namespace GrainKeeper.Grains.Trees;
 /// </summary>
 /// <param name="wanted">The content of the snapshot.</param>
 /// <param name="present">The current tree.</param>
-internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
+/// <param name="maxFrame">The maximum size of a request in bytes.</param>
+/// <param name="liftsQuotas">Whether the present quotas are deleted first, because they could reject changes.</param>
+internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int maxFrame, bool liftsQuotas)
 {
-    /// <summary>
-    /// The maximum number of temporary children that are created and deleted to advance the counters of sequential
-    /// nodes. A counter can only be increased by one at a time.
-    /// </summary>
-    private const int MaxCounterIncrements = 1_000_000;
-
-    private const string Counter = "/.grainkeeper-restore";
     private static readonly string[] _ownNodes =
-        ["/zookeeper", "/zookeeper/quota", "/zookeeper/config", "/zookeeper/trees", Lineage.StoredPath];
+        ["/zookeeper/config", "/zookeeper/trees", Lineage.StoredPath, EpochFloor.Path];
+    private readonly List<KeyValuePair<string, ImportedNode>> _kept =
+    [
+        .. wanted.Nodes
+            .Where(n => n.Value.Owner.Kind != NodeKind.Ephemeral && !IsOwn(n.Key))
+            .OrderBy(n => n.Key, StringComparer.Ordinal),
+    ];
     private readonly HashSet<string> _alive = new(StringComparer.Ordinal);
     private readonly HashSet<string> _above = new(StringComparer.Ordinal);
     private readonly HashSet<string> _deleted = new(StringComparer.Ordinal);
     private readonly Dictionary<string, int> _children = new(StringComparer.Ordinal);
-    private RestoreBatch _batch = new();
 
     public int Created { get; private set; }
 
@@ -38,21 +42,32 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
     /// <summary>Warnings for the administrator.</summary>
     public List<string> Warnings { get; } = [];
 
-    /// <summary>Returns the requests in order. Can be enumerated only once.</summary>
-    public IEnumerable<RestoreBatch> Requests()
+    /// <summary>The first phase: restores all nodes except the limits of quotas. Enumerate each phase once.</summary>
+    public IEnumerable<RestoreBatch> Nodes()
     {
         FindAlive();
-        var kept = wanted.Nodes.Where(n => n.Value.Owner.Kind != NodeKind.Ephemeral && !IsOwn(n.Key)).OrderBy(n => n.Key, StringComparer.Ordinal).ToList();
-        foreach (var full in Deletes().Concat(Puts(kept)).Concat(Counts(kept)))
-        {
-            yield return full;
-        }
+        return Deletes().Concat(Puts(_kept.Where(n => !RestoreRequests.IsQuotaLimit(n.Key))));
+    }
 
-        if (!_batch.IsEmpty)
+    /// <summary>The second phase: raises the sequence numbers that are lower than in the snapshot.</summary>
+    public IEnumerable<RestoreBatch> Sequences()
+    {
+        foreach (var (path, node) in _kept.Where(n => IsThere(n.Key) && !RestoreRequests.IsQuota(n.Key)))
         {
-            yield return _batch;
+            var before = TryFind(path, out var there) ? there.InternalCVersion : 0;
+            if (RestoreRequests.IsAfter(node.Stat.CVersion, unchecked(before + _children.GetValueOrDefault(path))))
+            {
+                var body = new ArrayBufferWriter<byte>(256);
+                RestoreRequests.WriteRaiseSequence(new JuteWriter(body), Utf8(path), node.Stat.CVersion);
+                yield return new RestoreBatch(OpCode.Multi, body.WrittenMemory, path);
+            }
         }
     }
+
+    /// <summary>The last phase: restores the limits of quotas.</summary>
+    public IEnumerable<RestoreBatch> Quotas() => Puts(_kept.Where(n => RestoreRequests.IsQuotaLimit(n.Key)));
+
+    private static byte[] Utf8(string path) => Encoding.UTF8.GetBytes(path);
 
     // Whether the restore must leave a node unchanged. This includes the records of programs' database transactions,
     // because an earlier state of them can lack a decision that the databases have already carried out.
@@ -95,6 +110,7 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
             }
         }
 
+        _above.Add("/zookeeper/quota");
         foreach (var path in paths.Where(IsOwn))
         {
             KeepAncestors(path);
@@ -114,24 +130,25 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
         {
             if (_deleted.Contains(paths[i]))
             {
-                _batch.Delete(paths[i]);
+                var body = new ArrayBufferWriter<byte>(64);
+                new PathVersionRequest(Utf8(paths[i]), -1).Write(new JuteWriter(body));
                 Deleted++;
-                if (TryTakeFull() is { } full)
-                {
-                    yield return full;
-                }
+                yield return new RestoreBatch(OpCode.Delete, body.WrittenMemory, paths[i]);
             }
         }
     }
 
     private bool IsWanted(string path) => wanted.Nodes.TryGetValue(path, out var node) && TryFind(path, out var there)
-        && node.Owner.Kind == there.Kind && (node.Owner.Kind != NodeKind.Ttl || node.Owner.Value == there.Ttl);
+        && HasKind(there, node) && !(liftsQuotas && RestoreRequests.IsQuotaLimit(path));
+
+    private static bool HasKind(NodeRef there, ImportedNode node) =>
+        node.Owner.Kind == there.Kind && (node.Owner.Kind != NodeKind.Ttl || node.Owner.Value == there.Ttl);
 
     private bool TryFind(string path, out NodeRef node) => present.TryFind(Encoding.UTF8.GetBytes(path), out node) && !_deleted.Contains(path);
 
-    private IEnumerable<RestoreBatch> Puts(List<KeyValuePair<string, ImportedNode>> nodes)
+    private IEnumerable<RestoreBatch> Puts(IEnumerable<KeyValuePair<string, ImportedNode>> nodes)
     {
-        var left = 0;
+        var (left, otherKinds) = (0, 0);
         foreach (var (path, node) in nodes)
         {
             if (_alive.Contains(path) || (path != "/" && !IsThere(ImportedTree.ParentOf(path))))
@@ -140,33 +157,17 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
                 continue;
             }
 
-            if (!_batch.CanAdd(path, node))
+            var exists = TryFind(path, out var there);
+            otherKinds += exists && !HasKind(there, node) ? 1 : 0;
+            foreach (var change in exists ? Change(path, node, there) : Create(path, node))
             {
-                yield return Take();
+                yield return change;
             }
+        }
 
-            if (!TryFind(path, out var there))
-            {
-                _batch.Create(path, node);
-                var parent = ImportedTree.ParentOf(path);
-                _children[parent] = _children.GetValueOrDefault(parent) + 1;
-                _children.TryAdd(path, 0);
-                Created++;
-            }
-            else if (Change(path, node, there) is { } acl)
-            {
-                if (!_batch.IsEmpty)
-                {
-                    yield return Take();
-                }
-
-                yield return acl;
-            }
-
-            if (TryTakeFull() is { } full)
-            {
-                yield return full;
-            }
+        if (otherKinds > 0)
+        {
+            Warnings.Add($"{otherKinds} nodes keep their kind or time to live, because nodes below them must stay");
         }
 
         if (left > 0)
@@ -178,68 +179,34 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present)
     /// <summary>Whether a node that is not ephemeral exists after the requests so far.</summary>
     private bool IsThere(string path) => _children.ContainsKey(path) || (!_alive.Contains(path) && TryFind(path, out _));
 
-    /// <returns>The request that replaces the ACL if it differs; otherwise null.</returns>
-    private RestoreBatch? Change(string path, ImportedNode node, NodeRef there)
+    private IEnumerable<RestoreBatch> Create(string path, ImportedNode node)
     {
-        var data = (there.DataIsNull != node.Data is null || !there.Data.SequenceEqual(node.Data)) && !path.EndsWith("/zookeeper_stats", StringComparison.Ordinal);
-        var acl = !there.Acl.Equals(node.Acl);
-        if (data)
-        {
-            _batch.SetData(path, node.Data);
-        }
-
-        Changed += data || acl ? 1 : 0;
-        return acl ? RestoreBatch.SetAcl(path, node.Acl!) : null;
+        var parent = ImportedTree.ParentOf(path);
+        _children[parent] = _children.GetValueOrDefault(parent) + 1;
+        _children.TryAdd(path, 0);
+        Created++;
+        var mode = RestoreRequests.ModeOf(node.Owner.Kind);
+        var copy = new CopiedNode(Utf8(path), node.Data, node.Data is null, node.Acl!, mode, node.Owner.Value);
+        return RestoreRequests.CreateInSteps(copy with { IsAclStored = true }, maxFrame)
+            .Select(step => new RestoreBatch(step.Type, step.Body, path));
     }
 
-    /// <summary>Advances the counters of sequential nodes, which must not reuse earlier numbers: creates and deletes children until each parent has had as many as in the snapshot.</summary>
-    private IEnumerable<RestoreBatch> Counts(List<KeyValuePair<string, ImportedNode>> nodes)
+    private List<RestoreBatch> Change(string path, ImportedNode node, NodeRef there)
     {
-        var (sum, behind, first) = (0L, 0, string.Empty);
-        foreach (var (path, node) in nodes)
+        var changes = new List<RestoreBatch>();
+        var isUsage = RestoreRequests.IsQuota(path) && path.EndsWith("/zookeeper_stats", StringComparison.Ordinal);
+        if (!isUsage && (there.DataIsNull != node.Data is null || !there.Data.SequenceEqual(node.Data)))
         {
-            if (!IsThere(path))
-            {
-                continue;
-            }
-
-            var count = (TryFind(path, out var there) ? there.InternalCVersion : 0) + _children.GetValueOrDefault(path);
-            var missing = (long)node.Stat.CVersion - count;
-            if (missing <= 0)
-            {
-                continue;
-            }
-
-            if (sum + missing > MaxCounterIncrements)
-            {
-                first = behind++ == 0 ? path : first;
-                continue;
-            }
-
-            sum += missing;
-            for (var counter = path == "/" ? Counter : path + Counter; missing > 0; missing--)
-            {
-                _batch.Create(counter, new ImportedNode());
-                _batch.Delete(counter);
-                if (TryTakeFull() is { } full)
-                {
-                    yield return full;
-                }
-            }
+            var body = RestoreRequests.SetData(Utf8(path), node.Data, node.Data is null);
+            changes.Add(new RestoreBatch(OpCode.SetData, body, path));
         }
 
-        if (behind > 0)
+        if (!there.Acl.Equals(node.Acl))
         {
-            Warnings.Add($"the numbers of sequential nodes below {behind} nodes, {first} the first, start lower than before: delete the remaining sequential nodes there before clients create new ones");
+            changes.Add(new RestoreBatch(OpCode.SetAcl, RestoreRequests.SetAcl(Utf8(path), node.Acl!), path));
         }
-    }
 
-    private RestoreBatch? TryTakeFull() => _batch.IsFull ? Take() : null;
-
-    private RestoreBatch Take()
-    {
-        var full = _batch;
-        _batch = new RestoreBatch();
-        return full;
+        Changed += Math.Min(1, changes.Count);
+        return changes;
     }
 }

@@ -62,6 +62,7 @@ public static class ServerCallCodec
         writer.Bool(status.IsIrreplaceable);
         writer.Text(status.LeadershipObstacle);
         writer.Text(status.SecurityWarning);
+        writer.Text(status.ServerListWarning);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -95,5 +96,6 @@ public static class ServerCallCodec
         IsIrreplaceable = reader.Bool(),
         LeadershipObstacle = reader.OptionalText(),
         SecurityWarning = reader.OptionalText(),
+        ServerListWarning = reader.OptionalText(),
     };
 }

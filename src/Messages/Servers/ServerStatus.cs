@@ -93,4 +93,7 @@ public sealed record ServerStatus
 
     /// <summary>A setting that admits more clients than the operator probably expects, with the remedy.</summary>
     public string? SecurityWarning { get; init; }
+
+    /// <summary>The configured addresses that the stored server list overrides, with the remedy; or null.</summary>
+    public string? ServerListWarning { get; init; }
 }

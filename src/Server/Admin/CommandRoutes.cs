@@ -71,10 +71,16 @@ internal sealed class CommandRoutes(
         }
 
         context.Response.ContentType = "application/json";
-        await AdminResponse.SendAsync(context, Write(command, name, error, view, context.Request.Query, moved?.LastZxid));
+        await AdminResponse.SendAsync(context, Write(command, name, error, view, context.Request.Query, moved));
     }
 
-    private ReadOnlyMemory<byte> Write(AdminCommand? command, string name, string? error, ReplicaView? view, IQueryCollection query, long? lastZxid)
+    private ReadOnlyMemory<byte> Write(
+        AdminCommand? command,
+        string name,
+        string? error,
+        ReplicaView? view,
+        IQueryCollection query,
+        SnapshotCommandResult? restored)
     {
         var buffer = new ArrayBufferWriter<byte>(1024);
         using (var json = new Utf8JsonWriter(buffer, _format))
@@ -92,9 +98,16 @@ internal sealed class CommandRoutes(
                 }
             }
 
-            if (lastZxid is { } last)
+            if (restored?.LastZxid is { } last)
             {
                 json.WriteNumber("last_zxid", last);
+                json.WriteStartArray("warnings");
+                foreach (var warning in restored.Warnings ?? [])
+                {
+                    json.WriteStringValue(warning);
+                }
+
+                json.WriteEndArray();
             }
 
             json.WriteString("command", command?.Names[0] ?? name);

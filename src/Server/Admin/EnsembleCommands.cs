@@ -1,5 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Grains.Ensembles;
 
 namespace GrainKeeper.Silo.Admin;
 
@@ -49,6 +50,12 @@ internal static class EnsembleCommands
 
     public static void VotingView(AdminCommandContext command)
     {
+        if (command.Version != Zxid.Zero)
+        {
+            var file = Path.Combine(command.Server.LogDirectory, EnsembleDirectory.FileName);
+            command.Json.WriteString("server_list_file", file);
+        }
+
         command.Json.WriteStartObject("current_config");
         foreach (var server in command.Server.Servers.Where(s => !command.IsAlone && s.Role != MemberRole.Observer))
         {

@@ -36,7 +36,12 @@ internal sealed class HealthProbe(IServiceProvider services, ITreeStatusSource t
         }
 
         var status = trees.IsLoaded(tree) ? await _probes.GetOrAdd(tree, name => new ReplicaProbe(name, replicas)).QueryAsync() : null;
-        return HealthEvaluator.Evaluate(tree, trees.IsLoaded(tree), trees.GetDamage(tree), status, ensemble.Quorum, services.GetRequiredService<IPeerLiveness>().IsUp);
+        var isUp = services.GetRequiredService<IPeerLiveness>().IsUp;
+        var (isLoaded, damage) = (trees.IsLoaded(tree), trees.GetDamage(tree));
+        var health = HealthEvaluator.Evaluate(tree, isLoaded, damage, status, ensemble.Quorum, isUp);
+        return health.Health == ServerHealth.WithoutQuorum && !ensemble.Text.IsEmpty
+            ? health with { Reason = $"{health.Reason}. The addresses are those of {EnsembleDirectory.FileName}" }
+            : health;
     }
 
     /// <summary>

@@ -100,6 +100,11 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
         var file = new ZooKeeperSnapshotWriter(state);
         var size = file.Chunks().Sum(c => (long)c.Length);
         WriteHeaders(context, state.LastApplied.Value, size);
+        if (state.Tree.TryFind("/zookeeper/trees"u8, out var list) && list.NumChildren > 0)
+        {
+            context.Response.Headers["omitted_trees"] = list.NumChildren.ToString(CultureInfo.InvariantCulture);
+        }
+
         context.Response.ContentType = "application/octet-stream";
         context.Response.ContentLength = size;
 
@@ -163,14 +168,15 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
 
         context.Features.Get<IHttpMaxRequestBodySizeFeature>()?.MaxRequestBodySize = Math.Max(max, 1);
         context.Features.Get<IHttpBodyControlFeature>()?.AllowSynchronousIO = true;
-        var report = await new SnapshotRestore(trees).RunAsync(HealthProbe.Root, context.Request.Body, context.RequestAborted);
+        var report = await new SnapshotRestore(trees) { Options = configuration.Replica }
+            .RunAsync(HealthProbe.Root, context.Request.Body, context.RequestAborted);
         LogRestored(report.Created, report.Changed, report.Deleted, report.Last.ToString());
         foreach (var warning in report.Warnings)
         {
             LogWarning(warning);
         }
 
-        return new SnapshotCommandResult(StatusCodes.Status200OK, null, report.Last.Value);
+        return new SnapshotCommandResult(StatusCodes.Status200OK, null, report.Last.Value, report.Warnings);
     }
 
     /// <summary>Half of the remaining memory.</summary>
@@ -234,4 +240,6 @@ internal sealed class CommandRateLimiter(int interval)
 /// <param name="Status">The HTTP status.</param>
 /// <param name="Error">The error and its remedy, or null.</param>
 /// <param name="LastZxid">The last transaction of the restored snapshot.</param>
-internal sealed record SnapshotCommandResult(int Status, string? Error, long? LastZxid = null);
+/// <param name="Warnings">What a restore has not kept.</param>
+internal sealed record SnapshotCommandResult(
+    int Status, string? Error, long? LastZxid = null, IReadOnlyList<string>? Warnings = null);

@@ -85,6 +85,12 @@ internal static class ServerStatisticsFormatter
             text.Append(CultureInfo.InvariantCulture, $"{key}={value}\n");
         }
 
+        if (version != Zxid.Zero)
+        {
+            text.Append("serverListFile=").Append(Path.Combine(server.LogDirectory, EnsembleDirectory.FileName));
+            text.Append('\n');
+        }
+
         // Like ZooKeeper, a standalone server prints no server list. The version at the end is still printed, because scripts use it.
         return server.Servers.Count == 1
             ? text.Append(CultureInfo.InvariantCulture, $"version={version.Value:x}").ToString()
@@ -104,7 +110,9 @@ internal static class ServerStatisticsFormatter
     {
         try
         {
-            return new DirectoryInfo(directory).EnumerateFiles("*", SearchOption.AllDirectories).Sum(LengthOf);
+            // Only root may read the lost+found of a volume.
+            var all = new EnumerationOptions { RecurseSubdirectories = true, AttributesToSkip = 0 };
+            return new DirectoryInfo(directory).EnumerateFiles("*", all).Sum(LengthOf);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

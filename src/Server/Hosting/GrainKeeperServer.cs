@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Net;
 using System.Text;
 using GrainKeeper.Contracts.Servers;
@@ -47,8 +48,29 @@ public static class GrainKeeperServer
 
         silo.ServeClientsAtGateway(configuration);
         silo.Services.AddSingleton<IRemoteEnsemble>(_ => new RemoteEnsemble(configuration.Clients.Tls));
-        return silo.AddGrainKeeperGrains(OptionsOf(configuration) with { Ensemble = ensemble, LoadsAtOnce = loadsAtOnce });
+        silo.Services.AddHostedService(s =>
+            new ServerListMonitor(configuration, ensemble, s.GetRequiredService<ILogger<ServerListMonitor>>()));
+        var options = OptionsOf(configuration);
+        return silo.AddGrainKeeperGrains(options with
+        {
+            Ensemble = ensemble,
+            LoadsAtOnce = loadsAtOnce,
+            FindServerListWarning = () => ServerListMonitor.FindWarning(configuration, ensemble),
+            Replica = options.Replica with
+            {
+                StoredMembership = ensemble.Text,
+                HostSettings = SettingsOf(configuration.Clients),
+            },
+        });
     }
+
+    private static string SettingsOf(ClientSettings clients) => string.Create(
+        CultureInfo.InvariantCulture,
+        $"""
+        maxClientCnxns={clients.MaxConnectionsPerAddress}
+        secureClientPort={clients.SecureClientPort ?? -1}
+        4lw.commands.whitelist={string.Join(',', clients.FourLetterWords)}
+        """);
 
     /// <summary>Converts the configuration to the options of the server's grains.</summary>
     public static GrainKeeperServerOptions OptionsOf(ServerConfiguration configuration) => ServerLimits.FitToMemory(new()

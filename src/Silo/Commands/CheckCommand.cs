@@ -1,4 +1,6 @@
 using System.CommandLine;
+using System.Text;
+using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 
@@ -37,10 +39,43 @@ internal static class CheckCommand
             return ExitCodes.BadConfiguration;
         }
 
+        if (!CheckStoredList(configuration, output, errors))
+        {
+            return ExitCodes.BadConfiguration;
+        }
+
         var clients = configuration.Clients;
         var ports = string.Join(", ", new[] { (clients.ClientPort, "port {0}"), (clients.SecureClientPort, "port {0} with TLS") }.Where(p => p.Item1 is not null).Select(p => p.Item2.Replace("{0}", $"{p.Item1}", StringComparison.Ordinal)));
         output.WriteLine($"The configuration is valid: {configuration}, ZooKeeper clients at {(ports.Length > 0 ? ports : "no port")}, data in {configuration.LogDirectory}.");
         return ExitCodes.Stopped;
+    }
+
+    /// <summary>Prints the list of the last reconfiguration, if it exists. Returns false if it is damaged.</summary>
+    private static bool CheckStoredList(ServerConfiguration configuration, TextWriter output, TextWriter errors)
+    {
+        try
+        {
+            var directory = configuration.LogDirectory;
+            var ensemble = new EnsembleDirectory(configuration.Servers, configuration.Quorum, directory);
+            if (ServerListMonitor.FileOf(configuration, ensemble) is { } file)
+            {
+                output.WriteLine($"{file} overrides the server lines:");
+                output.WriteLine(Encoding.UTF8.GetString(ensemble.Text.Span));
+            }
+
+            if (ServerListMonitor.FindWarning(configuration, ensemble) is { } warning)
+            {
+                errors.WriteLine("warning: " + warning);
+            }
+
+            return true;
+        }
+        catch (Exception e) when (e is FormatException or IOException or UnauthorizedAccessException)
+        {
+            // The server's own user may be able to read a file that this user cannot.
+            errors.WriteLine((e is FormatException ? "error: " : "warning: ") + e.Message);
+            return e is not FormatException;
+        }
     }
 
     private static string Line(Setting setting) => $"{setting.Key} = {(KeyCatalogue.IsSecret(setting.NormalizedKey) ? "(secret)" : ConfigurationProblem.Clip(setting.Value))}";

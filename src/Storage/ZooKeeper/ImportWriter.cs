@@ -18,7 +18,7 @@ internal static class ImportWriter
     private const string Final = "trees";
     private const string Unfinished = "trees.import";
 
-    /// <exception cref="ImportException">The directory is not empty.</exception>
+    /// <exception cref="ImportException">The directory has data of a server.</exception>
     public static void CheckEmpty(string directory)
     {
         if (!Directory.Exists(directory))
@@ -26,8 +26,11 @@ internal static class ImportWriter
             return;
         }
 
-        // A file with the server's id is allowed: servers read it from there.
-        var found = Directory.EnumerateFileSystemEntries(directory).Select(e => Path.GetFileName(e)).FirstOrDefault(n => n != "myid");
+        // Other entries, such as myid or the lost+found of a new volume, do not affect a server.
+        var found = Directory.EnumerateFileSystemEntries(directory)
+            .Select(e => Path.GetFileName(e))
+            .Order(StringComparer.Ordinal)
+            .FirstOrDefault(IsOfServer);
         if (found is not null)
         {
             throw new ImportException(
@@ -35,6 +38,11 @@ internal static class ImportWriter
                 (found == Unfinished ? "; this is the remainder of an interrupted import" : string.Empty));
         }
     }
+
+    /// <summary>Whether an entry has data of a GrainKeeper, ZooKeeper or ClickHouse Keeper server.</summary>
+    private static bool IsOfServer(string name) =>
+        name is Final or Unfinished or "ensemble.dynamic" or "server" or "version-2" or "snapshots" or "coordination"
+        || (name.Split('.') is ["log" or "snapshot", { Length: > 0 } zxid, ..] && zxid.All(char.IsAsciiHexDigit));
 
     public static async Task WriteAsync(string directory, StorageOptions options, ReplicaState state, Epoch epoch)
     {

@@ -98,7 +98,14 @@ public static class ZooKeeperExport
 
     private static void WriteFile(string directory, string name, IEnumerable<ReadOnlyMemory<byte>> chunks)
     {
-        using var file = new FileStream(Path.Combine(directory, name), FileMode.CreateNew, FileAccess.Write, FileShare.None, bufferSize: 0);
+        var options = new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, BufferSize = 0 };
+        if (!OperatingSystem.IsWindows())
+        {
+            // Nodes may contain secrets.
+            options.UnixCreateMode = UnixFileMode.UserRead | UnixFileMode.UserWrite;
+        }
+
+        using var file = new FileStream(Path.Combine(directory, name), options);
         foreach (var chunk in chunks)
         {
             file.Write(chunk.Span);

@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Storage.ZooKeeper;
@@ -17,7 +18,7 @@ public static class ZooKeeperImport
     /// <summary>Imports the data and verifies the result. Never writes to the source.</summary>
     /// <param name="from">ZooKeeper's dataDir, or the version-2 directory in it.</param>
     /// <param name="logDirectory">Its dataLogDir; null if it is the same.</param>
-    /// <param name="directory">The new server's dataDir (dataLogDir if it has one): missing, or empty except for myid.</param>
+    /// <param name="directory">The new server's dataDir (dataLogDir if it has one): missing, or without data.</param>
     /// <param name="clusterId">The ensemble's name.</param>
     /// <param name="server">The server that will use the directory.</param>
     /// <param name="isOmitted">Selects subtrees that are not imported; null for none.</param>
@@ -110,7 +111,7 @@ public static class ZooKeeperImport
 
     private static void NoteOwn(string path, List<string> warnings)
     {
-        if (path != ReservedNodes[0])
+        if (path != ReservedNodes[0] && path != EpochFloor.Path)
         {
             warnings.Add($"{path} is skipped: GrainKeeper has a node of its own at this path");
         }

@@ -81,7 +81,9 @@ public sealed class TransactionFileTests
     [InlineData("""{"participants":[{"tree":"a","operations":[{"create":"/a","mode":"container","ttlMs":1}]}]}""", "'container' is not allowed with ttlMs")]
     [InlineData("""{"participants":[{"tree":"a","operations":[{"setData":"/a","data":"x","base64":"AA=="}]}]}""", "both data and base64 are given")]
     [InlineData("""{"participants":[{"tree":"a","operations":[{"setData":"/a","base64":"A"}]}]}""", "participants[0].operations[0].base64: this is not valid base64")]
-    [InlineData("""{"participants":[{"tree":"a","operations":[{"setData":"/a","version":2147483648}]}]}""", "participants[0].operations[0].version: an integer from -1 to 2147483647 is expected")]
+    [InlineData(
+        """{"participants":[{"tree":"a","operations":[{"setData":"/a","version":2147483648}]}]}""",
+        "participants[0].operations[0].version: an integer from -2147483648 to 2147483647 is expected")]
     [InlineData("""{"participants":[{"tree":"a","operations":{}}]}""", "participants[0].operations: a list is expected, not an object")]
     [InlineData("""{"participants":[{"tree":"a","operations":[{"setData":"/a","data":"1","setData":"/b","data":"2"}]}]}""", "not valid JSON: Duplicate property 'setData'")]
     [InlineData("""{"participants":[{"tree":"a","operations":[{"setData":"/a","data":"x\ud83d"}]}]}""", "the transaction file is not valid JSON")]

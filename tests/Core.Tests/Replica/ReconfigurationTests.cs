@@ -123,6 +123,8 @@ public class ReconfigurationTests
         [
             (ErrorCode.NoAuth, Ask(client, joining: Fourth)),
             (ErrorCode.NoAuth, Ask(client, leaving: "1")),
+            (ErrorCode.NoAuth, Ask(client, joining: "server.999=0.0.0.0:1234:2345:observer;3456")),
+            (ErrorCode.NoAuth, Ask(client, joining: "server.1=h1:9:2;3")),
             (ErrorCode.BadArguments, Ask(client, joining: "nonsense")),
             (ErrorCode.BadArguments, Ask(client, leaving: "x")),
             (ErrorCode.BadArguments, Ask(client, members: "nonsense=1")),
@@ -207,6 +209,26 @@ public class ReconfigurationTests
         var second = Ask(super, joining: $"server.{other.Id}=h{other.Id}:1:2:participant;3", version: first.Zxid);
         Assert.Equal((ErrorCode.Ok, ReplicaRole.Following), (second.Error, other.Core.Status.Role));
         Assert.Equal($"{Three}\nversion={Hex(second.Zxid)}", second.Data);
+    }
+
+    [Fact]
+    public void Changed_addresses_in_the_stored_list_are_published_and_survive_the_next_reconfiguration()
+    {
+        const string Change = "server.1=h1:1:2:observer;3";
+        var moved = Ask(Super(new TestEnsemble(3, Enabled).Leader), joining: Change).Data
+            .Replace("=h", "=new", StringComparison.Ordinal);
+        var stored = System.Text.Encoding.ASCII.GetBytes(moved);
+        var ensemble = new TestEnsemble(3, Enabled with { StoredMembership = stored });
+        var version = Ask(Super(ensemble.Leader), joining: Change).Zxid;
+        ensemble.Servers.ForEach(s => s.Restart());
+        ensemble.Elect(2);
+
+        var super = Super(ensemble[3]);
+        Assert.Equal(moved, super.Get("/zookeeper/config").Data);
+        var reply = Ask(super, joining: "server.1=new1:1:2:participant;3", version: version);
+        Assert.Equal(
+            (ErrorCode.Ok, $"{Three.Replace("=h", "=new", StringComparison.Ordinal)}\nversion={Hex(reply.Zxid)}"),
+            (reply.Error, reply.Data));
     }
 
     [Fact]

@@ -43,8 +43,8 @@ public sealed class MigrationTests : IDisposable
             .Select(b => $"{b.Key}\n  was {b.Value}\n  is  {after[b.Key]}");
         Assert.Empty(differences);
 
-        // Sequence numbers continue, and no zxid is reused. A copy through a client skips numbers, because a client sees only the sum of creates and deletes.
-        Assert.Equal(isCopied ? "/seq/n0000000054" : "/seq/n0000000040", client.Create("/seq/n", flags: 2));
+        // Sequence numbers continue, and no zxid is reused.
+        Assert.Equal("/seq/n0000000040", client.Create("/seq/n", flags: 2));
         Assert.True(client.Zxid >> 32 > lastZxid >> 32, $"zxid 0x{client.Zxid:x} comes after 0x{lastZxid:x}");
     }
 

@@ -117,7 +117,8 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
         Assert.Contains(withReconfig ? "the administrator may replace the servers by reconfig" : "warning  reconfigEnabled is not set", check, StringComparison.Ordinal);
         Assert.Contains(move.Hosts, check, StringComparison.Ordinal);
         Assert.Contains("ensembleTracker(false)", check, StringComparison.Ordinal);
-        Assert.Equal(withReconfig ? 1 : 3, check.Split("warning").Length - 1);
+        Assert.Contains("set maxClientCnxns=0 as in ZooKeeper", check, StringComparison.Ordinal);
+        Assert.Equal(withReconfig ? 2 : 4, check.Split("warning").Length - 1);
     }
 
     /// <summary>Copies ZooKeeper's nodes through the client protocol, as is necessary for services that do not have ZooKeeper's data files.</summary>

@@ -348,6 +348,11 @@ public sealed class ZooKeeperImportTests : IDisposable
         Put("snapshot.3", ZooKeeperFiles.Snapshot(true));
         Directory.CreateDirectory(Target);
         await File.WriteAllTextAsync(Path.Combine(Target, "myid"), "1");
+        foreach (var harmless in new[] { "lost+found", ".snapshot", "System Volume Information", "log.txt" })
+        {
+            Directory.CreateDirectory(Path.Combine(Target, harmless));
+        }
+
         await ImportAsync();
         Assert.Contains("is not empty: it holds trees", (await Assert.ThrowsAsync<ImportException>(ImportAsync)).Message, StringComparison.Ordinal);
     }

@@ -25,8 +25,8 @@ public sealed class TestSilo : IAsyncDisposable
     public const string Administrator = "digest:super:password";
 
     private readonly TemporaryDirectory _data = new();
-    private readonly ServerConfiguration _configuration;
     private readonly bool _orleansClientsOnly;
+    private ServerConfiguration _configuration;
     private IHost? _host;
 
     private TestSilo(int port, bool ttlNodes, int? clientPort, ClientTlsOptions? tls, bool orleansClientsOnly)
@@ -58,6 +58,9 @@ public sealed class TestSilo : IAsyncDisposable
     /// <summary>The directory in which it stores its trees.</summary>
     public string DataDirectory => Path.Combine(_data.Path, "trees");
 
+    /// <summary>The services of the running server.</summary>
+    public IServiceProvider Services => _host!.Services;
+
     /// <summary>The default options of its clients.</summary>
     public GrainKeeperClientOptions ClientOptions => new()
     {
@@ -69,11 +72,18 @@ public sealed class TestSilo : IAsyncDisposable
     /// Starts a server on free ports. With <paramref name="orleansClientsOnly"/>, its gateway port closes all connections other than those
     /// of Orleans clients, as in the first release. <paramref name="fill"/> can write files into the empty data directory before the start.
     /// </summary>
-    public static async Task<TestSilo> StartNewAsync(bool ttlNodes = true, bool withClientPort = false, ClientTlsOptions? tls = null, bool orleansClientsOnly = false, Func<string, Task>? fill = null)
+    public static async Task<TestSilo> StartNewAsync(
+        bool ttlNodes = true,
+        bool withClientPort = false,
+        ClientTlsOptions? tls = null,
+        bool orleansClientsOnly = false,
+        Func<string, Task>? fill = null,
+        Func<ServerConfiguration, ServerConfiguration>? change = null)
     {
         var silo = new TestSilo(LoopbackPorts.TakeRange(4), ttlNodes, withClientPort ? LoopbackPorts.Take() : null, tls, orleansClientsOnly);
         try
         {
+            silo._configuration = change?.Invoke(silo._configuration) ?? silo._configuration;
             await (fill?.Invoke(silo._data.Path) ?? Task.CompletedTask);
             await silo.StartAsync();
             return silo;
@@ -89,7 +99,12 @@ public sealed class TestSilo : IAsyncDisposable
     /// <param name="isStandby">Whether it is a standby, which has a leader but serves no sessions.</param>
     public async Task StartAsync(bool isStandby = false)
     {
-        _host = ServerHost.Build(_configuration, new ServerHostOptions { LogLevel = LogLevel.Warning, ConfigureServices = _orleansClientsOnly ? CloseAllButOrleansClients : null });
+        _host = ServerHost.Build(_configuration, new ServerHostOptions
+        {
+            LogLevel = LogLevel.Warning,
+            WithAdministration = _configuration.Clients.AdminPort is not null,
+            ConfigureServices = _orleansClientsOnly ? CloseAllButOrleansClients : null,
+        });
         await _host.StartAsync();
 
         // Waits until the server serves. A client that connected earlier could print that it is waiting, which would break tests that check its output.

@@ -119,7 +119,7 @@ public sealed class FakeZooKeeper : IDisposable
     {
         var length = new byte[sizeof(int)];
         await stream.ReadExactlyAsync(length);
-        if (length.AsSpan().SequenceEqual("srvr"u8))
+        if (char.IsAsciiLetter((char)length[0]))
         {
             return null;
         }

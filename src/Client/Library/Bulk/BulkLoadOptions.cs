@@ -15,6 +15,9 @@ public sealed record BulkLoadOptions
     /// <summary>What to do with nodes that exist already. Default: fail.</summary>
     public ExistingNodes Existing { get; init; }
 
+    /// <summary>Called, on any thread, with each existing node that keeps another ACL, kind or time to live.</summary>
+    internal Action<string>? Differs { get; init; }
+
     /// <summary>Checks the ranges of all options.</summary>
     /// <exception cref="ArgumentException">A value is out of range; the message names it, the range and the remedy.</exception>
     public void Validate()

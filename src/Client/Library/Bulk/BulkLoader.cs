@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
-using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
@@ -14,10 +13,9 @@ namespace GrainKeeper.Client.Bulk;
 /// </summary>
 internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions options, IProgress<BulkLoadProgress>? progress)
 {
-    private const int OverheadPerNode = 64;
     private const int MaxRepairs = 5;
     private readonly Queue<(List<BulkNode> Nodes, Task<MultiResult> Done)> _inFlight = new();
-    private readonly ExistingNodeResolver _existing = new(client, options.Existing);
+    private readonly ExistingNodeResolver _existing = new(client, options.Existing, options.Differs);
     private readonly CallerScheduler _caller = CallerScheduler.Capture();
     private BulkLoadProgress _progress = new(0, 0, null);
     private ExceptionDispatchInfo? _endOfSource;
@@ -58,13 +56,14 @@ internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions optio
     private async IAsyncEnumerable<List<BulkNode>> BatchesAsync(IAsyncEnumerable<BulkNode> nodes, [EnumeratorCancellation] CancellationToken token)
     {
         var (batch, bytes) = (new List<BulkNode>(), 0L);
+        var maxBytes = Math.Min(options.MaxBytesPerBatch, client.MaxMultiBytes);
         var source = nodes.GetAsyncEnumerator(token);
         await using var sourceEnd = source.ConfigureAwait(false);
         while (await NextAsync(source).ConfigureAwait(false))
         {
             var node = source.Current;
-            var size = Encoding.UTF8.GetByteCount(node.Path) + node.Data.Length + (node.Acl?.Encoded.Length ?? 0) + OverheadPerNode;
-            if (batch.Count > 0 && (batch.Count == options.MaxNodesPerBatch || bytes + size > options.MaxBytesPerBatch))
+            var size = client.SizeOf(new TreeOperation.Create(node.Path, node.Data, Acl: node.Acl));
+            if (batch.Count > 0 && (batch.Count == options.MaxNodesPerBatch || bytes + size > maxBytes))
             {
                 yield return batch;
                 (batch, bytes) = ([], 0);
@@ -95,7 +94,14 @@ internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions optio
     }
 
     private Task<MultiResult> CreateAsync(List<BulkNode> nodes, CancellationToken token) =>
-        client.MultiAsync(nodes.ConvertAll(TreeOperation (n) => new TreeOperation.Create(n.Path, n.Data, ModeOf(n), n.Acl, n.TimeToLive)), token);
+        client.ApplyAsync(nodes.ConvertAll(OperationOf), token);
+
+    private static TreeOperation OperationOf(BulkNode node) =>
+        new TreeOperation.Create(node.Path, node.Data, ModeOf(node), node.Acl, node.TimeToLive)
+        {
+            DataIsNull = node.DataIsNull == true,
+            IsCopy = node.IsCopy,
+        };
 
     private static CreateMode ModeOf(BulkNode node) => node.Kind switch
     {
@@ -206,7 +212,7 @@ internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions optio
 }
 
 /// <summary>Finds the nodes of a bulk load that exist already, and applies the chosen <see cref="ExistingNodes"/> option to them.</summary>
-internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNodes existing)
+internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNodes existing, Action<string>? differs)
 {
     private enum ExistingNodeOutcome
     {
@@ -243,21 +249,50 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
 
     private async Task<ExistingNodeOutcome> CompareAsync(BulkNode node, CancellationToken token)
     {
-        var there = await client.GetDataAsync(node.Path, cancellationToken: token).ConfigureAwait(false);
+        var there = await client.GetNodeAsync(node.Path, cancellationToken: token).ConfigureAwait(false);
+        if (there is { Data.IsEmpty: true, Stat.Version: 0 }
+            && client.SizeOf(new TreeOperation.Create(node.Path, node.Data, Acl: node.Acl)) > client.MaxMultiBytes)
+        {
+            // A node of this size is created in steps, and an earlier load may have ended between them.
+            return await ReplaceAsync(node, token).ConfigureAwait(false);
+        }
+
+        var isAclKnown = there.IsAclStored || there.Acl.All(e => e.Scheme != "digest");
+        if (!HasKind(there, node) || (isAclKnown && !there.Acl.Equals(node.Acl ?? AclList.Open)))
+        {
+            differs?.Invoke(node.Path);
+        }
+
         return there.Data.Span.SequenceEqual(node.Data.Span)
             ? ExistingNodeOutcome.Kept
             : throw GrainKeeperException.WithMessage(
                 ErrorCode.NodeExists, $"{node.Path} exists with other data ({there.Data.Length} bytes, version {there.Stat.Version}, not {node.Data.Length} bytes as given)", node.Path);
     }
 
+    private static bool HasKind(NodeDetails there, BulkNode node) =>
+        there.Kind == node.Kind && there.TimeToLive == node.TimeToLive;
+
     private async Task<ExistingNodeOutcome> ReplaceAsync(BulkNode node, CancellationToken token)
     {
         var there = await client.GetNodeAsync(node.Path, cancellationToken: token).ConfigureAwait(false);
         var acl = node.Acl ?? AclList.Open;
         var (hasData, hasAcl) = (there.Data.Span.SequenceEqual(node.Data.Span), there.Acl.Equals(acl));
+        hasData &= (node.DataIsNull ?? there.DataIsNull) == there.DataIsNull;
+        if (!HasKind(there, node))
+        {
+            differs?.Invoke(node.Path);
+        }
+
         if (!hasData)
         {
-            await client.SetDataAsync(node.Path, node.Data, there.Stat.Version, token).ConfigureAwait(false);
+            var change = new TreeOperation.SetData(node.Path, node.Data, there.Stat.Version)
+            {
+                DataIsNull = node.DataIsNull == true,
+            };
+            if (await client.ApplyAsync([change], token).ConfigureAwait(false) is { Succeeded: false } failed)
+            {
+                throw GrainKeeperException.Of(failed.Results[0].Error, "setData", node.Path);
+            }
         }
 
         if (!hasAcl)

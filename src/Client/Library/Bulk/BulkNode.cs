@@ -9,4 +9,15 @@ namespace GrainKeeper.Client.Bulk;
 /// <param name="Kind">The kind of node; not <see cref="NodeKind.Ephemeral"/>.</param>
 /// <param name="TimeToLive">Only for TTL nodes: how long a node without children is kept after its last change.</param>
 public sealed record BulkNode(
-    string Path, ReadOnlyMemory<byte> Data = default, AclList? Acl = null, NodeKind Kind = NodeKind.Persistent, TimeSpan? TimeToLive = null);
+    string Path,
+    ReadOnlyMemory<byte> Data = default,
+    AclList? Acl = null,
+    NodeKind Kind = NodeKind.Persistent,
+    TimeSpan? TimeToLive = null)
+{
+    /// <summary>Whether the data is null instead of empty; null if the source does not distinguish them.</summary>
+    internal bool? DataIsNull { get; init; }
+
+    /// <inheritdoc cref="TreeOperation.Create.IsCopy"/>
+    internal bool IsCopy { get; init; }
+}

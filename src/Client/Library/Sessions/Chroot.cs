@@ -35,6 +35,9 @@ internal sealed class Chroot(string prefix)
         return Encoding.UTF8.GetBytes(prefix.Length > 0 && path == "/" && !sequential ? prefix : prefix + path);
     }
 
+    /// <summary>The size of the prefix in bytes.</summary>
+    internal int Length => Encoding.UTF8.GetByteCount(prefix);
+
     /// <summary>Returns the client's path, or the server's own if it is outside the chroot.</summary>
     internal string FromServer(ReadOnlySpan<byte> path)
     {

@@ -116,6 +116,13 @@ internal sealed partial class ClientSession : IAsyncDisposable
 
     internal long LastZxid => Interlocked.Read(ref _lastZxid);
 
+    /// <summary>The maximum size of a request in bytes: that of the options, unless it was set.</summary>
+    internal int MaxFrame
+    {
+        get => field > 0 ? field : _options.MaxFrame;
+        set;
+    }
+
     /// <summary>Why no server accepts the session.</summary>
     internal string Failures => _connector.Failures;
 
@@ -134,12 +141,15 @@ internal sealed partial class ClientSession : IAsyncDisposable
     /// <param name="first">Whether to send it before all other waiting requests.</param>
     internal async Task<T> SendAsync<T>(PendingRequest<T> request, CancellationToken token, bool first = false)
     {
-        if (request.Body.Length + 8 > _options.MaxFrame)
+        if (request.Body.Length + 8 > MaxFrame)
         {
             var remedy = request.Type == OpCode.MultiRead ? "read fewer nodes at once" : "store less in one node";
             throw GrainKeeperException.WithMessage(
                 ErrorCode.BadArguments,
-                $"the request of {request.Body.Length + 8} bytes{(request.Path is null ? string.Empty : " for " + request.Path)} exceeds the limit of {_options.MaxFrame}: {remedy}, or raise jute.maxbuffer on the servers and MaxFrame here (gk: --max-frame)",
+                $"the request of {request.Body.Length + 8} bytes"
+                    + (request.Path is null ? string.Empty : " for " + request.Path)
+                    + $" exceeds the limit of {MaxFrame}: {remedy}, "
+                    + "or raise jute.maxbuffer on the servers and MaxFrame here (gk: --max-frame)",
                 request.Path);
         }
 

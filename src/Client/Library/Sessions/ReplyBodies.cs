@@ -23,12 +23,20 @@ internal static class ReplyBodies
 
     internal static NodeDetails Node(ref JuteReader reader)
     {
-        var data = reader.ReadBuffer(out _).ToArray();
+        var data = reader.ReadBuffer(out var isNull).ToArray();
         var acl = AclJuteConverter.ToList(AclVector.Read(ref reader));
         var stat = Core.Jute.Stat.Read(ref reader);
         var (kind, ttl) = ((NodeKind)reader.ReadInt(), reader.ReadLong());
+
+        // Servers up to 0.3.0 end here. Their cversion contains all bits of the sequence number except the highest.
+        var (sequence, isAclStored) = reader.Remaining > 0
+            ? (reader.ReadInt(), reader.ReadBool())
+            : ((int)(unchecked((uint)(stat.CVersion + stat.NumChildren + 1)) / 2), false);
         return Enum.IsDefined(kind) && (kind == NodeKind.Ttl) == (ttl > 0)
             ? new NodeDetails(data, acl, kind, kind == NodeKind.Ttl ? TimeSpan.FromMilliseconds(ttl) : null, stat)
+            {
+                DataIsNull = isNull, Sequence = sequence, IsAclStored = isAclStored,
+            }
             : throw new JuteFormatException($"a node has the unknown kind {(int)kind}, with {ttl} ms to live");
     }
 
@@ -102,6 +110,19 @@ internal static class ReplyBodies
             {
                 Data = data, Version = version, Acl = acl.Count == 0 ? null : acl, Kind = kind, TimeToLive = ttl > 0 ? TimeSpan.FromMilliseconds(ttl) : null,
             });
+        }
+
+        // Servers up to 0.3.0 end here.
+        if (reader.Remaining > 0)
+        {
+            var isAclStored = reader.ReadBool();
+            for (var i = 0; i < changes.Count; i++)
+            {
+                changes[i] = changes[i] with
+                {
+                    ParentSequence = reader.ReadInt(), DataIsNull = reader.ReadBool(), IsAclStored = isAclStored,
+                };
+            }
         }
 
         return new HistoryPage(since, position, last, changes);

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Text;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 
@@ -124,7 +125,8 @@ internal static class RequestBodies
                 case TreeOperation.Create create:
                     MultiHeader.Request(TypeOf(create.Mode)).Write(writer);
                     var path = chroot.ToServer(create.Path, IsSequential(create.Mode));
-                    WriteCreate(writer, path, create.Data.Span, create.Mode, create.Acl ?? AclList.Open, create.TimeToLive);
+                    var acl = create.Acl ?? AclList.Open;
+                    WriteCreate(writer, path, create.Data.Span, create.Mode, acl, create.TimeToLive, create);
                     break;
                 case TreeOperation.Delete delete:
                     MultiHeader.Request(OpCode.Delete).Write(writer);
@@ -132,7 +134,8 @@ internal static class RequestBodies
                     break;
                 case TreeOperation.SetData set:
                     MultiHeader.Request(OpCode.SetData).Write(writer);
-                    new SetDataRequest(chroot.ToServer(set.Path), set.Data.Span, dataIsNull: false, set.Version).Write(writer);
+                    new SetDataRequest(chroot.ToServer(set.Path), set.Data.Span, set.DataIsNull, set.Version)
+                        .Write(writer);
                     break;
                 case TreeOperation.Check check:
                     MultiHeader.Request(OpCode.Check).Write(writer);
@@ -167,7 +170,14 @@ internal static class RequestBodies
         return body.WrittenMemory;
     }
 
-    private static void WriteCreate(in JuteWriter writer, byte[] path, ReadOnlySpan<byte> data, CreateMode mode, AclList acl, TimeSpan? timeToLive)
+    private static void WriteCreate(
+        in JuteWriter writer,
+        byte[] path,
+        ReadOnlySpan<byte> data,
+        CreateMode mode,
+        AclList acl,
+        TimeSpan? timeToLive,
+        TreeOperation.Create? part = null)
     {
         var type = TypeOf(mode);
         if ((type == OpCode.CreateTtl) != timeToLive.HasValue)
@@ -176,7 +186,9 @@ internal static class RequestBodies
         }
 
         var ttl = (long)(timeToLive?.TotalMilliseconds ?? 0);
-        new CreateRequest(path, data, dataIsNull: false, AclJuteConverter.ToVector(acl), (int)mode, ttl).Write(writer, type);
+        var flags = part is { IsCopy: true } ? RestoreRequests.FlagsOf(mode, acl) : (int)mode;
+        new CreateRequest(path, data, part is { DataIsNull: true }, AclJuteConverter.ToVector(acl), flags, ttl)
+            .Write(writer, type);
     }
 }
 

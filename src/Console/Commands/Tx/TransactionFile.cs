@@ -180,7 +180,8 @@ internal sealed class TransactionFile
         var (mode, _) => throw new UsageException($"{node.Place}.mode: '{mode}' is not allowed{(hasTtl ? " with ttlMs" : string.Empty)}: write persistent, sequential or container (without ttlMs); transactions cannot create ephemeral nodes"),
     };
 
-    private static int VersionOf(StrictJsonReader node) => (int)(node.Integer("version", -1, int.MaxValue) ?? -1);
+    private static int VersionOf(StrictJsonReader node) =>
+        (int)(node.Integer("version", int.MinValue, int.MaxValue) ?? -1);
 
     private static TimeSpan? Time(long? milliseconds) => milliseconds is { } ms ? TimeSpan.FromMilliseconds(ms) : null;
 }

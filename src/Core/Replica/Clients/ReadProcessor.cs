@@ -199,6 +199,13 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
             return ErrorCode.Ok;
         }
 
+        if (error == ErrorCode.NoNode && SettingsNode.IsPath(request.Path))
+        {
+            var data = SettingsNode.Encode(options, state);
+            new GetDataResponse(data, false, default(Stat) with { DataLength = data.Length }).Write(writer);
+            return ErrorCode.Ok;
+        }
+
         if (error == ErrorCode.NoNode && features.TryRead(request.Path, out var value))
         {
             client.UsesKeeperDialect = true;
@@ -292,6 +299,8 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         StatOf(node, path).Write(writer);
         writer.WriteInt((int)node.Kind);
         writer.WriteLong(node.Ttl);
+        writer.WriteInt(node.InternalCVersion);
+        writer.WriteBool(Allows(client, node.Acl, Permissions.Admin));
         return ErrorCode.Ok;
     }
 

@@ -102,7 +102,11 @@ public sealed class HistoryPageBuilder(HistoryQuery query, Zxid oldest)
             operation.Version,
             operation.Acl.IsEmpty ? null : AclList.Decode(operation.Acl),
             operation.Kind,
-            operation.Kind == NodeKind.Ttl ? operation.Lifetime : 0));
+            operation.Kind == NodeKind.Ttl ? operation.Lifetime : 0)
+        {
+            DataIsNull = operation.DataIsNull,
+            ParentSequence = operation.ParentCVersion,
+        });
     }
 
     private bool Matches(ReadOnlySpan<byte> path)
@@ -137,4 +141,10 @@ public sealed record LoggedChange(
 {
     /// <summary>The transaction.</summary>
     public Zxid Zxid => At.Zxid;
+
+    /// <summary>Whether the new data is null instead of empty.</summary>
+    internal bool DataIsNull { get; init; }
+
+    /// <summary>For a create: the next sequence number of the parent.</summary>
+    internal int ParentSequence { get; init; }
 }

@@ -1,4 +1,3 @@
-using System.Buffers.Binary;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
@@ -112,15 +111,21 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
         writer.WriteLong(since.Value);
         writer.WriteLong(page.Position.Value);
         writer.WriteLong(state.LastApplied.Value);
-        var (head, count) = (output.Length, 0);
-        writer.WriteInt(0);
-        foreach (var change in changes)
+        var visible = changes.ToList();
+        writer.WriteInt(visible.Count);
+        foreach (var change in visible)
         {
             Write(writer, change, seesAll);
-            count++;
         }
 
-        BinaryPrimitives.WriteInt32BigEndian(output.At(head, sizeof(int)), count);
+        // These fields come last, where clients of earlier versions ignore them.
+        writer.WriteBool(seesAll);
+        foreach (var change in visible)
+        {
+            writer.WriteInt(change.ParentSequence);
+            writer.WriteBool(change.DataIsNull);
+        }
+
         ConnectedClients.EndFrame(output, start);
     }
 

@@ -35,7 +35,9 @@ internal sealed class ReconfigurationRules(
 
             if (state.LatestMembership is { } latest)
             {
-                return MembershipListFormat.Parse(Encoding.UTF8.GetString(latest.Text.Span));
+                // The node has newer addresses than the reconfiguration if an operator has moved the servers.
+                return (state.Tree.TryFind(SystemPaths.Config, out var shown) ? VariantOf(latest, shown.Data) : null)
+                    ?? MembershipListFormat.Parse(Encoding.UTF8.GetString(latest.Text.Span));
             }
 
             if (options.Tree != SystemPaths.RootTree || options.Membership.IsEmpty || !state.Tree.TryFind(SystemPaths.Config, out var node))
@@ -68,10 +70,46 @@ internal sealed class ReconfigurationRules(
     /// <summary>The server list that the leader must write to the tree, because the tree has a different list; null if nothing must be written.</summary>
     public ReadOnlyMemory<byte>? FindListToPublish()
     {
-        // Before the first reconfiguration, the list comes from the configuration files. After it, the files are no longer used, and the list is rewritten
-        // only in an active/standby pair, because a standby has copied the other ensemble's /zookeeper/config node.
-        var list = state.LatestMembership is { } latest ? state.Standby is null ? default : latest.Text[..LengthWithoutVersion(latest.Text.Span)] : options.Membership;
+        // Before the first reconfiguration, the list comes from the configuration files.
+        var list = options.Membership;
+        if (state.LatestMembership is { } latest)
+        {
+            var stored = VariantOf(latest, options.StoredMembership.Span) is null ? default : options.StoredMembership;
+            if (state.Standby is null)
+            {
+                // The stored list differs from the node if an operator has changed its addresses.
+                return !stored.IsEmpty
+                    && state.Tree.TryFind(SystemPaths.Config, out var shown)
+                    && !shown.Data.SequenceEqual(stored.Span)
+                    ? stored
+                    : default(ReadOnlyMemory<byte>?);
+            }
+
+            // A standby has copied the other ensemble's /zookeeper/config node.
+            list = stored.IsEmpty ? latest.Text : stored;
+            list = list[..LengthWithoutVersion(list.Span)];
+        }
+
         return !list.IsEmpty && state.Tree.TryFind(SystemPaths.Config, out var node) && !node.Data[..LengthWithoutVersion(node.Data)].SequenceEqual(list.Span) ? list : default(ReadOnlyMemory<byte>?);
+    }
+
+    /// <summary>Parses a list; null unless it has the version, servers and votes of a reconfiguration.</summary>
+    private static MembershipList? VariantOf(Membership latest, ReadOnlySpan<byte> text)
+    {
+        try
+        {
+            var list = text.IsEmpty ? null : MembershipListFormat.Parse(Encoding.UTF8.GetString(text));
+            return list?.Version == latest.Quorum.Version
+                && LengthWithoutVersion(text) > 0
+                && list.ToQuorum().Members.SequenceEqual(latest.Quorum.Members)
+                ? list
+                : null;
+        }
+        catch (Exception e) when (e is FormatException or ArgumentException)
+        {
+            // A super user may have written anything into the node.
+            return null;
+        }
     }
 
     private static int LengthWithoutVersion(ReadOnlySpan<byte> list) => Math.Max(0, list.LastIndexOf("\nversion="u8));

@@ -51,6 +51,12 @@ internal static class EnsembleDiagnostics
                 "It is restored from the other servers automatically while a majority of them serves. Check the server's disk."));
         }
 
+        foreach (var server in servers.Where(s => s.Current?.ServerListWarning is not null))
+        {
+            var parts = server.Current!.ServerListWarning!.Split(". ", 2);
+            findings.Add(new Finding(HealthLevel.Weakened, $"Server {server.Id}: {parts[0]}.", $"{parts[^1]}."));
+        }
+
         return (summary, [.. findings.OrderByDescending(f => f.Condition)]);
     }
 

@@ -1,0 +1,133 @@
+using System.CommandLine;
+using System.Diagnostics;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Console.Commands;
+using GrainKeeper.Contracts;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Console.Backups;
+
+/// <summary>The command that raises the <see cref="EpochFloor"/> of all trees.</summary>
+internal static class EpochCommand
+{
+    private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(50);
+
+    internal static Command Make(CommandContext context)
+    {
+        var by = new Option<int>("--by")
+        {
+            Description = "The number of epochs to skip: more than the original has used since the copy",
+            DefaultValueFactory = _ => EpochFloor.Margin,
+            CustomParser = NumberParser.Between(1, EpochFloor.Max),
+        };
+        var output = OutputFormat.Make();
+        const string Description = "Skip epochs in all trees, so that fencing tokens increase after importing "
+            + "older files. Each tree elects a leader";
+        var command = new Command("raise-epoch", Description) { by, output };
+        command.SetAction(async (parsed, token) =>
+        {
+            var options = context.ClientOptions(parsed);
+            await using var root = await ConnectAsync(TreeName.Root);
+            Require(await FindObstacleAsync(root, token));
+            var raised = new List<(string Tree, int Epoch)>();
+            foreach (var tree in await new TreeDirectory(root).ListAsync(token))
+            {
+                await using var client = await ConnectAsync(tree);
+                var floor = (long)(await ReadEpochAsync(client, token)).Value + parsed.GetValue(by);
+                Require(floor > EpochFloor.Max
+                    ? $"choose a smaller --by, because the highest epoch is {EpochFloor.Max}"
+                    : await RaiseAsync(client, new Epoch((int)floor), context.TimeoutOf(parsed), token));
+                raised.Add((tree, new Zxid(client.LastZxid).Epoch.Value));
+            }
+
+            if (OutputFormat.IsJson(parsed, output))
+            {
+                context.Terminal.Json(raised.Select(r => new { tree = r.Tree, epoch = r.Epoch }));
+            }
+            else
+            {
+                raised.ForEach(r => context.Terminal.Line($"tree {r.Tree} is in epoch {r.Epoch}"));
+            }
+
+            return ExitCode.Ok;
+
+            Task<GrainKeeperClient> ConnectAsync(string tree) =>
+                context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, tree), token);
+        });
+        return command;
+    }
+
+    /// <summary>Returns the remedy if an ensemble would ignore a floor; otherwise null.</summary>
+    /// <param name="root">A session of the root tree.</param>
+    /// <param name="token">Cancels the request.</param>
+    internal static async Task<string?> FindObstacleAsync(GrainKeeperClient root, CancellationToken token) =>
+        (await root.ReadSettingsAsync(token)).GetValueOrDefault("paired") switch
+        {
+            null => "upgrade all servers",
+            "true" => "end the pair with the standby, which reserves ranges of epochs",
+            _ => null,
+        };
+
+    /// <summary>Writes the floor of a tree, and waits for a leader that has reached it.</summary>
+    /// <returns>The remedy if the epoch stays lower; otherwise null.</returns>
+    internal static async Task<string?> RaiseAsync(
+        GrainKeeperClient client, Epoch floor, TimeSpan timeout, CancellationToken token)
+    {
+        var isWritten = false;
+        for (var begun = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(begun) < timeout;)
+        {
+            try
+            {
+                if (await ReadEpochAsync(client, token) >= floor)
+                {
+                    return null;
+                }
+
+                await (isWritten ? Task.Delay(_pause, token) : WriteAsync(client, floor, token));
+                isWritten = true;
+            }
+            catch (NoAuthException)
+            {
+                return "give the administrator's credentials in the variable GK_AUTH";
+            }
+            catch (GrainKeeperException e) when (e is ConnectionLossException or OutcomeUnknownException)
+            {
+                // The election closes all connections.
+                await Task.Delay(_pause, token);
+            }
+        }
+
+        return "check with 'gk status' that the tree has a leader and that all servers are upgraded";
+    }
+
+    private static void Require(string? remedy)
+    {
+        if (remedy is not null)
+        {
+            throw new IOException($"the epoch was not raised: {remedy}");
+        }
+    }
+
+    // Only a write has a zxid of the present epoch. This one changes nothing.
+    private static async Task<Epoch> ReadEpochAsync(GrainKeeperClient client, CancellationToken token)
+    {
+        await client.MultiAsync([new TreeOperation.Check("/", -1)], token);
+        return new Zxid(client.LastZxid).Epoch;
+    }
+
+    private static async Task WriteAsync(GrainKeeperClient client, Epoch floor, CancellationToken token)
+    {
+        var data = EpochFloor.Encode(floor);
+        try
+        {
+            await client.CreateAsync(EpochFloor.Path, data, acl: AclList.ReadOnly, cancellationToken: token);
+        }
+        catch (NodeExistsException)
+        {
+            await client.SetDataAsync(EpochFloor.Path, data, cancellationToken: token);
+        }
+    }
+}

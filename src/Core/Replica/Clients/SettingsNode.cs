@@ -1,0 +1,50 @@
+using System.Globalization;
+using System.Text;
+using GrainKeeper.Core.Replica.State;
+
+namespace GrainKeeper.Core.Replica.Clients;
+
+/// <summary>
+/// A virtual node with the settings of a server that affect its clients, as lines of <c>key=value</c>. Only getData
+/// finds it. It contains no secrets, because every admitted client may read it.
+/// </summary>
+public static class SettingsNode
+{
+    /// <summary>The node.</summary>
+    public const string Path = "/zookeeper/settings";
+
+    /// <summary>Parses the data of the node.</summary>
+    public static IReadOnlyDictionary<string, string> Parse(ReadOnlySpan<byte> data)
+    {
+        var settings = new Dictionary<string, string>(StringComparer.Ordinal);
+        foreach (var line in Encoding.UTF8.GetString(data).Split('\n'))
+        {
+            if (line.Split('=', 2) is [var key, var value])
+            {
+                settings[key] = value;
+            }
+        }
+
+        return settings;
+    }
+
+    internal static bool IsPath(ReadOnlySpan<byte> path) => path.SequenceEqual("/zookeeper/settings"u8);
+
+    internal static byte[] Encode(ReplicaOptions options, ReplicaState state) => Encoding.UTF8.GetBytes(string.Create(
+        CultureInfo.InvariantCulture,
+        $"""
+        jute.maxbuffer={options.MaxFrame}
+        minSessionTimeout={options.MinSessionTimeout ?? options.TickTime * 2}
+        skipACL={Text(options.SkipAcl)}
+        extendedTypesEnabled={Text(options.TtlNodes)}
+        enforceQuota={Text(options.EnforceQuota)}
+        readonlymode.enabled={Text(options.ReadOnlyMode)}
+        enforce.auth.schemes={string.Join(',', options.RequiredSchemes)}
+        sasl={Text(options.Sasl)}
+        paired={Text(state.Standby is not null)}
+        reconfigured={Text(state.LatestMembership is not null)}
+        {options.HostSettings}
+        """));
+
+    private static string Text(bool value) => value ? "true" : "false";
+}

@@ -1,0 +1,49 @@
+using System.Globalization;
+using System.Text;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Core.Requests;
+
+/// <summary>
+/// The lowest epoch in which a tree may be led. A restore raises it, so that new zxids, which are fencing tokens,
+/// exceed those of the original. It is stored in an ordinary node, which servers of earlier versions keep and ignore.
+/// </summary>
+public static class EpochFloor
+{
+    /// <summary>The node. Its data is the epoch as a decimal number.</summary>
+    public const string Path = "/zookeeper/config/epoch";
+
+    /// <summary>The highest floor. It leaves enough epochs for elections and pairs.</summary>
+    public const int Max = 2_000_000_000;
+
+    /// <summary>The epochs that the original may have used after a backup. A switch of a pair uses 65,536.</summary>
+    public const int Margin = 100_000;
+
+    /// <summary>The highest floor that a client other than the administrator may give to an empty tree.</summary>
+    internal const int MaxOfEmptyTree = 1 << 30;
+
+    private const int MinutesOfYear = 365 * 24 * 60;
+
+    internal static ReadOnlySpan<byte> Utf8Path => "/zookeeper/config/epoch"u8;
+
+    /// <summary>
+    /// Returns the floor for a restored copy. It grows by one for each minute of the copy's age, up to a year, so a
+    /// second restore of the same copy also exceeds the first.
+    /// </summary>
+    /// <param name="last">The last transaction in the copy.</param>
+    /// <param name="age">The age of the copy.</param>
+    public static Epoch After(Zxid last, TimeSpan age) =>
+        new((int)Math.Min(Max, (long)last.Epoch.Value + Margin + (long)Math.Clamp(age.TotalMinutes, 0, MinutesOfYear)));
+
+    /// <summary>Returns the data of the node.</summary>
+    public static byte[] Encode(Epoch floor) => Encoding.ASCII.GetBytes(floor.ToString());
+
+    /// <summary>Returns the floor of a tree; <see cref="Epoch.None"/> if it has no valid one.</summary>
+    internal static Epoch Read(DataTree tree) => tree.TryFind(Utf8Path, out var node) ? Decode(node.Data) : default;
+
+    internal static Epoch Decode(ReadOnlySpan<byte> data) =>
+        int.TryParse(data, NumberStyles.None, CultureInfo.InvariantCulture, out var value) && value <= Max
+            ? new Epoch(value)
+            : default;
+}

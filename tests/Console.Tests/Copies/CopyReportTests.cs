@@ -1,0 +1,132 @@
+using System.Security.Cryptography;
+using System.Text;
+using GrainKeeper.Client;
+using GrainKeeper.Core.Jute;
+
+namespace GrainKeeper.Console.Tests.Copies;
+
+/// <summary>Tests copies from old files, malformed files, and copies with too few permissions.</summary>
+public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAsyncLifetime, IDisposable
+{
+    private const string Header = """{"gk":"export","version":2,"tree":"root","from":"/","time":"","zxid":"0x1"}""";
+    private readonly TemporaryDirectory _directory = new();
+    private string _servers = string.Empty;
+
+    public async Task InitializeAsync() => _servers = await silo.NewChrootAsync();
+
+    public Task DisposeAsync() => Task.CompletedTask;
+
+    public void Dispose() => _directory.Dispose();
+
+    [Fact]
+    public async Task Old_backup_restores_without_an_administrator_and_its_numbers_and_tokens_continue()
+    {
+        var content = """{"gk":"backup","version":1,"time":"","trees":[{"tree":"root","zxid":"0x500000009"}]}""" + "\n"
+            + Export("""{"path":"/"}""", """{"path":"/jobs"}""", """{"path":"/jobs/j0000000007"}""");
+        var hash = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(content)));
+        var backup = content + $$"""{"gk":"backup-end","sha256":"{{hash}}"}""" + "\n";
+        await using var empty = await TestSilo.StartNewAsync();
+        Assert.Equal(
+            (0, "3 nodes of 1 tree restored\n", string.Empty),
+            await Gk.RunAsync(empty, ["restore", "-", "--yes", "--timeout", "60"], backup));
+        await using (var client = await GrainKeeperClient.ConnectAsync(empty.ClientOptions))
+        {
+            var next = await client.CreateAsync("/jobs/j", mode: CreateMode.PersistentSequential);
+            Assert.Equal(("/jobs/j0000000008", 100_005), (next.Path, next.Stat.Czxid >> 32));
+        }
+
+        string[] raise = ["raise-epoch", "--by", "10", "--timeout", "60"];
+        Assert.Equal(1, (await Gk.RunAsync(empty, raise)).Code);
+        Assert.Equal(
+            (0, "tree root is in epoch 100015\n", string.Empty),
+            await Gk.RunAsync(empty, [.. raise, "--auth", TestSilo.Administrator]));
+
+        // The shared server has nodes, so only its administrator may cause an election.
+        var (code, _, error) = await GkAsync(["restore", "-", "--yes"], backup);
+        Assert.Equal(0, code);
+        Assert.StartsWith("gk: warning: tree root: fencing tokens may be lower", error, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Import_reports_a_sequence_number_that_it_may_not_raise()
+    {
+        const string Queue = """{"path":"/q","acl":[{"perms":"cdr","scheme":"world","id":"anyone"}],"sequence":9}""";
+        var (code, _, error) = await GkAsync(["import", "-"], Export(Queue));
+        Assert.Equal(0, code);
+        Assert.Contains("the sequence numbers below 1 nodes, for example /q,", error, StringComparison.Ordinal);
+        Assert.Empty((await GkAsync(["import", "-", "--auth", TestSilo.Administrator], Export(Queue))).Error);
+        Assert.Equal((0, "/q/n0000000009\n", string.Empty), await GkAsync(["create", "-s", "/q/n", "x"]));
+    }
+
+    [Fact]
+    public async Task Undo_of_only_the_parent_does_not_reuse_the_numbers_of_its_children()
+    {
+        await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
+        var moment = $"0x{(await client.CreateAsync("/q")).Stat.Czxid:x}";
+        await client.CreateAsync("/q/n", mode: CreateMode.PersistentSequential);
+        await client.DeleteSubtreeAsync("/q");
+        Assert.Equal(0, (await GkAsync(["restore", "/q", "--at", moment, "--yes"])).Code);
+        Assert.Equal("/q/n0000000001", (await client.CreateAsync("/q/n", mode: CreateMode.PersistentSequential)).Path);
+    }
+
+    [Fact]
+    public async Task Migrate_copy_refuses_hidden_digests_and_writes_nothing()
+    {
+        await using var source = await TestSilo.StartNewAsync(withClientPort: true);
+        await Gk.RunAsync(source, ["--auth", "digest:a:pw", "create", "/settings", "1", "world:anyone:r,auth::cdrwa"]);
+        var (code, _, error) = await Gk.RunAsync(
+            ["migrate", "copy", $"127.0.0.1:{source.ClientPort}", _directory.Path]);
+        Assert.Equal(1, code);
+        Assert.StartsWith("gk: the ACL of /settings has 'x' in place of a digest", error, StringComparison.Ordinal);
+        Assert.Contains("--source-auth", error, StringComparison.Ordinal);
+        Assert.Empty(Directory.GetFileSystemEntries(_directory.Path));
+    }
+
+    [Fact]
+    public async Task Import_ignores_blank_lines() => Assert.Equal(
+        (0, "1 nodes created\n", string.Empty),
+        await GkAsync(
+            ["import", "-"],
+            "  \n" + Export("""{"path":"/a"}""").Replace("\n", "\n \t \r\n", StringComparison.Ordinal)));
+
+    [Theory]
+    [InlineData("""{"path":5}""", "line 2: the member 'path' must be a text")]
+    [InlineData("""{"path":null}""", "line 2: the member 'path' must be a text")]
+    [InlineData("""{"data":"eA=="}""", "line 2: a node is an object with the member 'path'")]
+    [InlineData("[1]", "line 2: a node is an object with the member 'path'")]
+    [InlineData("null", "line 2: a node is an object with the member 'path'")]
+    [InlineData("""{"path":"/a","data":"%"}""", "line 2: the member 'data' must be a text in base64")]
+    [InlineData("""{"path":"/a","color":1}""", "line 2: the member 'color' is unknown: remove it")]
+    [InlineData("""{"path":"/a","sequence":3000000000}""", "line 2: the member 'sequence' must be a whole number")]
+    [InlineData("""{"path":"/a","acl":[{"id":"anyone"}]}""", "line 2: the member 'acl' must be a list of objects with")]
+    [InlineData("""{"path":"/a","acl":[null]}""", "node /a: its ACL must be a list of at most 4096 objects")]
+    [InlineData("""{"path":"/a//b"}""", "line 2: path '/a//b': ")]
+    [InlineData("""{"path":"/a",}""", "line 2 is not valid JSON at byte 14: write one object per line")]
+    [InlineData("""{"gk":"\ud800"}""", "line 2: a text has an escape that is not a whole character")]
+    [InlineData("""{"gk":"end","nodes":"0"}""", "line 2: the member 'nodes' must be a whole number")]
+    public async Task Error_about_a_malformed_export_names_the_member_and_no_type(string line, string problem)
+    {
+        var (code, _, error) = await GkAsync(["import", "-"], Export(line));
+        Assert.Equal(1, code);
+        Assert.StartsWith($"gk: -: {problem}", error, StringComparison.Ordinal);
+        Assert.DoesNotMatch(@"System\.|GrainKeeper\.|\.NET|LineNumber", error);
+    }
+
+    [Theory]
+    [InlineData("set /a x -v -2147483648")]
+    [InlineData("delete /a -v -2")]
+    [InlineData("setAcl /a world:anyone:r -v -2147483647")]
+    public async Task Overflowed_version_is_sent_to_the_server(string command)
+    {
+        await GkAsync(["create", "/a"]);
+        var (code, _, error) = await GkAsync(command.Split(' '));
+        Assert.Equal(1, code);
+        Assert.EndsWith("retry with its present version)\n", error, StringComparison.Ordinal);
+    }
+
+    private static string Export(params string[] nodes) => string.Join(
+        '\n', [Header, .. nodes, $$"""{"gk":"end","nodes":{{nodes.Length}},"ephemerals":0,"unreadable":0}""", ""]);
+
+    private Task<(int Code, string Output, string Error)> GkAsync(string[] args, string input = "") =>
+        Gk.RunAsync(["--server", _servers, "--cluster", TestSilo.Cluster, .. args], input);
+}
