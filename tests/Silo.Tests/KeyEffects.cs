@@ -79,6 +79,7 @@ internal static class KeyEffects
             ["skipACL"] = ("yes", c => c.Replica.SkipAcl, true),
             ["existsRequiresRead"] = ("true", c => c.Replica.ExistsRequiresRead, true),
             ["gateway.orleansClients"] = ("false", c => c.Clients.AcceptsOrleansClients, false),
+            ["digest.enabled"] = ("false", c => c.Replica.Zab.Digest, false),
             ["enforceQuota"] = ("true", c => c.Replica.EnforceQuota, true),
             ["audit.enable"] = ("true", c => c.Replica.Audit, true),
             ["X509AuthenticationProvider.superUser"] = ("CN=admin,O=Beans", c => c.Replica.SuperCertificate, "CN=admin,O=Beans"),

@@ -71,7 +71,6 @@ internal sealed record IgnoredZooKeeperKeys(string ActualBehavior, string Altern
         new("snapshots are not compressed; an empty directory means a new server", Nothing, "snapshot.compression.method", "snapshot.trust.empty"),
         new("a missing data directory is created", "mount the disk first", "datadir.autocreate", "db.autocreate"),
         new("observers also write logs and snapshots", Nothing, "syncEnabled", "observer.syncEnabled"),
-        new("data is protected by checksums", Nothing, "digest.enabled"),
         new("see the metric fsynctime", Nothing, "fsync.warningthresholdms"),
         new("this is not configurable", Nothing, "initialConfig", "version"),
         new("the configuration file has the server list", "see docs/use/change-servers.md", "standaloneEnabled"),

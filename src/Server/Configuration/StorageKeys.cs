@@ -32,6 +32,9 @@ internal static class StorageKeys
             KeyFactories.Zab.Number(
                 "commitLogCount", "transactions", nameof(ZabOptions.RecentTxns), "recent transactions in memory for followers that reconnect",
                 (o, v) => o with { RecentTxns = (int)v }) with { Below = 500, Above = NumberKey.Nearest },
+            KeyFactories.Zab.Switch(
+                "digest.enabled", o => o.Digest, "[compare the replicas](operations.md#replicas-that-differ) by a hash",
+                (o, on) => o with { Digest = on }),
             SnapshotsToRetain,
             PurgeInterval,
             KeyFactories.Storage.Number("log.segmentBytes", "bytes", nameof(StorageOptions.SegmentBytes), "size of a log file", (o, v) => o with { SegmentBytes = (int)v }),

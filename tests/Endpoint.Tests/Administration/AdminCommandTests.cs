@@ -20,6 +20,21 @@ public sealed class AdminCommandTests
     private const string OfStatistics = "version read_only server_stats client_response node_count";
 
     [Fact]
+    public async Task Hash_lists_the_digest_of_every_128th_transaction()
+    {
+        await using var server = await EndpointServer.StartAsync();
+        await using var client = await WireClient.ConnectAsync(server.Port);
+        for (var i = 0; i < 130; i++)
+        {
+            await client.CreateAsync($"/n{i}", []);
+        }
+
+        var entry = Assert.Single((await AskAsync(server, "hash")).GetProperty("digests").EnumerateArray());
+        Assert.Equal(["zxid", "digest", "digest_version"], entry.EnumerateObject().Select(f => f.Name));
+        Assert.Equal(128, entry.GetProperty("zxid").GetInt64() & uint.MaxValue);
+    }
+
+    [Fact]
     public async Task Admin_commands_return_ZooKeepers_fields()
     {
         await using var server = await EndpointServer.StartAsync();
