@@ -179,8 +179,11 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     /// <summary>The size of the pending requests of this server's clients, in bytes. Between steps only.</summary>
     public long WaitingBytes => _connections.WaitingBytes;
 
-    /// <summary>The atomic commit records in the applied state. Between steps only.</summary>
-    public IReadOnlyList<TransactionRecordSet> StoredTransactionRecords => _state.TransactionRecordTable.ToArray();
+    /// <summary>A copy of the atomic commit records in the applied state. Between steps only.</summary>
+    public TransactionRecordTable StoredTransactionRecords => _state.TransactionRecordTable.Copy();
+
+    /// <summary>The memory of these records, in bytes.</summary>
+    public long TransactionRecordBytes => _state.TransactionRecordTable.MemoryBytes;
 
     /// <summary>
     /// The number of unfinished atomic commit roles (coordinators and participants) in the applied state. A role is unfinished if it may have voted Yes and does not know the decision, or if it must still send its
@@ -682,7 +685,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         _mustPublishMembership = true;
         _ledEpoch = _peer.CurrentEpoch;
         var started = new TransactionLogEvent.LeadershipStarted(
-            _ledEpoch, _state.TransactionRecordTable.ToArray(), _leaderClockOffset)
+            _ledEpoch, _state.TransactionRecordTable.Copy(), _leaderClockOffset)
         {
             Lineage = _standby.Lineage,
             Pair = _standby.Record,

@@ -104,7 +104,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
     public void Sample(ReplicaCore core, ReplicaStorage? storage, long now)
     {
         var bytes = core.TreeBytes;
-        capacity.SetRecordBytes(core.Queries.TransactionRecordBytes);
+        capacity.SetRecordBytes(core.TransactionRecordBytes);
         if (now < _nextSample)
         {
             var checksFiles = storage is not null && capacity.MustCheckFiles(storage);

@@ -102,7 +102,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
                 (Lineage, Pair) = (leadershipStarted.Lineage, leadershipStarted.Pair);
                 foreach (var host in _hosts)
                 {
-                    NotifyListener(host, leadershipStarted.Epoch, leadershipStarted.Records.Table);
+                    NotifyListener(host, leadershipStarted.Epoch, leadershipStarted.Table);
                 }
 
                 break;
@@ -125,12 +125,12 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
     }
 
     /// <summary>Adds a host to those that are notified. On the tree's scheduler.</summary>
-    public void Add(ILeadershipListener host, IReadOnlyList<TransactionRecordSet> roles)
+    public void Add(ILeadershipListener host, TransactionRecordTable roles)
     {
         _hosts.Add(host);
         if (_leading is { } epoch)
         {
-            NotifyListener(host, epoch, ((TransactionRecordList)roles).Table);
+            NotifyListener(host, epoch, roles);
         }
     }
 

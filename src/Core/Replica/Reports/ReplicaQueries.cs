@@ -31,9 +31,6 @@ public sealed class ReplicaQueries
         _skipAcl = skipAcl;
     }
 
-    /// <summary>The memory of the atomic commit records, in bytes.</summary>
-    public long TransactionRecordBytes => _state.TransactionRecordTable.MemoryBytes;
-
     /// <summary>Whether a user may change the ensemble's servers, by the ACL of the node that lists them. For the root tree.</summary>
     public bool MayReconfigure(Credentials who) =>
         _skipAcl || (_state.Tree.TryFind(SystemPaths.Config, out var node) && AclChecker.Allows(node.Acl, Permissions.Write, who));

@@ -36,7 +36,8 @@ internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, Conn
     {
         var list = new List<InDoubtTransaction>();
         var self = TreeResourceManager.RoleOf(tree);
-        foreach (var role in state.TransactionRecordTable.ToArray().Where(c => c.Key.Role == self && !c.IsFinished).OrderBy(c => c.Key.Id))
+        var own = state.TransactionRecordTable.Unsettled.Where(c => c.Key.Role == self && !c.IsFinished);
+        foreach (var role in own.OrderBy(c => c.Key.Id))
         {
             if (TreeResourceManager.PreparedOf(role) is not { } prepared)
             {

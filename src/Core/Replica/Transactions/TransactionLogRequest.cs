@@ -103,14 +103,17 @@ public abstract record TransactionLogEvent
 
     /// <summary>This server is the established leader of an epoch. Every record of earlier epochs is either committed and included, or lost for good. State machines continue from these records.</summary>
     /// <param name="Epoch">The epoch. It is greater than the epoch of any earlier leadership on any server.</param>
-    /// <param name="Records">All records of the tree.</param>
+    /// <param name="Table">A copy of all records of the tree, which the receiver may change.</param>
     /// <param name="PreviousLeaderClock">
     /// The offset of the previous leader's wall clock from this server's monotonic clock, in ms. It is derived from the timestamps of that leader's last
     /// transactions; null if none was received.
     /// </param>
     public sealed record LeadershipStarted(
-        Epoch Epoch, TransactionRecordList Records, long? PreviousLeaderClock) : TransactionLogEvent
+        Epoch Epoch, TransactionRecordTable Table, long? PreviousLeaderClock) : TransactionLogEvent
     {
+        /// <summary>Decodes all records of <see cref="Table"/>.</summary>
+        public IReadOnlyList<TransactionRecordSet> Records => Table.ToArray();
+
         /// <summary>Shows which records may be missing because of a promotion.</summary>
         public Lineage Lineage { get; init; }
 

@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Collections;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
@@ -55,8 +54,8 @@ public sealed class TransactionRecordTable
     /// <summary>The role that was settled first; null if none is settled.</summary>
     public TransactionRoleKey? FindOldestSettled() => _settled.FindOldest()?.Key;
 
-    /// <summary>A copy of all records, in no particular order. They stay packed until they are read.</summary>
-    public TransactionRecordList ToArray() => new(Copy());
+    /// <summary>All records, in no particular order. A large table needs <see cref="Snapshot"/> instead.</summary>
+    public TransactionRecordSet[] ToArray() => [.. Snapshot()];
 
     /// <summary>The present records, which are decoded one by one. Later changes do not affect the result.</summary>
     public IEnumerable<TransactionRecordSet> Snapshot() => _unsettled.Values.ToArray()
@@ -154,27 +153,6 @@ public sealed class TransactionRecordTable
             _unsettledBytes += sign * Cost(entry.Length);
         }
     }
-}
-
-/// <summary>The roles of a table, which an enumeration decodes one by one. The indexer decodes all of them.</summary>
-/// <param name="table">A copy of a table.</param>
-public sealed class TransactionRecordList(TransactionRecordTable table) : IReadOnlyList<TransactionRecordSet>
-{
-    private TransactionRecordSet[]? _decoded;
-
-    /// <summary>The copy. The owner of the list may change it instead of reading the list.</summary>
-    public TransactionRecordTable Table => table;
-
-    /// <inheritdoc/>
-    public int Count => table.RoleCount;
-
-    /// <inheritdoc/>
-    public TransactionRecordSet this[int index] => (_decoded ??= [.. table.Snapshot()])[index];
-
-    /// <inheritdoc/>
-    public IEnumerator<TransactionRecordSet> GetEnumerator() => table.Snapshot().GetEnumerator();
-
-    IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
 }
 
 /// <summary>A role's records of a transaction, as a tree keeps them. Immutable.</summary>
