@@ -9,7 +9,7 @@ public sealed class CutOffLearnerTests
 {
     private const int Timeout = 9_000;
 
-    private readonly TestEnsemble _ensemble = new(3, new ReplicaOptions { Zab = new ZabOptions { SyncTimeout = 10_000 } });
+    private TestEnsemble _ensemble = new(3, new ReplicaOptions { Zab = new ZabOptions { SyncTimeout = 10_000 } });
 
     [Theory]
     [InlineData(0, false)]
@@ -107,6 +107,22 @@ public sealed class CutOffLearnerTests
         var expiredAt = AdvanceUntilExpiry(_ensemble.Leader, () => { });
 
         Assert.InRange(expiredAt - start, 10_000 + (2 * Timeout / 3), 10_000 + Timeout);
+    }
+
+    [Fact]
+    public void New_leader_keeps_sessions_while_the_old_leader_and_then_its_follower_notice_their_isolation()
+    {
+        _ensemble = new TestEnsemble(5, _ensemble.Options);
+        var (old, follower) = (_ensemble.Leader, _ensemble.Follower);
+        new TestClient(follower).Connect(timeout: Timeout).Create("/lock", flags: 1);
+        _ensemble.Kill(old);
+        _ensemble.Kill(follower);
+        _ensemble.Elect(_ensemble.Servers.Last(s => !s.IsDown).Id.Value);
+        var start = _ensemble.Now.Monotonic;
+
+        var expiredAt = AdvanceUntilExpiry(_ensemble.Leader, () => { });
+
+        Assert.InRange(expiredAt - start, 20_000 + (2 * Timeout / 3), 20_000 + Timeout);
     }
 
     private long AdvanceUntilExpiry(TestServer leader, Action each)

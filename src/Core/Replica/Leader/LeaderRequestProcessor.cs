@@ -63,7 +63,11 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         // A client relies on its session for two thirds of the timeout after its last reply. That reply may come from a server that has not noticed yet
         // that it is cut off from the leader. So a session must not expire until two thirds of its timeout after that server has stopped serving. A
         // session without a known owner may still be attached to a server of the previous epoch, which may serve until earlierEpochEnd.
-        long? earlierEpochEnd = peer.Configuration.Members.Count > 1 ? _since + options.Zab.SyncTimeout + options.Zab.HeartbeatInterval : null;
+        // If two servers are absent, they may be the old leader and its learner, which notice the loss in turn.
+        var members = peer.Configuration.Members.Count;
+        var periods = members - 1 - peer.Learners.Count(l => l.IsSynchronized) >= 2 ? 2L : 1L;
+        var detection = options.Zab.SyncTimeout + options.Zab.HeartbeatInterval;
+        long? earlierEpochEnd = members > 1 ? _since + (periods * detection) : null;
         _sessions = new SessionTracker(options.TickTime)
         {
             FindEarliestExpiry = (owner, timeout, at) => (owner is { } server ? peer.CutOffServesUntil(server, timeout / 3, at) : earlierEpochEnd) + (2L * timeout / 3),
