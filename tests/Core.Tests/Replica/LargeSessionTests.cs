@@ -81,6 +81,21 @@ public sealed class LargeSessionTests
         Assert.Equal((0L, 0L), (follower.Core.Status.Sessions, follower.Core.Status.Ephemerals));
     }
 
+    [Theory]
+    [InlineData(OpCode.GetAllChildrenNumber, "/")]
+    [InlineData(OpCode.GetEphemerals, "/none")]
+    public void Reads_that_visit_many_nodes_are_spread_over_several_steps(OpCode type, string path)
+    {
+        var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxUntakenBytes = 4_000 });
+        var client = Fill(ensemble[1], "a", 2_500);
+        client.DrainOutput();
+        client.ReadsOutput = false;
+        client.SendRaw([.. Enumerable.Range(100, 5).Select(xid => Frames.Request(xid, type, Frames.Path(path)))]);
+        Assert.Equal(["100:Ok", "101:Ok"], client.TakeReceived());
+        client.DrainOutput();
+        Assert.Equal(["102:Ok", "103:Ok"], client.TakeReceived());
+    }
+
     [Fact]
     public void Audit_log_has_each_node_of_a_large_session()
     {

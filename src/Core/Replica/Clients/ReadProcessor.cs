@@ -457,6 +457,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
     {
         _names.Clear();
         var all = prefix.IsEmpty || prefix.SequenceEqual("/"u8);
+        ChargeVisits(client, state.Tree.EphemeralsOf(client.SessionId).Count);
         foreach (var node in state.Tree.EphemeralsOf(client.SessionId))
         {
             if (all || node.Path.StartsWith(prefix))
@@ -480,11 +481,19 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         if (error == ErrorCode.Ok)
         {
             var hidden = (path.Length == 1 || SystemPaths.HidesChild(path)) && state.Tree.TryFind(SystemPaths.Trees, out var trees) ? 1 + state.Tree.CountDescendants(trees) : 0;
-            writer.WriteInt(state.Tree.CountDescendants(node) - hidden);
+            var count = state.Tree.CountDescendants(node);
+            writer.WriteInt(count - hidden);
+            ChargeVisits(client, count);
         }
 
         return error;
     }
+
+    /// <summary>
+    /// Counts the nodes that a read with a small reply has visited like bytes of output. After many of them, the
+    /// client's next requests wait for another round of the event loop, which can send heartbeats in between.
+    /// </summary>
+    private static void ChargeVisits(ConnectedClient client, int nodes) => client.UndrainedBytes += nodes;
 
     private static void WhoAmI(ConnectedClient client, JuteWriter writer)
     {
