@@ -24,7 +24,9 @@ public sealed class ConfigurationProblemTests
     [InlineData("dataDir=/etc/passwd", "dataDir = '/etc/passwd': is a file, not a directory; set the path of a directory")]
     [InlineData("id=-1", "id = '-1': must be an integer from 0 to 65535; use one of 1, 2, 3")]
     [InlineData("id=4", "id = '4': there is no line server.4; use one of 1, 2, 3, or add the line")]
-    [InlineData("weight.1=2000", "weight.1 = '2000': must be an integer from 0 to 1000; correct the weight, or remove the line to use 1")]
+    [InlineData(
+        "weight.1=-1",
+        "weight.1 = '-1': must be an integer from 0 to 2147483647; correct the weight, or remove the line to use 1")]
     [InlineData("weight.7=1", "weight.7 = '1': there is no line server.7; remove the line, or add the server")]
     [InlineData("group.1=1:9", "group.1 = '1:9': '9' is not the id of a listed server; write group.N=id:id:… with ids that have a server line")]
     [InlineData("server.x=h:1:2", "server.x = 'h:1:2': 'x' is not a number from 0 to 65535; write server.N with such a number")]

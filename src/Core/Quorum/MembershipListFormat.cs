@@ -124,9 +124,10 @@ public static class MembershipListFormat
             if (kind == "weight")
             {
                 if (!servers.TryGetValue(new ServerId(number), out var server)
-                    || !int.TryParse(value, NumberStyles.None, CultureInfo.InvariantCulture, out var weight) || weight > 1000)
+                    || !int.TryParse(value, NumberStyles.None, CultureInfo.InvariantCulture, out var weight))
                 {
-                    throw new FormatException($"weight.{number}={value} does not give a listed server a weight of 0 to 1000");
+                    throw new FormatException(
+                        $"weight.{number}={value} does not give a listed server a weight of 0 to {int.MaxValue}");
                 }
 
                 servers[server.Id] = server with { Weight = weight };

@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.Quorum;
 /// <param name="SiloPort">The port for other silos (the first port, ZooKeeper's quorum port), 1 to 65,535.</param>
 /// <param name="GatewayPort">The port for native clients (the second port, ZooKeeper's election port), 1 to 65,535.</param>
 /// <param name="Role">Whether it votes.</param>
-/// <param name="Weight"><c>weight.N</c>, 0 to 1,000; default 1.</param>
+/// <param name="Weight"><c>weight.N</c>, 0 or more; default 1.</param>
 /// <param name="Group">The group that lists it in <c>group.N</c>, or null.</param>
 /// <param name="ClientAddress">The address of its ZooKeeper port, or null if the line does not contain one.</param>
 /// <param name="ClientPort">Its ZooKeeper port, or null if the line does not contain one.</param>

@@ -147,8 +147,8 @@ public sealed record ReplicaOptions
     /// </summary>
     public bool Standby { get; init; }
 
-    /// <summary>The maximum number of atomic commit roles with records in the tree. Further ones are refused. Default 1,000,000.</summary>
-    public int MaxCommits { get; init; } = 1_000_000;
+    /// <summary>The maximum number of atomic commit roles with records in the tree. Default 10,000,000.</summary>
+    public int MaxCommits { get; init; } = 10_000_000;
 
     /// <summary>
     /// The maximum size of all atomic commit records in bytes, in memory and in snapshots. For roles that already have records the limit is twice as high,

@@ -19,7 +19,8 @@ internal static class EnsembleKeys
 
     public static readonly TextKey Server = new("server.N", "as above", "one line per server. Ensemble-wide") { Default = "one local server" };
 
-    private static readonly TextKey Weight = new("weight.N", "0–1,000", "weight of server N's vote") { Default = "1" };
+    private static readonly TextKey Weight =
+        new("weight.N", "0–2,147,483,647", "weight of server N's vote") { Default = "1" };
 
     private static readonly TextKey Group = new(
         "group.N", "ids separated by `:`", "servers of a voting group. A quorum has a majority of the weight in a majority of the groups");
@@ -162,9 +163,12 @@ internal static class EnsembleKeys
     {
         foreach (var (id, setting) in Numbered(values, Weight))
         {
-            if (!int.TryParse(setting.Value, NumberStyles.None, CultureInfo.InvariantCulture, out var weight) || weight > 1000)
+            if (!int.TryParse(setting.Value, NumberStyles.None, CultureInfo.InvariantCulture, out var weight))
             {
-                values.Error(setting, "must be an integer from 0 to 1000", "correct the weight, or remove the line to use 1");
+                values.Error(
+                    setting,
+                    $"must be an integer from 0 to {int.MaxValue}",
+                    "correct the weight, or remove the line to use 1");
             }
             else if (servers.TryGetValue(id, out var server))
             {

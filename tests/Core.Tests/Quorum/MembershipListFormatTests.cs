@@ -54,7 +54,7 @@ public sealed class MembershipListFormatTests
     [InlineData("server.1=a:1:2\nversion=x")]
     [InlineData("server.1=a:1:2\nversion=-1")]
     [InlineData("server.1=a:1:2\nweight.2=1")]
-    [InlineData("server.1=a:1:2\nweight.1=1001")]
+    [InlineData("server.1=a:1:2\nweight.1=2147483648")]
     [InlineData("server.1=a:1:2\ngroup.1=1:2")]
     [InlineData("server.1=a:1:2\ngroup.1=1\ngroup.2=1")]
     [InlineData("tickTime=2000")]
