@@ -115,6 +115,23 @@ public class PairRoleTests
     }
 
     [Fact]
+    public void Program_with_an_open_transaction_loses_its_session_in_a_promotion()
+    {
+        var program = new TestClient(_server).Connect();
+        program.Create("/grainkeeper");
+        program.Create("/grainkeeper/transactions");
+        program.Create("/grainkeeper/transactions/1");
+        program.Create("/grainkeeper/transactions/1/owner", flags: 1);
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby)));
+        Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
+        Assert.Null(Command(new StandbyCommand.Promote(9, 2, IsStated: true)));
+
+        var again = new TestClient(_server).Connect(session: program.SessionId, password: program.Password);
+
+        Assert.Equal((0, "the session has expired"), (again.SessionId, again.CloseReason));
+    }
+
+    [Fact]
     public void Promoted_ensemble_does_not_ask_the_lost_one_after_a_time_without_a_leader()
     {
         Assert.Null(Command(new StandbyCommand.SetRecord(_standby)));

@@ -10,17 +10,28 @@ namespace GrainKeeper.Core.Tests.Standby;
 /// <summary>Tests an ensemble of three whose server 1 lacks the last write, after other disks were emptied.</summary>
 public class RestoreTests
 {
+    private const int Ephemeral = 1;
+
     private readonly TestEnsemble _ensemble =
         new(3, new ReplicaOptions { Zab = new ZabOptions { NewHistoryId = new HistoryId(7) } });
 
     private readonly TestClient _idle;
     private readonly TestClient _writer;
+    private readonly TestClient _program;
     private readonly Zxid _copied;
     private readonly Zxid _last;
 
     public RestoreTests()
     {
         (_idle, _writer) = (new TestClient(_ensemble[3]).Connect(), new TestClient(_ensemble[3]).Connect());
+        _program = new TestClient(_ensemble[3]).Connect();
+        foreach (var path in new[] { "/shop", "/shop/grainkeeper", "/shop/grainkeeper/transactions" })
+        {
+            _program.Create(path);
+        }
+
+        BeginTransaction(_program, 1);
+        _idle.Create("/shop/owner", flags: Ephemeral);
         _copied = _ensemble[1].State.LastApplied;
         _ensemble.Kill(_ensemble[1]);
         _writer.Create("/lock");
@@ -47,6 +58,20 @@ public class RestoreTests
     }
 
     [Fact]
+    public void Program_with_a_transaction_from_before_the_restore_loses_its_session_and_so_cannot_commit()
+    {
+        _ensemble[2].Empty(EmptyReason.Unknown);
+        _ensemble[3].Empty(EmptyReason.Unknown);
+
+        Lead(1);
+
+        Assert.Equal(0, Attach(_program, _copied));
+        var later = new TestClient(_ensemble[3]).Connect();
+        BeginTransaction(later, 2);
+        Assert.Equal(later.SessionId, Attach(later, _ensemble[3].State.LastApplied));
+    }
+
+    [Fact]
     public void Later_restore_of_the_same_copy_skips_the_epochs_of_the_earlier_one()
     {
         var (copy, time) = (_copied.Epoch, _ensemble.Now.Wall);
@@ -65,6 +90,13 @@ public class RestoreTests
 
         Assert.Equal((default(Lineage), _last.Epoch.Next()), (lineage, epoch));
         Assert.Equal(_writer.SessionId, Attach(_writer, _last));
+        Assert.Equal(_program.SessionId, Attach(_program, _copied));
+    }
+
+    private static void BeginTransaction(TestClient program, int id)
+    {
+        program.Create($"/shop/grainkeeper/transactions/{id}");
+        program.Create($"/shop/grainkeeper/transactions/{id}/owner", flags: Ephemeral);
     }
 
     private long Attach(TestClient before, Zxid seen) => new TestClient(_ensemble[2])

@@ -252,7 +252,10 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     public void Attach(ServerId origin, long connection, long sessionId)
     {
         _revalidations += origin == _peer.Self ? 0 : 1;
-        if (_sessions.TryAttach(sessionId, origin, _proposals.Now.Monotonic, out var timeout) && _state.Sessions.TryGetTimeout(sessionId, out var committed))
+        var timeout = 0;
+        if (!ProgramTransactions.MayBeRolledBack(_state, sessionId)
+            && _sessions.TryAttach(sessionId, origin, _proposals.Now.Monotonic, out timeout)
+            && _state.Sessions.TryGetTimeout(sessionId, out var committed))
         {
             _expiry.OnAttached(_proposals.Now.Monotonic);
 
