@@ -1,3 +1,5 @@
+using GrainKeeper.Core.AtomicCommit.TwoPhase;
+
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>The common part of all coordinators and leaders: requests votes, reports the outcome to the caller, and sends the decision until all participants have acknowledged it.</summary>
@@ -27,6 +29,9 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
 
     /// <summary>Whether all participants have carried the decision out.</summary>
     public bool IsEnded { get; private set; }
+
+    /// <summary>Whether a promotion or restore may have lost the decision. No record then proves no abort.</summary>
+    public bool MayHaveLostRecords { get; init; }
 
     /// <summary>How often a rollback is resent. After that, participants must inquire.</summary>
     private protected virtual int RollbackResends => Options.RollbackResends;
@@ -271,6 +276,12 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
 
     /// <summary>Schedules an "in doubt" reply to the caller, which is sent if the transaction is still undecided after the vote timeout.</summary>
     private protected void ScheduleInDoubtReport() => Set(TransactionTimer.Inquiry, Options.VoteTimeout);
+
+    /// <summary>Reports to callers and operators that no role may ever know the decision.</summary>
+    private protected void ReportLost() => Emit(
+        new TransactionEffect.Completed(new SubmissionOutcome.InDoubt(Id, TwoPhaseCoordinator.LostDecision)),
+        TimelineKind.Noted,
+        "in doubt: a promotion or restore may have lost the decision");
 
     private protected void Ignore(TransactionMessage message) => Note($"ignored as {State}: {message.Describe()}");
 

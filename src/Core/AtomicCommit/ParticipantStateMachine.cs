@@ -56,7 +56,13 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
     /// </summary>
     public bool LogsCompletion { get; init; }
 
+    /// <summary>Whether a promotion or restore may have lost its last records.</summary>
+    public bool MayHaveLostRecords { get; init; }
+
     private protected abstract CommitProtocol Protocol { get; }
+
+    /// <summary>Whether it is in doubt only because its vote may be lost. It then sends no vote.</summary>
+    private protected bool IsVoteUnknown { get; private set; }
 
     /// <summary>Whether a read-only participant leaves the transaction after the first phase.</summary>
     private protected virtual bool DropsReadOnly => false;
@@ -104,6 +110,13 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         foreach (var record in _records)
         {
             ReplayRecord(record);
+            IsVoteUnknown = false;
+            if (MayHaveLostRecords && record is TransactionRecord.Announced announced)
+            {
+                // The database may have prepared and voted Yes, so it must not abort alone. The mark names its work.
+                ReplayRecord(new TransactionRecord.Prepared(announced.Descriptor, announced.Mark, announced.Mark));
+                IsVoteUnknown = true;
+            }
         }
 
         if (_records.Count > 0)
@@ -370,7 +383,7 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
                 }
 
                 break;
-            case ParticipantState.Prepared or ParticipantState.PreCommitted:
+            case ParticipantState.Prepared or ParticipantState.PreCommitted when !IsVoteUnknown:
                 ResendYesVote();
                 break;
             case ParticipantState.ReadOnly:

@@ -469,7 +469,8 @@ public static class TransactionStateMachineFactory
         {
             (TransactionRoleKind.Coordinator, CommitProtocol.TwoPhase) =>
                 new TwoPhaseCoordinator(id, options, records, mayBegin) { MayHaveLostRecords = mayHaveLost },
-            (TransactionRoleKind.Coordinator, CommitProtocol.ThreePhase) => new ThreePhaseCoordinator(id, options, records, mayBegin),
+            (TransactionRoleKind.Coordinator, CommitProtocol.ThreePhase) =>
+                new ThreePhaseCoordinator(id, options, records, mayBegin) { MayHaveLostRecords = mayHaveLost },
             (TransactionRoleKind.Coordinator, CommitProtocol.PaxosCommit) => new PaxosLeader(id, 0, number(), options, mayBegin),
             (TransactionRoleKind.Leader, CommitProtocol.PaxosCommit) => new PaxosLeader(id, transactionRole.Number, number(), options, mayBegin: false),
             (TransactionRoleKind.Acceptor, CommitProtocol.PaxosCommit) => new PaxosAcceptor(id, transactionRole.Number, options, records),
@@ -478,8 +479,16 @@ public static class TransactionStateMachineFactory
                 {
                     Mark = mark, LogsCompletion = notes, MayHaveLostRecords = mayHaveLost,
                 },
-            (TransactionRoleKind.Participant, CommitProtocol.ThreePhase) => new ThreePhaseParticipant(id, transactionRole.Participant, options, records) { Mark = mark, LogsCompletion = notes },
-            (TransactionRoleKind.Participant, CommitProtocol.PaxosCommit) => new PaxosParticipant(id, transactionRole.Participant, options, records) { Mark = mark, LogsCompletion = notes },
+            (TransactionRoleKind.Participant, CommitProtocol.ThreePhase) =>
+                new ThreePhaseParticipant(id, transactionRole.Participant, options, records)
+                {
+                    Mark = mark, LogsCompletion = notes, MayHaveLostRecords = mayHaveLost,
+                },
+            (TransactionRoleKind.Participant, CommitProtocol.PaxosCommit) =>
+                new PaxosParticipant(id, transactionRole.Participant, options, records)
+                {
+                    Mark = mark, LogsCompletion = notes, MayHaveLostRecords = mayHaveLost,
+                },
             _ => throw new InvariantViolationException($"{key} cannot take part in {protocol}"),
         };
     }

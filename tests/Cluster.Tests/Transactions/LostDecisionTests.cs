@@ -16,6 +16,7 @@ public sealed class LostDecisionTests
 {
     [Theory]
     [InlineData(CommitProtocol.TwoPhase)]
+    [InlineData(CommitProtocol.ThreePhase)]
     [InlineData(CommitProtocol.PaxosCommit)]
     public async Task Transaction_stays_in_doubt_is_listed_and_measured_until_the_administrator_decides(
         CommitProtocol protocol)
@@ -35,7 +36,7 @@ public sealed class LostDecisionTests
 
         await cluster.StopAsync(1);
         var trees = Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees");
-        if (protocol == CommitProtocol.TwoPhase)
+        if (protocol != CommitProtocol.PaxosCommit)
         {
             RestoredReplica.Mark(Path.Combine(trees, TreeName.Root));
         }

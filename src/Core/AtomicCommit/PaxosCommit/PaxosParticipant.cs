@@ -86,7 +86,11 @@ public sealed class PaxosParticipant(TransactionId id, ParticipantId participant
 
     private protected override void Inquire()
     {
-        Propose(Descriptor!.Acceptors);
+        if (!IsVoteUnknown)
+        {
+            Propose(Descriptor!.Acceptors);
+        }
+
         Send(TransactionRole.Coordinator, new TransactionMessage.Inquiry(Descriptor!));
 
         // Ask another leader only after the vote timeout. That leader would abort the transaction, although the coordinator may still be collecting votes.

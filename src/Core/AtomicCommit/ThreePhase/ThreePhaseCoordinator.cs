@@ -55,6 +55,12 @@ public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions option
 
     private protected override void OnSubmitWithoutRecords(TransactionRequest request)
     {
+        if (MayHaveLostRecords)
+        {
+            ReportLost();
+            return;
+        }
+
         Initialize(request.Descriptor);
         Clear(TransactionTimer.Forget);
         ScheduleInDoubtReport();
@@ -214,6 +220,11 @@ public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions option
         if (Decision is { } decision)
         {
             Send(from, new TransactionMessage.Decide(decision));
+        }
+        else if (State == CoordinatorState.WithoutRecords && MayHaveLostRecords)
+        {
+            ReportLost();
+            Send(from, new TransactionMessage.Undecided());
         }
         else if (State == CoordinatorState.WithoutRecords)
         {

@@ -99,7 +99,7 @@ public sealed partial class ThreePhaseParticipant
             return;
         }
 
-        if (!IsInDoubt || (_phase != TerminationPhase.Collecting && !IsRecovered))
+        if (!IsInDoubt || MayBeOutdated || (_phase != TerminationPhase.Collecting && !IsRecovered))
         {
             return;
         }

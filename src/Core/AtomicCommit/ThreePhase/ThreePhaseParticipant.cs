@@ -33,6 +33,10 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
     /// <summary>False, because in 3PC a decision by hand is sent to all other participants, and they treat it like a decision of the protocol.</summary>
     private protected override bool InquiresAfterManualDecision => false;
 
+    /// <summary>Whether it may have had a later state, which is lost. No role may then decide by its state.</summary>
+    private bool MayBeOutdated =>
+        MayHaveLostRecords && (State == ParticipantState.Initial || (IsInDoubt && IsRecovered));
+
     internal override void Recall(FinishedRole state)
     {
         base.Recall(state);
@@ -237,7 +241,11 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
         // A coordinator asks an undecided participant for its state only after a restart. A PreCommit of the coordinator that
         // arrives later is from before that restart.
         _isCoordinatorLost |= from.Kind == TransactionRoleKind.Coordinator;
-        if (Decision is { } decision)
+        if (MayBeOutdated)
+        {
+            Send(from, new TransactionMessage.Undecided());
+        }
+        else if (Decision is { } decision)
         {
             Send(from, new TransactionMessage.Decide(decision));
         }

@@ -11,12 +11,9 @@ namespace GrainKeeper.Core.AtomicCommit.TwoPhase;
 public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options, IReadOnlyList<TransactionRecord> records, bool mayBegin)
     : CoordinatorStateMachine(id, TransactionRole.Coordinator, options, mayBegin)
 {
-    /// <summary>The reason of an outcome that stays in doubt because of <see cref="MayHaveLostRecords"/>.</summary>
+    /// <summary>The reason of an outcome that stays in doubt because records may be lost.</summary>
     public const string LostDecision = "it began in another ensemble, or before a promotion, a restore or the loss of "
         + "disks, so its decision may be missing here: compare the participants' data";
-
-    /// <summary>Whether a promotion or restore may have lost the decision. No record then proves no abort.</summary>
-    public bool MayHaveLostRecords { get; init; }
 
     private protected override CommitProtocol Protocol => CommitProtocol.TwoPhase;
 
@@ -111,9 +108,4 @@ public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options,
     /// <summary>Trees lose their commits together with the decision. Databases and grains keep theirs.</summary>
     private static bool HasOnlyTrees(TransactionDescriptor descriptor) =>
         descriptor.Participants.All(p => p.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal));
-
-    private void ReportLost() => Emit(
-        new TransactionEffect.Completed(new SubmissionOutcome.InDoubt(Id, LostDecision)),
-        TimelineKind.Noted,
-        "in doubt: a promotion or restore may have lost the decision");
 }

@@ -9,10 +9,6 @@ public sealed class TwoPhaseParticipant(TransactionId id, ParticipantId particip
     : ParticipantStateMachine(id, participant, options, records)
 {
     private int _inquiries;
-    private bool _isVoteUnknown;
-
-    /// <summary>Whether a promotion may have lost its last records.</summary>
-    public bool MayHaveLostRecords { get; init; }
 
     private protected override CommitProtocol Protocol => CommitProtocol.TwoPhase;
 
@@ -26,25 +22,8 @@ public sealed class TwoPhaseParticipant(TransactionId id, ParticipantId particip
 
     private protected override void OnRecoveredInDoubt() => Inquire();
 
-    private protected override void ResendYesVote()
-    {
-        if (!_isVoteUnknown)
-        {
-            Send(TransactionRole.Coordinator, new TransactionMessage.Voted(TransactionVote.Yes));
-        }
-    }
-
-    private protected override void ReplayRecord(TransactionRecord record)
-    {
-        base.ReplayRecord(record);
-        _isVoteUnknown = false;
-        if (MayHaveLostRecords && record is TransactionRecord.Announced announced)
-        {
-            // The database may have prepared and voted Yes, so it must not abort alone. The mark names its work.
-            base.ReplayRecord(new TransactionRecord.Prepared(announced.Descriptor, announced.Mark, announced.Mark));
-            _isVoteUnknown = true;
-        }
-    }
+    private protected override void ResendYesVote() =>
+        Send(TransactionRole.Coordinator, new TransactionMessage.Voted(TransactionVote.Yes));
 
     private protected override void OnOther(TransactionRole from, TransactionMessage message)
     {
