@@ -166,6 +166,8 @@ public class PairRoleTests
         Assert.Null(Command(new StandbyCommand.SetRecord(_standby with { Second = servers }), leader));
         Assert.Contains("not a detached standby", Command(remove, leader), StringComparison.Ordinal);
         Assert.Null(Command(new StandbyCommand.LeavePair(7, PairRole.Standby, PairRole.Detached), leader));
+        var move = new StandbyCommand.Reconfigure("server.1=other:1:2:participant;3"u8.ToArray(), default, default);
+        Assert.Contains("the new list is invalid", Command(move, leader), StringComparison.Ordinal);
 
         Assert.Null(Command(remove, leader));
 

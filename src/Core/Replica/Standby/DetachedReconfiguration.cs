@@ -53,7 +53,9 @@ internal sealed class DetachedReconfiguration(
 
         var zxid = peer.NextZxid;
         var request = new ReconfigRequest(command.Joining.Span, command.Leaving.Span, command.Members.Span, -1);
-        if (ReconfigurationPlan.Make(request, current, zxid, this) is not { } next || QuorumOf(next) is not { } quorum)
+        if (ReconfigurationPlan.Make(request, current, zxid, this) is not { } next
+            || !ReconfigurationPlan.IsAllowed(next, current, this)
+            || QuorumOf(next) is not { } quorum)
         {
             return "the new list is invalid: it needs two participants and no witness, remaining servers must keep "
                 + "their hosts and ports, and no port of a host may be used twice";
