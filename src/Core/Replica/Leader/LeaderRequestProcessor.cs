@@ -65,7 +65,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         // session without a known owner may still be attached to a server of the previous epoch, which may serve until earlierEpochEnd.
         // If two servers are absent, they may be the old leader and its learner, which notice the loss in turn.
         var members = peer.Configuration.Members.Count;
-        var periods = members - 1 - peer.Learners.Count(l => l.IsSynchronized) >= 2 ? 2L : 1L;
+        var periods = members - 1 - peer.Learners.Count >= 2 ? 2L : 1L;
         var detection = options.Zab.SyncTimeout + options.Zab.HeartbeatInterval;
         long? earlierEpochEnd = members > 1 ? _since + (periods * detection) : null;
         _sessions = new SessionTracker(options.TickTime)
