@@ -29,12 +29,10 @@ public sealed class LeaderFailureTests(ITestOutputHelper output) : IDisposable
     public void Dispose() => _running.Dispose();
 
     [Fact]
-    public async Task Killed_leader_is_replaced_before_any_timeout_without_losing_acknowledged_writes()
+    public async Task Killed_leader_is_replaced_before_the_sync_timeout_without_losing_acknowledged_writes()
     {
-        // The gate makes the timeouts longer than its waits. Only a long run, on an idle machine, limits the pause.
-        await using var ensemble = TestDepth.IsLong
-            ? new Ensemble(3)
-            : new Ensemble(3, "syncTimeout=600000", "initTimeout=600000");
+        // The gate makes that timeout longer than its waits. Only a long run, on an idle machine, limits the pause.
+        await using var ensemble = TestDepth.IsLong ? new Ensemble(3) : new Ensemble(3, "syncTimeout=600000");
         await ensemble.StartAllAsync();
         await using var continuousWriters = await ContinuousWriters.StartAsync(ensemble, WriterCount);
         var gaps = new List<TimeSpan>();

@@ -10,7 +10,8 @@ namespace GrainKeeper.Testing.Shared;
 /// </summary>
 internal static class PublicApi
 {
-    private const BindingFlags Own = BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.Instance | BindingFlags.Static | BindingFlags.DeclaredOnly;
+    private const BindingFlags Own = BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.Instance
+        | BindingFlags.Static | BindingFlags.DeclaredOnly;
 
     /// <summary>Marks a member that programs must implement or initialize.</summary>
     private const string Requires = " requires ";
@@ -98,16 +99,20 @@ internal static class PublicApi
 
     private static string Describe(MemberInfo member) => member switch
     {
-        FieldInfo { IsLiteral: true } constant => $"{constant.Name} = {Convert.ToString(constant.GetRawConstantValue(), CultureInfo.InvariantCulture)}",
+        FieldInfo { IsLiteral: true } constant =>
+            $"{constant.Name} = {Convert.ToString(constant.GetRawConstantValue(), CultureInfo.InvariantCulture)}",
         FieldInfo field => $"{Name(field.FieldType)} {field.Name}",
-        MethodInfo method => $"{(method.IsStatic ? "static " : string.Empty)}{Name(method.ReturnType)} {method.Name}{Generic(method)}({Parameters(method)})",
+        MethodInfo method => (method.IsStatic ? "static " : string.Empty)
+            + $"{Name(method.ReturnType)} {method.Name}{Generic(method)}({Parameters(method)})",
         MethodBase constructor => $"{constructor.Name}({Parameters(constructor)})",
         _ => member.Name,
     };
 
-    private static string Generic(MethodInfo method) => method.IsGenericMethod ? $"`{method.GetGenericArguments().Length}" : string.Empty;
+    private static string Generic(MethodInfo method) =>
+        method.IsGenericMethod ? $"`{method.GetGenericArguments().Length}" : string.Empty;
 
-    private static string Parameters(MethodBase method) => string.Join(", ", method.GetParameters().Select(p => $"{Name(p.ParameterType)} {p.Name}{(p.IsOptional ? " = …" : string.Empty)}"));
+    private static string Parameters(MethodBase method) => string.Join(", ", method.GetParameters()
+        .Select(p => $"{Name(p.ParameterType)} {p.Name}{(p.IsOptional ? " = …" : string.Empty)}"));
 
     private static string Name(Type type)
     {
@@ -122,7 +127,9 @@ internal static class PublicApi
         }
 
         var name = (type.IsGenericType ? type.GetGenericTypeDefinition() : type).FullName!;
-        return type is { IsGenericType: true, IsGenericTypeDefinition: false } ? $"{name}<{string.Join(", ", type.GetGenericArguments().Select(Name))}>" : name;
+        return type is { IsGenericType: true, IsGenericTypeDefinition: false }
+            ? $"{name}<{string.Join(", ", type.GetGenericArguments().Select(Name))}>"
+            : name;
     }
 
     private static IEnumerable<Type> Mentioned(MemberInfo member) => member switch

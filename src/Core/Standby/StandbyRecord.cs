@@ -136,7 +136,7 @@ public sealed record StandbyRecord
     /// </summary>
     public bool UsedOnlyTwoPhase(long epoch) => epoch >= ActiveEpoch(1).Value;
 
-    /// <summary>Whether a transaction was removed from the history by a promotion, because only the replaced ensemble had it.</summary>
+    /// <summary>Whether a promotion has lost a transaction, which only the replaced ensemble had.</summary>
     public bool IsCutOff(Zxid zxid) => Forks.Count > 0 && Gaps.Any(g => g.Contains(zxid));
 
     /// <summary>

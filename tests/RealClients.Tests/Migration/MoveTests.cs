@@ -118,7 +118,8 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
         Assert.Contains(move.Hosts, check, StringComparison.Ordinal);
         Assert.Contains("ensembleTracker(false)", check, StringComparison.Ordinal);
         Assert.Contains("set maxClientCnxns=0 as in ZooKeeper", check, StringComparison.Ordinal);
-        Assert.Equal(withReconfig ? 2 : 4, check.Split("warning").Length - 1);
+        Assert.Contains("add them to 4lw.commands.whitelist", check, StringComparison.Ordinal);
+        Assert.True(check.Split("warning").Length - 1 == (withReconfig ? 3 : 5), check);
     }
 
     /// <summary>Copies ZooKeeper's nodes through the client protocol, as is necessary for services that do not have ZooKeeper's data files.</summary>
