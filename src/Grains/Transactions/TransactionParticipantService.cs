@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.ThreePhase;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -99,6 +100,12 @@ internal sealed class TransactionParticipantService(TransactionHost host)
         if (host.Incarnation is null)
         {
             return TransactionAnswerFactory.NotLeader();
+        }
+
+        // In 3PC a participant passes a manual decision on to the others, which may be faster than the administrator.
+        if (Find(id, participant)?.Machine is ThreePhaseParticipant { Decision: { } known } && known == decision)
+        {
+            return null;
         }
 
         if (Find(id, participant) is not { Machine: null or ParticipantStateMachine { IsInDoubt: true } } role)

@@ -61,6 +61,13 @@ public sealed class LostDecisionTests
             (bank.BalanceOf("alice"), bank.BalanceOf("bob"), replica.Latest?.OldestInDoubt) is (99, 101, null)));
         await WaitAsync(async () => await GkAsync("list", "--in-doubt") == "no transactions in doubt\n");
 
+        // Only in 3PC can a participant have learned the decision from another one, while the command was running.
+        var (participants, bob) = (bank.LeadersHost(1).Participants, new ParticipantId("account.bob"));
+        Assert.Equal(TransactionStatus.Refused, (await participants.ResolveAsync(id, bob, Decision.Abort)).Status);
+        Assert.Equal(
+            protocol == CommitProtocol.ThreePhase ? TransactionStatus.Committed : TransactionStatus.Refused,
+            (await participants.ResolveAsync(id, bob, Decision.Commit)).Status);
+
         Task WaitAsync(Func<Task<bool>> holds) =>
             Eventually.Is(holds, () => $"{cluster[1].Log}", Ensemble.TimeoutMilliseconds);
 
