@@ -2,6 +2,7 @@ using System.Data;
 using System.Transactions;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.Logging;
 using Npgsql;
 
 namespace GrainKeeper.Client.Tests.Transactions;
@@ -45,8 +46,11 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
         Assert.Equal((false, true), await shop.FindAsync(_order));
     }
 
-    [Fact]
-    public async Task Timeout_closes_a_connection_that_only_an_ended_inner_scope_has_named()
+    [Theory]
+    [InlineData("timeout")]
+    [InlineData("rollback")]
+    [InlineData("end")]
+    public async Task Early_abort_closes_a_connection_that_only_an_ended_inner_scope_has_named(string cause)
     {
         var client = await ConnectAsync();
         await using var stock = await shop.Stock.OpenConnectionAsync();
@@ -57,9 +61,87 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
             inner.Complete();
         }
 
+        if (cause == "end")
+        {
+            outer.Dispose();
+            await TakeAsync(stock);
+            return;
+        }
+
         // The timer of .NET aborts a transaction with this exception.
-        await RollBackWithoutContextAsync(new TimeoutException());
+        await RollBackWithoutContextAsync(cause == "timeout" ? new TimeoutException() : null);
         await Assert.ThrowsAsync<InvalidOperationException>(() => TakeAsync(stock));
+    }
+
+    [Fact]
+    public async Task Connection_stays_open_if_the_program_rolls_back_its_own_transaction_after_the_scope()
+    {
+        var client = await ConnectAsync();
+        await using var stock = await shop.Stock.OpenConnectionAsync();
+        using var own = new CommittableTransaction();
+        using (var scope = new TransactionScope(own, TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock]);
+            await TakeAsync(stock);
+            scope.Complete();
+        }
+
+        own.Rollback();
+        Assert.Equal((ConnectionState.Open, (false, false)), (stock.State, await shop.FindAsync(_order)));
+    }
+
+    [Theory]
+    [InlineData("SELECT 1", false)]
+    [InlineData("SELECT 1 / 0", false)]
+    [InlineData("SELECT 1 / 0", true)]
+    public async Task Statement_that_starts_during_a_timeout_does_not_commit(string earlier, bool usesProxy)
+    {
+        var client = await ConnectAsync();
+        using var proxy = usesProxy ? await ExternalStoreProcess.StartPgBouncerAsync(shop.Port, "secret") : null;
+        var text = shop.TextOfPrimary("gk")
+            + (proxy is null ? string.Empty : ShopDatabases.SettingsOf(proxy) + ";Password=secret");
+        using var trap = new StatementTrap();
+        await using var source = new NpgsqlDataSourceBuilder(text).UseLoggerFactory(trap).Build();
+        await using var stock = source.CreateConnection();
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock]);
+            await stock.OpenAsync();
+            await Record.ExceptionAsync(() => ShopDatabases.RunAsync(stock, earlier));
+            trap.BeforeNextStatement(() => RollBackWithoutContextAsync(new TimeoutException()).Wait());
+            Assert.NotNull(await Record.ExceptionAsync(() => TakeAsync(stock)));
+            Assert.Equal(TransactionStatus.Aborted, Transaction.Current!.TransactionInformation.Status);
+        }
+
+        Assert.Equal((false, false), await shop.FindAsync(_order));
+    }
+
+    [Theory]
+    [InlineData("LISTEN news", true, false)]
+    [InlineData("SELECT 1 / 0", true, false)]
+    [InlineData("SELECT 1", false, true)]
+    public async Task Scope_ends_although_it_holds_the_only_connection_of_a_pool(
+        string statement, bool enlists, bool commits)
+    {
+        var client = await ConnectAsync();
+        var limits = $";Enlist={enlists};Maximum Pool Size=1;Timeout=0";
+        await using var orders = new NpgsqlConnection(shop.Orders.ConnectionString + limits);
+        await using var stock = shop.Stock.CreateConnection();
+        var failure = await Record.ExceptionAsync(() => SoonAsync(Task.Run(async () =>
+        {
+            using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+            await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await orders.OpenAsync();
+            await stock.OpenAsync();
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
+            await TakeAsync(stock);
+            await Record.ExceptionAsync(() => ShopDatabases.RunAsync(stock, statement));
+            scope.Complete();
+        })));
+        Assert.Equal(commits ? null : typeof(TransactionAbortedException), failure?.GetType());
+        await Eventually.Is(async () => await shop.CountPreparedAsync() == 0, "the end of the prepared transactions");
+        Assert.Equal((commits, commits), await shop.FindAsync(_order));
+        await ShopDatabases.RunAsync(orders, "SELECT 1");
     }
 
     [Fact]
@@ -126,4 +208,33 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
 
     private Task TakeAsync(NpgsqlConnection stock) =>
         ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({_order})");
+
+    /// <summary>Runs an action when Npgsql has found a connection idle, and has not yet marked it as busy.</summary>
+    private sealed class StatementTrap : ILoggerFactory, ILogger
+    {
+        private Action? _action;
+
+        public void BeforeNextStatement(Action action) => _action = action;
+
+        public void Log<TState>(
+            LogLevel logLevel, EventId eventId, TState state, Exception? exception,
+            Func<TState, Exception?, string> formatter)
+        {
+            if (eventId.Name == "StartUserAction")
+            {
+                Interlocked.Exchange(ref _action, null)?.Invoke();
+            }
+        }
+
+        public bool IsEnabled(LogLevel logLevel) => true;
+
+        public IDisposable? BeginScope<TState>(TState state)
+            where TState : notnull => null;
+
+        public ILogger CreateLogger(string categoryName) => this;
+
+        public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException();
+
+        public void Dispose() => _action = null;
+    }
 }

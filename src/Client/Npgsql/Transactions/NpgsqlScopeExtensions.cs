@@ -45,7 +45,7 @@ public static class NpgsqlScopeExtensions
 
         var outer = ScopeCommitter.Find(scope);
         var committer = outer ?? new ScopeCommitter(
-            scope.Clone(),
+            scope,
             (transactions as TransactionClient)?.Coordinate(null, new TransactionSettings())
                 ?? throw new InvalidOperationException(
                     "only the transactions of a GrainKeeperClient can control a scope"));
@@ -96,14 +96,20 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     private readonly ConcurrentDictionary<NpgsqlConnection, ScopeConnection> _connections = new();
     private readonly ConcurrentQueue<ScopeConnection> _withNewPasswords = new();
     private readonly HashSet<(string Server, string Database)> _named = [];
+
+    // Whether a TransactionScope has created the transaction. Otherwise the program ends it, outside of any scope.
+    private readonly bool _belongsToScope;
     private Guid _id;
     private volatile bool _isPreparing;
 
     // The transaction has aborted while the program was still within the scope.
     private volatile bool _isScopeAborted;
 
-    public ScopeCommitter(Transaction transaction, EnlistedTransactionCoordinator coordinator) =>
-        (_transaction, _coordinator) = (transaction, coordinator);
+    public ScopeCommitter(Transaction transaction, EnlistedTransactionCoordinator coordinator)
+    {
+        (_transaction, _coordinator) = (transaction.Clone(), coordinator);
+        _belongsToScope = transaction is not (CommittableTransaction or DependentTransaction);
+    }
 
     /// <summary>Returns the committer of a transaction that has not ended, or null.</summary>
     public static ScopeCommitter? Find(Transaction transaction) => _active.GetValueOrDefault(transaction);
@@ -111,7 +117,8 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     /// <summary>Adds a connection, unless it was added before. Nested scopes may call this concurrently.</summary>
     public async Task AddAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
     {
-        var observed = new ScopeConnection(connection, _transaction);
+        var observed = new ScopeConnection(
+            connection, _transaction, new NpgsqlConnectionStringBuilder(connection.ConnectionString).Enlist);
         if (!_connections.TryAdd(connection, observed))
         {
             return;
@@ -164,9 +171,10 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         _transaction.GetPromotedToken();
 
         // .NET notifies the first of these enlistments before those of Npgsql.
-        _transaction.EnlistVolatile(new Notification(Park, Abort), EnlistmentOptions.EnlistDuringPrepareRequired);
-        _transaction.EnlistVolatile(new Notification(BeginPreparing, null), EnlistmentOptions.None);
-        _transaction.TransactionCompleted += (_, _) => ForEach(_withNewPasswords, c => c.Unpark());
+        _transaction.EnlistVolatile(
+            new ScopeNotification(Park, Commit, Abort), EnlistmentOptions.EnlistDuringPrepareRequired);
+        _transaction.EnlistVolatile(new ScopeNotification(BeginPreparing), EnlistmentOptions.None);
+        _transaction.TransactionCompleted += (_, _) => ForEach(_connections.Values, c => c.Unpark());
     }
 
     public void Initialize() => _active[_transaction] = this;
@@ -221,9 +229,13 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         ForEach(_connections.Values, c => c.Detach());
     }
 
+    private void Commit() => ForEach(_connections.Values, c => c.ParkIfPoolIsFull(isCommitted: true));
+
     private void Abort()
     {
-        _isScopeAborted = !_isPreparing && (_connections.Values.Any(c => c.IsScopeActive) || HasTimedOut());
+        var isDisposing = IsDisposingScope();
+        _isScopeAborted = !_isPreparing
+            && ((_belongsToScope && !isDisposing) || _connections.Values.Any(c => c.IsScopeActive) || HasTimedOut());
 
         // Do not wait for Npgsql's rollback, which may wait for a connection of a full pool.
         _ = AbandonAsync().AsTask();
@@ -231,7 +243,16 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         {
             ForEach(_connections.Values, c => c.Abort());
         }
+        else if (isDisposing)
+        {
+            ForEach(_connections.Values, c => c.ParkIfPoolIsFull(isCommitted: false));
+        }
     }
+
+    // Only the stack distinguishes the end of a scope from a rollback by another thread, if all code that has used the
+    // connections has left its inner scope. Without information on the stack, connections are closed in both cases.
+    private static bool IsDisposingScope() => new StackTrace().GetFrames().Select(DiagnosticMethodInfo.Create)
+        .Any(m => m?.Name == nameof(IDisposable.Dispose) && m.DeclaringTypeName == typeof(TransactionScope).FullName);
 
     // An aborted transaction reveals its cause only in the exception with which it refuses a clone.
     private bool HasTimedOut()
@@ -275,26 +296,6 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
             // The commit decision was not sent, so the transaction is aborted.
             return new TransactionOutcome.Aborted(_id.ToString(), [], e.Message);
         }
-    }
-
-    /// <summary>An enlistment that only observes the transaction.</summary>
-    private sealed class Notification(Action preparing, Action? aborting) : IEnlistmentNotification
-    {
-        public void Prepare(PreparingEnlistment preparingEnlistment)
-        {
-            preparing();
-            preparingEnlistment.Prepared();
-        }
-
-        public void Commit(Enlistment enlistment) => enlistment.Done();
-
-        public void Rollback(Enlistment enlistment)
-        {
-            aborting?.Invoke();
-            enlistment.Done();
-        }
-
-        public void InDoubt(Enlistment enlistment) => enlistment.Done();
     }
 }
 

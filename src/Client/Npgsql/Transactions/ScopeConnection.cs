@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Data;
 using System.Diagnostics;
 using System.Transactions;
@@ -12,14 +13,19 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 /// <param name="connection">The connection.</param>
 /// <param name="scope">The scope's transaction.</param>
-internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction scope)
+/// <param name="enlistsItself">The connection's setting <c>Enlist</c>.</param>
+internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction scope, bool enlistsItself)
 {
     // How long an abort waits for a running statement before it cancels it, and in total.
     private static readonly TimeSpan CancelDelay = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan BusyLimit = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
+
+    // A pool counts as full if it has no connection within this time.
+    private static readonly TimeSpan PoolLimit = TimeSpan.FromSeconds(2);
     private readonly Lock _lock = new();
     private readonly HashSet<int> _sessions = [];
+    private readonly ConcurrentBag<int> _prepared = [];
     private readonly ExecutionContext? _firstCaller = ExecutionContext.Capture();
     private ExecutionContext? _lastCaller;
     private bool _isEnlisted;
@@ -92,7 +98,7 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
 
         if (MarkAborted())
         {
-            // A statement that is just starting must reach the failed transaction before the rollback does.
+            // The program has left a reader open. A statement that is just starting must precede the rollback.
             connection.Close();
             Thread.Sleep(Pause);
         }
@@ -106,6 +112,33 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
             _isParked = true;
             connection.Close();
         }
+    }
+
+    /// <summary>
+    /// Parks a prepared connection if its pool is full. Npgsql would wait for a second connection from that pool, whose
+    /// users may all be doing the same. Call it after the decision, before Npgsql learns it.
+    /// </summary>
+    /// <param name="isCommitted">The decision. For a commit Npgsql uses the pool of <c>Enlist=false</c>.</param>
+    public void ParkIfPoolIsFull(bool isCommitted)
+    {
+        if (connection.FullState != ConnectionState.Open || !_prepared.Contains(connection.ProcessID)
+            || (isCommitted && enlistsItself) || !Task.Run(IsPoolFullAsync).GetAwaiter().GetResult())
+        {
+            return;
+        }
+
+        // Npgsql ends the enlistment when it prepares, so Close would return a session to the pool that it still uses.
+        // It accepts the enlistment again before .NET refuses it. A repeated call succeeds only if it has done so.
+        try
+        {
+            connection.EnlistTransaction(scope);
+        }
+        catch (TransactionException)
+        {
+            connection.EnlistTransaction(scope);
+        }
+
+        Park();
     }
 
     /// <summary>Opens the connection again if <see cref="Park"/> has closed it.</summary>
@@ -130,18 +163,37 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     }
 
     // Close is unsafe while another thread starts a statement: the statement could run after the rollback. An import
-    // excludes statements, and Npgsql ends the session if the server answers it with an export. It has no reader,
-    // which a concurrent Close would consume. In a failed transaction the session remains, but statements fail.
+    // excludes statements, and has no reader, which a concurrent Close would consume. The server answers the zero byte
+    // with a protocol violation, even in a failed transaction, and Npgsql then ends the session. It does the same
+    // after an export, in case a proxy drops that byte.
     private bool TryBreak()
     {
         try
         {
-            connection.BeginBinaryImport("COPY (SELECT) TO STDOUT").Dispose();
+            connection.BeginBinaryImport("COPY (SELECT) TO STDOUT\0").Dispose();
             return true;
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
             return e is not InvalidOperationException && connection.FullState == ConnectionState.Open;
+        }
+    }
+
+    private async Task<bool> IsPoolFullAsync()
+    {
+        using var outside = new TransactionScope(
+            TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
+        using var limit = new CancellationTokenSource(PoolLimit);
+        var second = (NpgsqlConnection)((ICloneable)connection).Clone();
+        await using var end = second.ConfigureAwait(false);
+        try
+        {
+            await second.OpenAsync(limit.Token).ConfigureAwait(false);
+            return false;
+        }
+        catch (Exception e) when (e is OperationCanceledException or NpgsqlException)
+        {
+            return e is OperationCanceledException or { InnerException: TimeoutException };
         }
     }
 
@@ -189,17 +241,40 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     {
         // Has no effect if Npgsql has enlisted the connection. It does not with Enlist=false.
         connection.EnlistTransaction(scope);
+        bool isAborted;
+        int? added = null;
         lock (_lock)
         {
-            if (!_isAborted)
+            isAborted = _isAborted;
+            if (!isAborted)
             {
-                _sessions.Add(connection.ProcessID);
+                added = _sessions.Add(connection.ProcessID) ? connection.ProcessID : null;
                 _isEnlisted = true;
-                return;
             }
         }
 
-        connection.Close();
+        if (isAborted)
+        {
+            connection.Close();
+        }
+        else if (added is { } session)
+        {
+            ObservePreparation(session);
+        }
+    }
+
+    // .NET prepares enlistments in their order, and stops at the first No.
+    private void ObservePreparation(int session)
+    {
+        try
+        {
+            scope.EnlistVolatile(new ScopeNotification(() => _prepared.Add(session)), EnlistmentOptions.None);
+        }
+        catch (TransactionException)
+        {
+            // The transaction has just aborted, which closes the connection.
+            return;
+        }
     }
 
     private bool IsAmbient()
