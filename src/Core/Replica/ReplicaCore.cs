@@ -141,7 +141,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     public ReplicaQueries Queries { get; }
 
     /// <summary>The monotonic time in ms at which a <see cref="ReplicaInput.Tick"/> is due, or null.</summary>
-    public long? NextDeadline => _isEnded ? null : _state.Tree.HasBackgroundWork ? _now.Monotonic : Earliest(
+    public long? NextDeadline => _isEnded ? null : HasBackgroundWork ? _now.Monotonic : Earliest(
         Earliest(_peer.NextDeadline, _leader?.NextDeadline ?? _clients.Leader?.NextDeadline),
         Earliest(_connections.NextDeadline, _standby.NextDeadline));
 
@@ -175,6 +175,8 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         StateDifference = _peer.StateDifference,
         Standby = _standby.Status,
     };
+
+    private bool HasBackgroundWork => _state.Tree.HasBackgroundWork || _connections.Watches.HasRemoved;
 
     /// <summary>The size of the pending requests of this server's clients, in bytes. Between steps only.</summary>
     public long WaitingBytes => _connections.WaitingBytes;
@@ -315,6 +317,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         }
 
         _state.Tree.FreeDeleted();
+        _connections.Watches.FreeRemoved();
         if (_state.Tree.Digest is not null
             || (_options.Zab.Digest && !_state.IsWitness && _peer.Phase == ZabPhase.Broadcast))
         {

@@ -150,7 +150,7 @@ public sealed class DataTree
     /// <summary>The ephemeral nodes of a session.</summary>
     public NodeList EphemeralsOf(long session) => NodeList.OfSession(_store, session);
 
-    /// <summary>Counts all descendants of a node (getAllChildrenNumber). It visits each of them.</summary>
+    /// <summary>Counts all descendants of a node (getAllChildrenNumber).</summary>
     public int CountDescendants(NodeRef node) => _store.CountDescendants(_store.Find(node.Path));
 
     /// <summary>

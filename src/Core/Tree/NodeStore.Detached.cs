@@ -58,10 +58,8 @@ internal sealed partial class NodeStore
             }
         }
 
-        ref var node = ref _nodes[top];
-        _orders?.Removed(node.Parent, top);
-        Unlink(ref node);
-        node.Parent = node.NextSibling = node.PreviousSibling = None;
+        _orders?.Removed(_nodes[top].Parent, top);
+        Unlink(top);
         _detached.Add(top);
         _detachedNodes += content.Nodes;
         _detachedBytes += content.DataBytes + content.PathBytes;

@@ -268,6 +268,10 @@ internal sealed partial class NodeStore
 
         node.NullableLength = isNull ? -1 : data.Length;
         _dataBytes += data.Length - before;
+        if (data.Length != before && node.Parent > 0)
+        {
+            AddToTotals(node.Parent, 0, data.Length - before);
+        }
     }
 
     /// <summary>Sets the ACL of a node by its number in <see cref="Acls"/>.</summary>
@@ -329,6 +333,7 @@ internal sealed partial class NodeStore
 
         siblings.FirstChild = child;
         siblings.NumChildren++;
+        AddSubtreeToTotals(child, 1);
         _orders?.Added(parent, child);
         _lists?.Forget(parent);
     }
@@ -364,22 +369,6 @@ internal sealed partial class NodeStore
         }
     }
 
-    public int CountDescendants(int index)
-    {
-        if (index == 0)
-        {
-            return Count - 1;
-        }
-
-        var count = 0;
-        for (var at = Next(index, index); at != None; at = Next(at, index))
-        {
-            count++;
-        }
-
-        return count;
-    }
-
     /// <summary>The next node of a subtree, parents before their children, or −1.</summary>
     public int Next(int index, int top)
     {
@@ -408,7 +397,7 @@ internal sealed partial class NodeStore
         if (node.Parent != None)
         {
             _orders?.Removed(node.Parent, index);
-            Unlink(ref node);
+            Unlink(index);
         }
 
         SetData(index, default, isNull: true);
@@ -429,8 +418,10 @@ internal sealed partial class NodeStore
         return extra > 0 ? _changed[extra].AutoDeletedEntry : -extra;
     }
 
-    private void Unlink(ref TreeNode node)
+    private void Unlink(int index)
     {
+        AddSubtreeToTotals(index, -1);
+        ref var node = ref _nodes[index];
         ref var siblings = ref _changed[_nodes[node.Parent].Extra];
         if (node.PreviousSibling != None)
         {
@@ -448,6 +439,7 @@ internal sealed partial class NodeStore
 
         siblings.NumChildren--;
         _lists?.Forget(node.Parent);
+        node.Parent = node.NextSibling = node.PreviousSibling = None;
     }
 }
 

@@ -185,22 +185,8 @@ internal sealed class QuotaTracker(NodeStore store)
         }
     }
 
-    private QuotaUsage Measure(ReadOnlySpan<byte> top)
-    {
-        var index = store.Find(top);
-        if (index < 0)
-        {
-            return default;
-        }
-
-        var usage = default(QuotaUsage);
-        for (var at = index; at != NodeStore.None; at = store.Next(at, index))
-        {
-            usage = usage.Plus(1, store[at].DataLength);
-        }
-
-        return usage;
-    }
+    private QuotaUsage Measure(ReadOnlySpan<byte> top) =>
+        store.Find(top) is > 0 and var index ? store.UsageOf(index) : default;
 
     private void Collect(int index, List<byte[]> tops)
     {

@@ -205,16 +205,17 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         Invariant.That(isNew || !step.Strict, $"{step.Zxid} creates {Text(operation.Path)}, which exists");
         _store.Hash?.Remove(parent);
         _store.Digest?.RemoveChildren(parent);
-        if (isNew)
-        {
-            _store.Link(parent, index);
-        }
-        else
+        if (!isNew)
         {
             _store.Hash?.Remove(index);
         }
 
         _store.SetValues(index, operation.Data, operation.DataIsNull, acl, operation.Kind, operation.Lifetime);
+        if (isNew)
+        {
+            _store.Link(parent, index);
+        }
+
         _store.SetStat(index, PersistedStat.Created(step.Zxid.Value, step.Header.Time));
         ref var changes = ref _store.GetOrAddExtension(parent);
         changes.CVersion = operation.ParentCVersion;

@@ -38,11 +38,14 @@ public sealed class WatchManager : ITreeChangeListener
     /// <summary>Number of (watcher, path) pairs.</summary>
     public int Count => _table.Count;
 
-    /// <summary>Number of watched paths.</summary>
+    /// <summary>Number of watched paths, including those of removed watchers that are not freed yet.</summary>
     public int PathCount => _table.PathCount;
 
     /// <summary>Number of watchers.</summary>
     public int WatcherCount => _table.WatcherCount;
+
+    /// <summary>Whether <see cref="FreeRemoved"/> should be called again.</summary>
+    internal bool HasRemoved => _table.HasRemoved;
 
     /// <summary>Number of watched paths of one watcher.</summary>
     public int CountOf(long watcher) => _table.CountOf(watcher);
@@ -97,6 +100,9 @@ public sealed class WatchManager : ITreeChangeListener
 
     /// <summary>Removes all watches of a watcher, because its connection is closed.</summary>
     public void RemoveWatcher(long watcher) => _table.RemoveWatcher(watcher);
+
+    /// <summary>Frees a part of the memory of removed watchers. Call it after each step of the event loop.</summary>
+    internal void FreeRemoved() => _table.FreeRemoved();
 
     /// <summary>Ends the events for a watcher, until <see cref="RemoveWatcher"/>. The sink may call it while it receives an event for that watcher.</summary>
     public void Mute(long watcher) => _table.Mute(watcher);

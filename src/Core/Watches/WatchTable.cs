@@ -9,18 +9,27 @@ namespace GrainKeeper.Core.Watches;
 /// </summary>
 internal sealed class WatchTable
 {
+    /// <summary>The entries that are removed between two calls of <see cref="FreeRemoved"/>, in about 1 ms.</summary>
+    internal const int RemovalsPerStep = 4_000;
+
     private readonly PathTable _paths = new();
     private readonly ChunkedArray<int> _pathHeads = new();
     private readonly HashIndex _pairs = new();
     private readonly ChunkedArray<Entry> _entries = new();
     private readonly Dictionary<long, int> _watcherNumbers = [];
     private readonly ChunkedArray<Watcher> _watchers = new();
+
+    // The watchers that were removed, but still have entries. They are muted, and cannot be found by their ids.
+    private readonly Queue<int> _removed = new();
+    private int _removalsLeft = RemovalsPerStep;
     private int _entryHigh = 1;
     private int _freeEntry;
     private int _watcherHigh = 1;
     private int _freeWatcher;
 
     public int Count { get; private set; }
+
+    public bool HasRemoved => _removed.Count > 0;
 
     public int RecursiveCount { get; private set; }
 
@@ -95,6 +104,8 @@ internal sealed class WatchTable
     /// <summary>Adds an entry without kinds. The pair must not have one.</summary>
     public int Add(long watcher, ReadOnlySpan<byte> path)
     {
+        // New entries take the place of removed ones, so those cannot accumulate.
+        Free(1);
         var number = NumberOf(watcher);
         var id = _paths.FindOrAdd(path, out var added);
         _pathHeads.EnsureCapacity(_paths.HighWater);
@@ -139,17 +150,57 @@ internal sealed class WatchTable
         }
     }
 
+    /// <summary>Ends the watches of a watcher. <see cref="FreeRemoved"/> frees the entries that are too many.</summary>
     public void RemoveWatcher(long watcher)
     {
-        // The watcher's own record is removed with its last entry.
-        while (FirstOf(watcher) is var entry && entry != 0)
+        if (_watcherNumbers.Remove(watcher, out var number))
         {
-            SetKinds(entry, WatchKind.None);
+            ref var w = ref _watchers[number];
+            (w.Mark, w.IsRemoved) = (long.MaxValue, true);
+            Count -= w.Count;
+            _removed.Enqueue(number);
+            _removalsLeft -= Free(_removalsLeft);
         }
+    }
+
+    /// <summary>Frees further entries of removed watchers, and begins the next step.</summary>
+    public void FreeRemoved()
+    {
+        Free(_removalsLeft);
+        _removalsLeft = RemovalsPerStep;
     }
 
     private static uint Hash(int watcher, int path) =>
         (uint)((((ulong)(uint)watcher << 32 | (uint)path) * 0x9E3779B97F4A7C15) >> 32);
+
+    /// <returns>The number of freed entries.</returns>
+    private int Free(int max)
+    {
+        var freed = 0;
+        while (_removed.TryPeek(out var number))
+        {
+            ref var w = ref _watchers[number];
+            for (; w.Head != 0; freed++)
+            {
+                if (freed == max)
+                {
+                    return freed;
+                }
+
+                SetKinds(w.Head, WatchKind.None);
+            }
+
+            FreeWatcher(_removed.Dequeue());
+        }
+
+        return freed;
+    }
+
+    private void FreeWatcher(int number)
+    {
+        _watchers[number] = new Watcher { Head = _freeWatcher };
+        _freeWatcher = number;
+    }
 
     private int Take(ref int free, ref int high)
     {
@@ -208,7 +259,6 @@ internal sealed class WatchTable
         RemoveFromWatcher(e);
         e = new Entry { NextOfPath = _freeEntry };
         _freeEntry = entry;
-        Count--;
     }
 
     private void RemoveFromPath(in Entry e)
@@ -248,11 +298,16 @@ internal sealed class WatchTable
             w.Head = e.NextOfWatcher;
         }
 
+        if (w.IsRemoved)
+        {
+            return;
+        }
+
+        Count--;
         if (--w.Count == 0)
         {
             _watcherNumbers.Remove(w.Id);
-            w = new Watcher { Head = _freeWatcher };
-            _freeWatcher = e.Watcher;
+            FreeWatcher(e.Watcher);
         }
     }
 
@@ -277,6 +332,7 @@ internal sealed class WatchTable
         /// <summary>The watcher's first entry. In a free record, the next free record.</summary>
         public int Head;
         public int Count;
+        public bool IsRemoved;
     }
 }
 

@@ -82,18 +82,42 @@ public sealed class LargeSessionTests
     }
 
     [Theory]
-    [InlineData(OpCode.GetAllChildrenNumber, "/")]
-    [InlineData(OpCode.GetEphemerals, "/none")]
-    public void Reads_that_visit_many_nodes_are_spread_over_several_steps(OpCode type, string path)
+    [InlineData(OpCode.GetAllChildrenNumber, "/", 5)]
+    [InlineData(OpCode.GetEphemerals, "/none", 2)]
+    public void Only_reads_that_visit_many_nodes_are_spread_over_several_steps(OpCode type, string path, int atOnce)
     {
         var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxUntakenBytes = 4_000 });
         var client = Fill(ensemble[1], "a", 2_500);
         client.DrainOutput();
         client.ReadsOutput = false;
         client.SendRaw([.. Enumerable.Range(100, 5).Select(xid => Frames.Request(xid, type, Frames.Path(path)))]);
-        Assert.Equal(["100:Ok", "101:Ok"], client.TakeReceived());
+        var replies = Enumerable.Range(100, 5).Select(xid => $"{xid}:Ok").ToList();
+        Assert.Equal(replies.Take(atOnce), client.TakeReceived());
         client.DrainOutput();
-        Assert.Equal(["102:Ok", "103:Ok"], client.TakeReceived());
+        Assert.Equal(replies.Skip(atOnce).Take(atOnce), client.TakeReceived());
+    }
+
+    [Fact]
+    public void Many_watches_end_with_their_connection_and_are_freed_in_several_steps()
+    {
+        const int Watches = 5 * Core.Watches.WatchTable.RemovalsPerStep;
+        var ensemble = new TestEnsemble(1);
+        var (client, other) = (new TestClient(ensemble[1]).Connect(), new TestClient(ensemble[1]).Connect());
+        string[] paths = [.. Enumerable.Range(0, Watches).Select(n => $"/w{n}")];
+        client.Ask(OpCode.SetWatches, Frames.SetWatches(0, [], paths, []));
+        other.Exists("/w0", watch: true);
+        client.Disconnect();
+        Assert.Equal(1, ensemble[1].Core.Status.Watches);
+
+        // The replica asks for the next step at once, until all are freed.
+        var begun = ensemble[1].Core.NextDeadline;
+        var steps = 0;
+        for (; steps < 10 && ensemble[1].Core.NextDeadline == begun; steps++)
+        {
+            ensemble[1].Step(new ReplicaInput.Tick());
+        }
+
+        Assert.Equal((4, 1L), (steps, ensemble[1].Core.Status.Watches));
     }
 
     [Fact]

@@ -9,7 +9,7 @@ internal static class TreeText
     public static string Of(DataTree tree)
     {
         var lines = new List<string>();
-        Add(tree.Root, lines);
+        Add(tree, tree.Root, lines);
         lines.Sort(StringComparer.Ordinal);
         Assert.Equal(tree.Count, lines.Count);
         return string.Join('\n', lines);
@@ -51,14 +51,20 @@ internal static class TreeText
         return [.. paths];
     }
 
-    private static void Add(NodeRef node, List<string> lines)
+    /// <returns>The size of the subtree, which is also compared with the totals that the tree keeps.</returns>
+    private static QuotaUsage Add(DataTree tree, NodeRef node, List<string> lines)
     {
+        var usage = new QuotaUsage(1, node.Data.Length);
         var data = node.DataIsNull ? "null" : Convert.ToHexString(node.Data);
         lines.Add($"{Encoding.UTF8.GetString(node.Path)} {node.Stat} internal {node.InternalCVersion} {node.Kind} {node.EphemeralOwner:x} {node.Ttl} {node.Acl} {data}");
         foreach (var child in node.Children)
         {
             Assert.True(child.Parent.Path.SequenceEqual(node.Path));
-            Add(child, lines);
+            var below = Add(tree, child, lines);
+            usage = usage.Plus(below.Count, below.Bytes);
         }
+
+        Assert.True(node.IsRoot || usage == tree.Store.UsageOf(tree.Store.Find(node.Path)), "the totals are wrong");
+        return usage;
     }
 }

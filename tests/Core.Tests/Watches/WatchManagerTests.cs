@@ -32,6 +32,30 @@ public class WatchManagerTests
     }
 
     [Fact]
+    public void Removed_watches_that_are_not_freed_yet_cause_no_events_and_their_watcher_can_return()
+    {
+        Add(1, "/a/b", WatchKind.Data);
+        Add(1, "/a", WatchKind.PersistentRecursive);
+        for (var i = 0; i < 2 * WatchTable.RemovalsPerStep; i++)
+        {
+            Add(1, $"/{i}", WatchKind.Data);
+        }
+
+        _watches.RemoveWatcher(1);
+        Assert.Equal((0, 0, true), (_watches.Count, _watches.CountOf(1), _watches.HasRemoved));
+        Assert.Empty(After(TestTransactions.SetData("/a/b", [2], 1)));
+        Add(1, "/a/b", WatchKind.Data);
+        for (var step = 0; step < 3; step++)
+        {
+            _watches.FreeRemoved();
+        }
+
+        Assert.Equal((1, 1, false), (_watches.Count, _watches.PathCount, _watches.HasRemoved));
+        Assert.Equal(["1 NodeDataChanged /a/b"], After(TestTransactions.SetData("/a/b", [2], 2)));
+        AssertEmpty();
+    }
+
+    [Fact]
     public void Muted_watcher_gets_no_event_until_it_is_removed()
     {
         Add(1, "/a", WatchKind.PersistentRecursive);

@@ -36,6 +36,7 @@ public class WatchMemoryTests(ITestOutputHelper output)
         for (var i = Watchers; i > 0; i--)
         {
             watches.RemoveWatcher(i);
+            watches.FreeRemoved();
         }
 
         Assert.Equal((0, 0, 0), (watches.Count, watches.PathCount, watches.WatcherCount));

@@ -481,9 +481,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         if (error == ErrorCode.Ok)
         {
             var hidden = (path.Length == 1 || SystemPaths.HidesChild(path)) && state.Tree.TryFind(SystemPaths.Trees, out var trees) ? 1 + state.Tree.CountDescendants(trees) : 0;
-            var count = state.Tree.CountDescendants(node);
-            writer.WriteInt(count - hidden);
-            ChargeVisits(client, count);
+            writer.WriteInt(state.Tree.CountDescendants(node) - hidden);
         }
 
         return error;
