@@ -1,8 +1,8 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
@@ -12,15 +12,9 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>
-/// Hosts the transaction roles that use one log, while this server owns that log. For a tree that this server leads, these are the tree's coordinators and participants. For the acceptor's log, they are this
-/// server's acceptor and its Paxos Commit leaders.
-/// The host runs in one executor, so its roles see one input after the other. When another server takes over the log, the host drops all roles without a message, and the other server's host continues from the records.
+/// Runs the transaction roles that use one log: a <see cref="HostIncarnation"/> for each period in which this server
+/// owns that log. The host runs in one executor, so its roles see one input after the other.
 /// </summary>
-/// <remarks>
-/// A state machine without records answers that it knows nothing of its transaction. This answer is correct only if no later owner of the log has written records for the transaction. So the host reads the log before it creates a
-/// state machine for such an answer (<see cref="ITransactionRecordLog.ReadAsync"/>); for a tree's log, a quorum must confirm that this server still leads. The host ignores messages for coordinators of a later
-/// incarnation.
-/// </remarks>
 internal sealed class TransactionHost : IAsyncDisposable
 {
     private readonly SerialExecutor _executor;
@@ -61,9 +55,6 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <summary>The timelines of the roles, for people. Only in the executor.</summary>
     public TransactionTimelineStore Timeline { get; }
 
-    /// <summary>The effects of the current step; empty between two steps. Only in the executor.</summary>
-    public List<Effect> Effects { get; } = [];
-
     /// <summary>The monotonic time of the roles, in milliseconds.</summary>
     public long Time => MonotonicClock.Milliseconds + _skipped;
 
@@ -90,7 +81,10 @@ internal sealed class TransactionHost : IAsyncDisposable
         TransactionRecordTable? settled = null) => _executor.Post(() =>
     {
         End("a new leadership starts");
-        var started = new HostIncarnation(this, log, incarnation, firstId, clockBefore, settled ?? new())
+        var environment = new IncarnationEnvironment(this, log, incarnation);
+        var options = new HostOptions(Context.Options.Commit, Context.Options.MaxParties, Context.Options.LogPatience);
+        var ids = Context.CoordinatorTree is { } tree ? new TransactionIdSequence(tree, incarnation, firstId) : null;
+        var started = new HostIncarnation(environment, options, incarnation, settled ?? new(), ids, clockBefore)
         {
             Lineage = lineage,
             Pair = pair,
@@ -111,13 +105,8 @@ internal sealed class TransactionHost : IAsyncDisposable
 
     /// <summary>Notifies the host that a tree has a new leader. Roles here that wait for answers of that leader's roles repeat their requests. Thread-safe.</summary>
     /// <param name="concerns">Selects the transactions that concern the tree, by id and descriptor.</param>
-    public void NotifyLeaderAvailable(Func<TransactionId, TransactionDescriptor?, bool> concerns) => _executor.Post(() =>
-    {
-        foreach (var role in Incarnation?.Roles.Where(r => !r.Finished && concerns(r.Key.Id, r.Descriptor)).ToArray() ?? [])
-        {
-            role.Step(new TransactionInput.LeaderAvailable());
-        }
-    });
+    public void NotifyLeaderAvailable(Func<TransactionId, TransactionDescriptor?, bool> concerns) =>
+        _executor.Post(() => Incarnation?.OnLeaderAvailable(concerns));
 
     /// <summary>Receives messages of other roles. Thread-safe.</summary>
     /// <returns>False if too many bytes are queued: the messages are lost.</returns>
@@ -135,7 +124,7 @@ internal sealed class TransactionHost : IAsyncDisposable
             Context.Memory.Add(-bytes);
             foreach (var delivery in messages)
             {
-                Receive(delivery);
+                Incarnation?.Receive(delivery);
             }
         });
         return true;
@@ -206,17 +195,7 @@ internal sealed class TransactionHost : IAsyncDisposable
         Incarnation = incarnation;
         Context.LeadershipStarted?.Invoke(this, incarnation.Number);
         var count = stored.Count + incarnation.Remembered.Count;
-        foreach (var role in stored)
-        {
-            incarnation.Restore(role);
-            if (Incarnation is null)
-            {
-                // A test has crashed the host.
-                return;
-            }
-        }
-
-        incarnation.Remembered.Tick(Time);
+        incarnation.Start(stored);
         if (count > 0)
         {
             Context.Logger.LogInformation(
@@ -249,72 +228,7 @@ internal sealed class TransactionHost : IAsyncDisposable
         Context.LeadershipEnded?.Invoke(incarnation.Number);
     }
 
-    private void Receive(TransactionDelivery delivery)
-    {
-        if (Incarnation is not { } incarnation)
-        {
-            return;
-        }
-
-        var (id, message) = (delivery.Envelope.Id, delivery.Envelope.Message);
-        var key = new TransactionRoleKey(id, delivery.Envelope.To);
-        if (incarnation.Find(key) is { } known)
-        {
-            known.Deliver(delivery);
-            return;
-        }
-
-        // A message for a coordinator is ignored in two cases. If the id is from a later incarnation, that incarnation has the newest state. If the transaction has not started, the coordinator has sent nothing,
-        // so the message cannot be a reply.
-        var isCoordinator = key.Role.Kind == TransactionRoleKind.Coordinator;
-        if (!Context.Owns(delivery, TransactionRoleInfo.GetDescriptor(message))
-            || (isCoordinator && (id.Incarnation > incarnation.Number || incarnation.Ids?.MayStart(id) == true))
-            || !TransactionRoleInfo.IsCreatedBy(key.Role.Kind, message))
-        {
-            return;
-        }
-
-        // A new transaction may create a role while the host has fewer than MaxParties. For a running transaction the limit is twice as high. Phase1a gets the higher limit, because it recovers a running transaction.
-        var startsRole = TransactionRoleInfo.StartsRole(message);
-        var isNew = startsRole && message is not TransactionMessage.Phase1A;
-
-        // A leader that an acceptor's Done creates frees memory, and RememberedRoles limits the number of such leaders.
-        var freesMemory = key.Role.Kind == TransactionRoleKind.Leader && message is TransactionMessage.Done;
-        if (!freesMemory && (incarnation.RoleCount >= Context.Options.MaxParties * (isNew ? 1L : 2L)
-            || Context.Memory.IsFull(isNew ? TransactionStage.Join : TransactionStage.Finish)))
-        {
-            if (PaxosAcceptor.AnswerWithoutMemory(delivery.Envelope) is { } answer)
-            {
-                Context.Router.Send(delivery with { Envelope = answer }, TransactionRoleInfo.GetDescriptor(message));
-            }
-
-            return;
-        }
-
-        var role = incarnation.Add(new HostedTransactionRole(this, incarnation, key, delivery.Protocol));
-        if (TransactionRoleInfo.NeedsBarrier(key.Role.Kind, message))
-        {
-            role.Read();
-        }
-        else
-        {
-            role.Start(isNew: false);
-        }
-
-        role.Deliver(delivery);
-    }
-
-    private long? Tick()
-    {
-        var now = Time;
-        while (Incarnation is { } incarnation && incarnation.TryTakeDue(now, out var role))
-        {
-            role.Tick(now);
-        }
-
-        Incarnation?.Remembered.Tick(now);
-        return Incarnation?.FindNextDeadline() - _skipped;
-    }
+    private long? Tick() => Incarnation?.Tick() - _skipped;
 
     private void Fail(Exception error)
     {

@@ -199,12 +199,19 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         }
     }
 
+    private Func<TransactionDelivery, TransactionDescriptor?, bool> OwnerOf(string? tree)
+    {
+        Func<ParticipantId, string?> logTreeOf = ParticipantRegistry.LogTreeOf;
+        return (delivery, descriptor) =>
+            tree is null ? delivery.FindSite(descriptor) == _options.Self.Value : delivery.FindTree(logTreeOf) == tree;
+    }
+
     private TransactionHostContext Context(string name, string? tree) => new(
         name,
         tree,
         _options.Self.Value,
         _options.Transactions,
-        tree is null ? OwnsSite : (delivery, _) => OwnsParty(tree, delivery),
+        OwnerOf(tree),
         Router,
         ParticipantRegistry,
         (message, error) => _failures.Fatal($"server {_options.Self} cannot run {message}", error),
@@ -220,16 +227,6 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         CrashesBefore = (machine, effect) => CrashesBefore?.Invoke(machine, effect) == true,
         StopsRoleBefore = (machine, effect) => StopsRoleBefore?.Invoke(machine, effect) == true,
     };
-
-    private bool OwnsParty(string tree, TransactionDelivery delivery) => delivery.Envelope.To switch
-    {
-        { Kind: TransactionRoleKind.Coordinator } => delivery.Envelope.Id.Home == tree,
-        { Kind: TransactionRoleKind.Participant } to => ParticipantRegistry.LogTreeOf(to.Participant) == tree,
-        _ => false,
-    };
-
-    private bool OwnsSite(TransactionDelivery delivery, TransactionDescriptor? terms) =>
-        delivery.Envelope.To.Kind is TransactionRoleKind.Acceptor or TransactionRoleKind.Leader && TransactionMessageRouter.SiteOf(delivery.Envelope.To.Number, terms) == _options.Self;
 
     // A participant whose kind is unknown on this server does not count as deleted, because other servers may know the kind.
     private async Task<string?> WhyGoneAsync(ParticipantId participant) => ParticipantRegistry.LogTreeOf(participant) is { } tree && await Existence.IsDeletedAsync(tree)

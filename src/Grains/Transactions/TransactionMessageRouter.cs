@@ -45,22 +45,14 @@ internal sealed class TransactionMessageRouter(
     private readonly IPeerLiveness _liveness = liveness;
     private readonly TransactionMemory _memory = memory;
     private readonly ILogger _logger = logger;
-
-    /// <summary>Returns the server that hosts the acceptor and the Paxos Commit leader with the given number.</summary>
-    public static ServerId? SiteOf(int number, TransactionDescriptor? terms) =>
-        terms is not null && number >= 1 && number <= terms.Sites.Count ? new ServerId(terms.Sites[number - 1]) : null;
+    private readonly Func<ParticipantId, string?> _logTreeOf = participants.LogTreeOf;
 
     /// <inheritdoc/>
     public void Send(TransactionDelivery delivery, TransactionDescriptor? terms)
     {
-        var to = delivery.Envelope.To;
-        var (tree, server) = to.Kind switch
-        {
-            TransactionRoleKind.Coordinator => (delivery.Envelope.Id.Home, leaderOf(delivery.Envelope.Id.Home)),
-            TransactionRoleKind.Participant when participants.LogTreeOf(to.Participant) is { } log => (log, leaderOf(log)),
-            TransactionRoleKind.Acceptor or TransactionRoleKind.Leader => (null, SiteOf(to.Number, terms)),
-            _ => (null, null),
-        };
+        var tree = delivery.FindTree(_logTreeOf);
+        var server = tree is not null ? leaderOf(tree)
+            : delivery.FindSite(terms) is { } site ? new ServerId(site) : null;
         if (server is { } known)
         {
             _links.GetOrAdd((tree, known), static (key, router) => router.LinkTo(key.Tree, key.Server), this).Send(delivery);
@@ -230,11 +222,6 @@ internal interface ITransactionMessageRouter
     /// </param>
     void Send(TransactionDelivery delivery, TransactionDescriptor? terms);
 }
-
-/// <summary>A message and the protocol of its sender, which a receiver without records needs for its answer.</summary>
-/// <param name="Protocol">The protocol.</param>
-/// <param name="Envelope">The message with its sender and receiver.</param>
-internal sealed record TransactionDelivery(CommitProtocol Protocol, TransactionEnvelope Envelope);
 
 /// <summary>Encodes and decodes the payload of a <see cref="CommitBatch"/>.</summary>
 internal static class CommitBatchCodec

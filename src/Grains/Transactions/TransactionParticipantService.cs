@@ -1,6 +1,7 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.ThreePhase;
+using GrainKeeper.Core.Replica.Transactions.Hosting;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Transactions;

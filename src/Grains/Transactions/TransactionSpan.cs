@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Grains.Hosting;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -8,7 +9,7 @@ namespace GrainKeeper.Grains.Transactions;
 /// The tracing span of a transaction at its coordinator, with a child for each phase. It ends when all participants
 /// have acknowledged the decision, or when the coordinator stops. Used only in the host's executor.
 /// </summary>
-internal sealed class TransactionSpan
+internal sealed class TransactionSpan : ICoordinatorSpan
 {
     private static readonly ActivitySource Source = new(GrainKeeperMetrics.MeterName);
     private readonly Activity _whole;
@@ -29,13 +30,12 @@ internal sealed class TransactionSpan
                 .SetTag("grainkeeper.transaction.participants", descriptor.Participants.Count))
             : null;
 
-    /// <summary>Follows the coordinator after a step.</summary>
-    /// <returns>False if the span has ended.</returns>
+    /// <inheritdoc/>
     public bool Update(CoordinatorStateMachine coordinator)
     {
         if (coordinator.IsEnded)
         {
-            End(coordinator.Decision);
+            Close(coordinator.Decision);
             return false;
         }
 
@@ -58,7 +58,7 @@ internal sealed class TransactionSpan
     }
 
     /// <summary>Ends the span. It contains no reason, because reasons may contain names of nodes, and values.</summary>
-    public void End(Decision? decision)
+    public void Close(Decision? decision)
     {
         var outcome = decision switch { Decision.Commit => "Committed", Decision.Abort => "Aborted", _ => "InDoubt" };
         _phase?.Stop();

@@ -2,7 +2,7 @@ using System.Globalization;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Grains.Transactions;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.Transactions.Acceptors;
 using GrainKeeper.Storage.Tests.Fakes;
 

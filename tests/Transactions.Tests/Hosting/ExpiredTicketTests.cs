@@ -1,6 +1,5 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Grains.Transactions;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
 

@@ -1,5 +1,6 @@
 using System.Buffers;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Transactions;
 

@@ -249,6 +249,6 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
     {
         TransactionRoleKind.Coordinator => envelope.Id.Home,
         TransactionRoleKind.Participant => envelope.To.Participant.Name.Split('.')[1],
-        _ => TransactionMessageRouter.SiteOf(envelope.To.Number, terms) is { } site ? $"acceptor {site}" : null,
+        _ => new TransactionDelivery(default, envelope).FindSite(terms) is { } site ? $"acceptor {site}" : null,
     };
 }

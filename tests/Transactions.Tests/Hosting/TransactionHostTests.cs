@@ -1,7 +1,6 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Standby;
-using GrainKeeper.Grains.Transactions;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
 

@@ -3,7 +3,7 @@ using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Transactions;
 
-/// <summary>How a pair of ensembles affects a submitted transaction. The server and the simulator use it.</summary>
+/// <summary>How a pair of ensembles affects a submitted transaction.</summary>
 public static class SubmissionRules
 {
     /// <summary>

@@ -1,25 +1,21 @@
 using System.Buffers;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
 
-namespace GrainKeeper.Grains.Transactions;
+namespace GrainKeeper.Core.Replica.Transactions.Hosting;
 
 /// <summary>
 /// Keeps the finished roles of an incarnation without state machines, at some tens of bytes each, and forgets them when
-/// their time has passed. A message or query restores a role's state machine for a moment. Used only in the host's
-/// executor.
+/// their time has passed. A message or query restores a role's state machine for a moment.
 /// </summary>
 /// <remarks>
 /// Deadlines are handled in the order in which the roles were added, so a role may be forgotten late, but never early.
 /// </remarks>
-/// <param name="host">The host.</param>
 /// <param name="incarnation">The incarnation.</param>
 /// <param name="inherited">
 /// The records of settled roles of earlier incarnations. They are restored on demand and in batches, so that neither
 /// the delay nor the memory of a new leader grows with their number.
 /// </param>
-internal sealed class RememberedRoles(
-    TransactionHost host, HostIncarnation incarnation, TransactionRecordTable inherited)
+public sealed class RememberedRoles(HostIncarnation incarnation, TransactionRecordTable inherited)
 {
     private const int BatchSize = 512;
 
@@ -103,7 +99,7 @@ internal sealed class RememberedRoles(
 
         if (!_isForgetting && IsActive)
         {
-            host.Observe(ForgetAsync(now));
+            Forget(now);
         }
 
         var next = inherited.RoleCount > 0
@@ -114,7 +110,7 @@ internal sealed class RememberedRoles(
         incarnation.CountMemory();
     }
 
-    private bool IsActive => host.Incarnation == incarnation;
+    private bool IsActive => !incarnation.HasEnded;
 
     private static long DeadlineOf(PackedRoles roles) =>
         roles.FindOldest() is var (_, value) ? FinishedRole.DeadlineOf(value.Span) : long.MaxValue;
@@ -126,46 +122,55 @@ internal sealed class RememberedRoles(
     {
         if (deadline < Deadline)
         {
-            host.WakeAt(Deadline = deadline);
+            incarnation.Environment.WakeAt(Deadline = deadline);
         }
     }
 
     private HostedTransactionRole Unpack(TransactionRoleKey key, ReadOnlyMemory<byte> packed)
     {
         var state = FinishedRole.Decode(packed);
-        return new HostedTransactionRole(host, incarnation, key, state.Protocol).Recall(state);
+        return new HostedTransactionRole(incarnation, key, state.Protocol).Recall(state);
     }
 
     /// <summary>Forgets a batch of roles. The next batch waits for the log, which has other work too.</summary>
-    private async Task ForgetAsync(long now)
+    private void Forget(long now)
     {
-        var requests = new List<(TransactionRoleKey Key, FinishedRole State, Task<bool> Result)>();
+        var environment = incarnation.Environment;
+        var requests = new List<(TransactionRoleKey Key, FinishedRole State)>();
         foreach (var roles in new[] { _unacknowledged, _ended })
         {
             for (var i = 0; i < BatchSize && FindDue(roles, now) is { } key; i++)
             {
                 var state = FinishedRole.Decode(roles.Remove(key)!.Value);
-                host.Timeline.Add(key.Id, new(host.Now.Wall, key.Role, TimelineKind.Ended, Note: "forgotten"));
+                environment.Trace(key.Id, new(environment.Now.Wall, key.Role, TimelineKind.Ended, Note: "forgotten"));
 
                 // A coordinator logs only commits, and none in Paxos Commit.
                 if (key.Role.Kind != TransactionRoleKind.Coordinator
                     || state is { Decision: Decision.Commit, Protocol: not CommitProtocol.PaxosCommit })
                 {
-                    requests.Add((key, state, incarnation.Log.ForgetAsync(incarnation.Number, key)));
+                    requests.Add((key, state));
                 }
             }
         }
 
-        _isForgetting = true;
-        foreach (var (key, state, result) in requests)
+        _isForgetting = requests.Count > 0;
+        if (!_isForgetting)
         {
-            // Records that no role knows would stay until the next change of the leader.
-            if (!await result && IsActive && incarnation.Find(key) is null)
-            {
-                Add(key, state);
-            }
+            return;
         }
 
-        _isForgetting = false;
+        environment.Forget([.. requests.Select(request => request.Key)], results =>
+        {
+            foreach (var ((key, state), isForgotten) in requests.Zip(results))
+            {
+                // Records that no role knows would stay until the next change of the leader.
+                if (!isForgotten && IsActive && incarnation.Find(key) is null)
+                {
+                    Add(key, state);
+                }
+            }
+
+            _isForgetting = false;
+        });
     }
 }
