@@ -2,6 +2,8 @@ using System.Data;
 using System.Reflection;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Contracts.Transactions;
+using Microsoft.EntityFrameworkCore;
 using Microsoft.Extensions.Logging.Abstractions;
 using MySqlConnector;
 
@@ -114,35 +116,127 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
     }
 
     [Theory]
-    [InlineData(true, false)]
-    [InlineData(false, false)]
-    [InlineData(true, true)]
-    public async Task Worker_finishes_the_branch_of_a_suspended_program(bool isCommitted, bool restarts)
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Branch_ends_although_the_pool_reuses_a_connection_that_is_closed_during_the_commit(bool commits)
+    {
+        await using var pool = new MySqlDataSource(_server.TextOf("stock") + ";Maximum Pool Size=1");
+        await using MySqlConnection stock = pool.CreateConnection(), next = pool.CreateConnection();
+        await using var transaction = Begin(await ConnectAsync());
+        await stock.OpenAsync();
+
+        // The next user takes the session before any other handler learns that the connection is closed.
+        stock.StateChange += (_, _) => next.Open();
+        var resource = new MySqlResource(stock, new(pool.ConnectionString), await XaDatabase.ReadAsync(stock, default));
+        var branch = await transaction.EnlistNamedAsync(new FailingResource(resource, stock.CloseAsync), default);
+        await resource.BeginAsync(branch, null, default);
+        await TakeAsync(stock, _order);
+        transaction.Tree("root", new TreeOperation.Check(commits ? "/" : "/missing", -1));
+        Assert.Equal(commits, await transaction.CommitAsync() is TransactionOutcome.Committed);
+        Assert.Equal((commits, 0), (await _server.IsTakenAsync(_order), await _server.CountUnfinishedAsync("stock")));
+        await TakeAsync(next, shop.NextOrder());
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Changes_of_EF_Core_follow_the_outcome_with_the_recipe_of_the_manual(bool commits)
+    {
+        var recipe = typeof(ShopProgram).Assembly.GetTypes().Single(t => t.Name == "ContextEnlistment");
+        int[] rows = [_order, shop.NextOrder(), shop.NextOrder()];
+        await using var context = new StockContext(_server.TextOf("stock"));
+        await using var transaction = Begin(await ConnectAsync());
+        await (Task)recipe.GetMethod("EnlistAsync")!.Invoke(null, [transaction, context])!;
+        context.AddRange(new Order { Id = rows[0] }, new Order { Id = rows[1] });
+        await context.SaveChangesAsync();
+        context.Remove(await context.Set<Order>().SingleAsync(o => o.Id == _order));
+        context.Add(new Order { Id = rows[2] });
+        await context.SaveChangesAsync();
+        transaction.Tree("root", new TreeOperation.Check(commits ? "/" : "/missing", -1));
+        Assert.Equal(commits, await transaction.CommitAsync() is TransactionOutcome.Committed);
+        var stored = await Task.WhenAll(rows.Select(_server.IsTakenAsync));
+        Assert.Equal([false, commits, commits], stored);
+    }
+
+    [Fact]
+    public async Task Worker_finishes_the_branches_after_a_failure_of_the_server()
+    {
+        // A long run promotes a replica. A regular check restarts the server.
+        await using var primary = TestDepth.IsLong ? await MySqlServer.StartAsync("--server-id=1", "--log-bin") : null;
+        await using var replica = primary is null ? null : await primary.StartReplicaAsync();
+        var (client, first, second) = (await ConnectAsync(), primary ?? _server, replica ?? _server);
+        var (orders, markers) = (new[] { _order, shop.NextOrder() }, new List<string>());
+        foreach (var order in orders)
+        {
+            await using var stock = first.Stock.CreateConnection();
+            var id = await client.EnlistedTransactions.CreateAsync(new());
+            markers.Add(await PrepareAsync(stock, id + "/1", order));
+            await (order == _order
+                ? client.MultiAsync(EnlistedTransactionStore.Commit(id, new()))
+                : (Task)client.EnlistedTransactions.EndAsync(id, default));
+        }
+
+        await using var earlier = new MySqlRecoverableDatabase(first.Stock.CreateConnection());
+        var identity = (await earlier.ListAsync(string.Empty, default)).DatabaseId;
+        await using var worker = new MySqlRecoverableDatabase(second.Stock.CreateConnection());
+        await Eventually.Is(async () => await second.CountPreparedAsync() == 2, "the prepared branches");
+        first.Process.Kill();
+        if (replica is null)
+        {
+            await first.Process.StartAgainAsync();
+        }
+        else
+        {
+            await Assert.ThrowsAsync<InvalidOperationException>(() => worker.ListAsync(string.Empty, default));
+            await replica.RunAsync("STOP REPLICA; SET GLOBAL read_only = 0");
+        }
+
+        await RecoverAsync(client, worker, second);
+        Assert.Equal(identity, (await worker.ListAsync(string.Empty, default)).DatabaseId);
+        Assert.Equal((true, false), (await second.IsTakenAsync(orders[0]), await second.IsTakenAsync(orders[1])));
+        Assert.Null(await worker.VerifyAsync([markers[0]], default));
+    }
+
+    [Fact]
+    public async Task Console_shows_a_branch_by_the_name_in_XA_RECOVER_and_the_statement_of_the_manual_commits_it()
+    {
+        await using var silo = await TestSilo.StartNewAsync();
+        await using var client = await GrainKeeperClient.ConnectAsync(silo.ClientOptions);
+        await using var stock = _server.Stock.CreateConnection();
+        var database = new EnlistedDatabase(XaDatabase.NameOf(new(stock.ConnectionString), "stock"), "stock");
+        var record = new EnlistedTransactionRecord { Program = "shop", Databases = [database] };
+        var id = await client.EnlistedTransactions.CreateAsync(record);
+        await PrepareAsync(stock, id + "/2", _order);
+        await client.MultiAsync(EnlistedTransactionStore.Commit(id, record));
+        var name = Assert.Single(await _server.QueryAsync("XA RECOVER"))[3]!;
+
+        var (listed, shown) = (await Gk.RunAsync(silo, ["tx", "list"]), await Gk.RunAsync(silo, ["tx", "show", name]));
+        var page = await File.ReadAllTextAsync(Path.Combine(Repository.Root, "docs/use/transactions-mysql.md"));
+        await _server.RunAsync(page.Split('`').Single(s => s.StartsWith("XA COMMIT '", StringComparison.Ordinal))
+            .Replace("ID", id, StringComparison.Ordinal)
+            .Replace("0123456789abcdef", name.Split('@')[1], StringComparison.Ordinal));
+
+        Assert.Matches($"{id} +committing .*{database.Name}: Unfinished", listed.Output);
+        Assert.Matches($"^{id} committed\n  {database.Name} has not finished", shown.Output);
+        Assert.Equal((true, 0), (await _server.IsTakenAsync(_order), await _server.CountUnfinishedAsync("stock")));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Worker_finishes_the_branch_of_a_suspended_program(bool isCommitted)
     {
         var client = await ConnectAsync();
         await using var stock = new MySqlConnection(_server.TextOf("stock") + ";Pooling=false");
         var id = await client.EnlistedTransactions.CreateAsync(new());
-        var marker = await PrepareAsync(stock, id + "/1");
+        var marker = await PrepareAsync(stock, id + "/1", _order);
         await (isCommitted
             ? client.MultiAsync(EnlistedTransactionStore.Commit(id, new()))
             : (Task)client.EnlistedTransactions.EndAsync(id, default));
-        if (restarts)
-        {
-            _server.Process.Kill();
-            await _server.Process.StartAgainAsync();
-        }
-
         await using var depot = new MySqlRecoverableDatabase(_server.Depot.CreateConnection());
         Assert.Empty((await depot.ListAsync(string.Empty, default)).Branches);
         await using var worker = new MySqlRecoverableDatabase(_server.Stock.CreateConnection());
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
-        await Eventually.Is(
-            async () =>
-            {
-                await recovery.RecoverAsync(worker, [], default);
-                return await _server.CountPreparedAsync() == 0;
-            },
-            "the end of the branch");
+        await RecoverAsync(client, worker, _server);
         Assert.Equal(isCommitted, await _server.IsTakenAsync(_order));
         Assert.Equal(
             isCommitted ? null : $"its XA transaction {id}/1 has no row in grainkeeper_commits",
@@ -155,7 +249,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         const string Old = "000000000001/1";
         var branch = Guid.NewGuid() + "/1";
         await using var stock = _server.Stock.CreateConnection();
-        var marker = await PrepareAsync(stock, branch);
+        var marker = await PrepareAsync(stock, branch, _order);
         await _server.RunAsync($"INSERT INTO stock.grainkeeper_commits VALUES ('{Old}')");
         await using var worker = new MySqlRecoverableDatabase(_server.Stock.CreateConnection());
         Assert.Equal(branch, Assert.Single((await worker.ListAsync(string.Empty, default)).Branches).Name);
@@ -237,14 +331,26 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
     private static Task TakeAsync(MySqlConnection stock, int order) =>
         XaCommands.RunAsync(stock, $"INSERT INTO taken VALUES ({order})", default);
 
-    private async Task<string> PrepareAsync(MySqlConnection stock, string branch)
+    private static async Task<string> PrepareAsync(MySqlConnection stock, string branch, int order)
     {
         await stock.OpenAsync();
         var database = await XaDatabase.ReadAsync(stock, default);
         var resource = new MySqlResource(stock, new(stock.ConnectionString), database);
         await resource.BeginAsync(branch, null, default);
-        await TakeAsync(stock, _order);
+        await TakeAsync(stock, order);
         return (await resource.PrepareAsync(branch, default))!;
+    }
+
+    private Task RecoverAsync(GrainKeeperClient client, MySqlRecoverableDatabase worker, MySqlServer server)
+    {
+        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        return Eventually.Is(
+            async () =>
+            {
+                await recovery.RecoverAsync(worker, [], default);
+                return await server.CountPreparedAsync() == 0;
+            },
+            "the end of the branches");
     }
 
     private async Task AssertRefusedAsync(string text, string? statement, string remedy)
@@ -255,5 +361,14 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await XaCommands.RunAsync(connection, statement ?? "DO 0", default);
         var refusal = await Assert.ThrowsAsync<InvalidOperationException>(() => transaction.EnlistAsync(connection));
         Assert.Contains(remedy, refusal.Message, StringComparison.Ordinal);
+    }
+
+    private sealed class StockContext(string text) : DbContext
+    {
+        protected override void OnConfiguring(DbContextOptionsBuilder optionsBuilder) =>
+            optionsBuilder.UseMySql(text, ServerVersion.AutoDetect(text));
+
+        protected override void OnModelCreating(ModelBuilder modelBuilder) =>
+            modelBuilder.Entity<Order>().ToTable("taken").Property(o => o.Id).ValueGeneratedNever();
     }
 }

@@ -24,9 +24,10 @@ internal sealed class MySqlServer : IAsyncDisposable
 
     public MySqlDataSource Depot { get; }
 
-    public static async Task<MySqlServer> StartAsync()
+    /// <summary>Starts a server with its databases and their user.</summary>
+    public static async Task<MySqlServer> StartAsync(params string[] options)
     {
-        var server = new MySqlServer(await ExternalStoreProcess.StartMySqlAsync());
+        var server = new MySqlServer(await ExternalStoreProcess.StartMySqlAsync(options));
         await server.RunAsync("CREATE USER 'shop'@'localhost'");
         foreach (var name in new[] { "stock", "depot" })
         {
@@ -35,13 +36,26 @@ internal sealed class MySqlServer : IAsyncDisposable
                 + $"GRANT ALL ON {name}.* TO 'shop'@'localhost'");
         }
 
-        if (await server.CountAsync("SELECT VERSION() NOT LIKE '%MariaDB%'") == 1)
+        if (!await server.IsMariaDbAsync())
         {
             await server.RunAsync("GRANT XA_RECOVER_ADMIN ON *.* TO 'shop'@'localhost'");
         }
 
         return server;
     }
+
+    /// <summary>Starts a read-only replica of this server, which must have a binary log.</summary>
+    public async Task<MySqlServer> StartReplicaAsync()
+    {
+        var replica = new MySqlServer(await ExternalStoreProcess.StartMySqlAsync("--server-id=2", "--read-only"));
+        var (source, key) = await IsMariaDbAsync() ? ("MASTER", "MASTER") : ("REPLICATION SOURCE", "SOURCE");
+        await replica.RunAsync(
+            $"CHANGE {source} TO {key}_HOST = '127.0.0.1', {key}_PORT = {Process.Port}, {key}_USER = 'root'; "
+            + "START REPLICA");
+        return replica;
+    }
+
+    public async Task<bool> IsMariaDbAsync() => await CountAsync("SELECT VERSION() LIKE '%MariaDB%'") == 1;
 
     public string TextOf(string database, string user = "shop") =>
         $"Server=127.0.0.1;Port={Process.Port};User ID={user};Database={database};SSL Mode=None";
@@ -79,7 +93,7 @@ internal sealed class MySqlServer : IAsyncDisposable
         Process.Dispose();
     }
 
-    private async Task<List<string?[]>> QueryAsync(string query)
+    public async Task<List<string?[]>> QueryAsync(string query)
     {
         await using var connection = await Root.OpenConnectionAsync();
         var statements = query.Split("; ");

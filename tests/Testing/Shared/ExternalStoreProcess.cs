@@ -49,7 +49,8 @@ public sealed class ExternalStoreProcess : IDisposable
     /// Starts MariaDB, or the MySQL server whose program the variable GRAINKEEPER_MYSQLD names. The user <c>root</c>
     /// needs no password.
     /// </summary>
-    public static async Task<ExternalStoreProcess> StartMySqlAsync()
+    /// <param name="options">Further options of the server.</param>
+    public static async Task<ExternalStoreProcess> StartMySqlAsync(params string[] options)
     {
         var directory = new TemporaryDirectory();
         var port = LoopbackPorts.Take();
@@ -68,7 +69,7 @@ public sealed class ExternalStoreProcess : IDisposable
         string[] run =
         [
             .. user, mysql ?? "/usr/sbin/mariadbd", .. settings, "--bind-address=127.0.0.1", $"--port={port}",
-            "--socket=" + directory.Below("socket"),
+            "--socket=" + directory.Below("socket"), .. options,
         ];
         return await AnswersAsync(new ExternalStoreProcess(directory, run, port, "ready for connections"));
     }

@@ -58,15 +58,6 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
                 : $"its XA transaction {branch} has no row in grainkeeper_commits",
         cancellationToken);
 
-    /// <summary>Ends the session to which a branch is attached, if there is one.</summary>
-    public Task DetachAsync(string branch, CancellationToken cancellationToken) => UseAsync(
-        async (connection, _, token) =>
-        {
-            await EndSessionAsync(connection, branch, token).ConfigureAwait(false);
-            return true;
-        },
-        cancellationToken);
-
     public async ValueTask DisposeAsync()
     {
         if (_connection is { } connection)

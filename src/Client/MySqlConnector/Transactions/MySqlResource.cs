@@ -4,15 +4,12 @@ using MySqlConnector;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>
-/// A MySQL or MariaDB connection in a transaction. A session must not return to the pool with an attached, prepared
-/// branch: after the pool has reset it, MariaDB confirms <c>XA COMMIT</c> without committing.
-/// </summary>
+/// <summary>A MySQL or MariaDB connection in a transaction.</summary>
 /// <param name="connection">The program's connection.</param>
 /// <param name="settings">Its settings.</param>
 /// <param name="database">Its database.</param>
 internal sealed class MySqlResource(
-    MySqlConnection connection, MySqlConnectionStringBuilder settings, XaDatabase database) : IAttachedResource
+    MySqlConnection connection, MySqlConnectionStringBuilder settings, XaDatabase database) : ITransactionResource
 {
     private static readonly TimeSpan Limit = TimeSpan.FromSeconds(15);
 
@@ -21,6 +18,8 @@ internal sealed class MySqlResource(
     private string? _branch;
     private string? _marker;
     private volatile bool _hasSession;
+
+    // The session may hold a prepared branch, or may have failed between the statements that prepare it.
     private volatile bool _isAttached;
 
     public string Name { get; } = XaDatabase.NameOf(settings, connection.Database);
@@ -73,7 +72,7 @@ internal sealed class MySqlResource(
         }
 
         (_marker, _isAttached) = (database.NewMarker(branch), true);
-        var prepare = $"{database.Insert(_marker)}; XA END {Xid}; XA PREPARE {Xid}";
+        var prepare = $"{database.Insert(_marker)}; {database.Prepare(branch)}";
         try
         {
             await XaCommands.RunAsync(
@@ -118,21 +117,6 @@ internal sealed class MySqlResource(
         }
     }
 
-    public async Task DetachAsync()
-    {
-        if (_marker is null)
-        {
-            return;
-        }
-
-        if (_isAttached)
-        {
-            await EndSessionAsync().ConfigureAwait(false);
-        }
-
-        Release();
-    }
-
     /// <summary>Finishes the branch in its session. Returns false if another session has to finish it.</summary>
     private async Task<bool> TryInSessionAsync(Func<Task> finish)
     {
@@ -148,7 +132,7 @@ internal sealed class MySqlResource(
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            // On MySQL a worker may have been faster, which leaves the session usable.
+            // A worker may have been faster, which leaves the session usable.
             if (_isAttached || _marker is null)
             {
                 await EndSessionAsync().ConfigureAwait(false);
@@ -167,7 +151,7 @@ internal sealed class MySqlResource(
         // XA END fails if the branch is prepared, or after a deadlock. XA ROLLBACK is needed nevertheless.
         await RunAsync($"XA END {Xid}", XaCommands.WrongState).ConfigureAwait(false);
         await RunAsync($"XA ROLLBACK {Xid}", XaCommands.UnknownXid).ConfigureAwait(false);
-        await XaCommands.RunAsync(connection, Unlock, token).ConfigureAwait(false);
+        await XaCommands.RunAsync(connection, Unlock + database.EndReplayMode, token).ConfigureAwait(false);
 
         async Task RunAsync(string statement, int harmless)
         {
@@ -214,19 +198,11 @@ internal sealed class MySqlResource(
         if (_hasSession)
         {
             _hasSession = false;
-            if (settings.Pooling && (_isAttached || _marker is null))
+            if (settings.Pooling && _marker is null)
             {
-                _ = Task.Run(() => _isAttached ? DetachPooledAsync() : ResetPooledAsync());
+                _ = Task.Run(ResetPooledAsync);
             }
         }
-    }
-
-    // The program has closed the connection during the commit. If this fails, a worker ends the session.
-    private async Task DetachPooledAsync()
-    {
-        var separate = new MySqlRecoverableDatabase(_template);
-        await using var end = separate.ConfigureAwait(false);
-        await separate.DetachAsync(_branch!, default).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     // A session keeps its branch and locks in the pool, which resets it only for its next user. So this takes sessions

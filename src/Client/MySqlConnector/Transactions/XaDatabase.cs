@@ -26,16 +26,18 @@ internal sealed class XaDatabase
     // MariaDB ignores comments for versions of MySQL 8.
     private const string Query =
         "SELECT (SELECT name FROM grainkeeper_identity WHERE id = 1), DATABASE(), CONCAT(@@hostname, ':', @@port), "
-        + "@@read_only, UNIX_TIMESTAMP(), 0 /*!80029 + @@xa_detach_on_prepare */";
+        + "@@read_only, UNIX_TIMESTAMP(), 0 /*!80029 + @@xa_detach_on_prepare */, VERSION()";
 
     private readonly string _markers;
     private readonly string _qualifier;
     private readonly long _seconds;
+    private readonly bool _isMariaDb;
     private readonly long _readAt = Stopwatch.GetTimestamp();
 
-    private XaDatabase(string identity, string schema, string server, long seconds, bool detachesOnPrepare)
+    private XaDatabase(string identity, string schema, string server, long seconds, bool detaches, string version)
     {
-        (Id, Server, _seconds, DetachesOnPrepare) = ($"{identity}/{schema}", server, seconds, detachesOnPrepare);
+        _isMariaDb = version.Contains("MariaDB", StringComparison.Ordinal);
+        (Id, Server, _seconds, DetachesOnPrepare) = ($"{identity}/{schema}", server, seconds, detaches || _isMariaDb);
         _markers = $"`{schema.Replace("`", "``", StringComparison.Ordinal)}`.grainkeeper_commits";
 
         // XA RECOVER lists the whole server, so each xid names its database. The name itself may be too long.
@@ -50,6 +52,9 @@ internal sealed class XaDatabase
 
     /// <summary>Whether other sessions can finish a branch while the session that prepared it exists.</summary>
     public bool DetachesOnPrepare { get; }
+
+    /// <summary>Appended to a statement, ends the mode that a failed <see cref="Prepare"/> may have left.</summary>
+    public string EndReplayMode => _isMariaDb ? "; SET pseudo_slave_mode = 0" : string.Empty;
 
     /// <summary>Returns <c>host:port/database</c>, cut to 255 characters. It contains no secrets.</summary>
     public static string NameOf(MySqlConnectionStringBuilder settings, string database)
@@ -104,6 +109,16 @@ internal sealed class XaDatabase
 
     /// <summary>Returns the statement that inserts a marker.</summary>
     public string Insert(string marker) => $"INSERT INTO {_markers} VALUES ('{marker}')";
+
+    /// <summary>
+    /// Returns the statements that prepare a branch. MariaDB detaches it from its session only in the mode for
+    /// replaying binary logs. An attached branch would be hidden until a restart if the pool reset that session.
+    /// </summary>
+    public string Prepare(string branch) =>
+        $"XA END {XidOf(branch)}; "
+        + (_isMariaDb
+            ? $"SET pseudo_slave_mode = 1; XA PREPARE {XidOf(branch)}{EndReplayMode}"
+            : $"XA PREPARE {XidOf(branch)}");
 
     /// <summary>Lists the prepared branches of this database.</summary>
     public async Task<List<string>> ListAsync(MySqlConnection connection, CancellationToken token)
@@ -178,9 +193,8 @@ internal sealed class XaDatabase
         {
             var row = (await XaCommands.QueryAsync(connection, Query, token).ConfigureAwait(false))[0];
             RequireWritable(row[3]);
-            return row[0] is { } identity
-                ? new(identity, row[1]!, row[2]!, long.Parse(row[4]!, CultureInfo.InvariantCulture), row[5] == "1")
-                : null;
+            var seconds = long.Parse(row[4]!, CultureInfo.InvariantCulture);
+            return row[0] is { } identity ? new(identity, row[1]!, row[2]!, seconds, row[5] == "1", row[6]!) : null;
         }
         catch (MySqlException e) when (e.ErrorCode == MySqlErrorCode.NoSuchTable)
         {
