@@ -9,7 +9,7 @@ namespace GrainKeeper.Client.Transactions;
 /// because a server-coordinated transaction can lock the nodes, and a request for a locked node blocks all later requests of its session. Thread-safe.
 /// </summary>
 /// <param name="client">The program's session.</param>
-internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAsyncDisposable
+internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyncDisposable
 {
     /// <summary>No new transaction may begin while this many records wait for a change.</summary>
     public const int MaxPending = 10_000;
@@ -66,7 +66,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
             if (!_isRunning)
             {
                 _isRunning = true;
-                _ = Task.Run(RepeatAsync);
+                client.Run(RepeatAsync);
             }
         }
     }
@@ -76,7 +76,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
 
     private async Task RepeatAsync()
     {
-        GrainKeeperClient? other = null;
+        IProgramSession? other = null;
         string? problem = null;
         while (TryContinue(out var pending))
         {
@@ -108,14 +108,15 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
                     client.Logger?.LogWarning("Records of transactions cannot be changed at present, and these may hold locks in databases. Retrying: {Reason}", failure);
                 }
 
-                await Task.Delay(Pause, _disposing.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await client.PauseAsync(Pause, _disposing.Token)
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }
 
         await CloseAsync(other).ConfigureAwait(false);
     }
 
-    private static ValueTask CloseAsync(GrainKeeperClient? other) => other?.DisposeAsync() ?? ValueTask.CompletedTask;
+    private static ValueTask CloseAsync(IProgramSession? other) => other?.DisposeAsync() ?? ValueTask.CompletedTask;
 
     private bool TryContinue(out KeyValuePair<string, RecordChange>[] pending)
     {
@@ -133,7 +134,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
     }
 
     /// <returns>Why it failed; null if it succeeded.</returns>
-    private async Task<string?> ChangeAsync(GrainKeeperClient other, string id, RecordChange change)
+    private async Task<string?> ChangeAsync(IProgramSession other, string id, RecordChange change)
     {
         try
         {

@@ -13,7 +13,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="client">The session.</param>
 /// <param name="transaction">The id that the caller receives with the outcome; null for a <c>TransactionScope</c>, whose connections finish by themselves after they have learned the outcome.</param>
 /// <param name="timeout">The maximum duration of each phase.</param>
-internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, string? transaction, TimeSpan timeout) : IAsyncDisposable
+internal sealed class EnlistedTransactionCoordinator(IProgramSession client, string? transaction, TimeSpan timeout)
+    : IAsyncDisposable
 {
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
@@ -68,11 +69,8 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             return;
         }
 
-        _record = _record with
+        _record = client.Describe(_record) with
         {
-            Program = AppDomain.CurrentDomain.FriendlyName,
-            Host = Environment.MachineName,
-            Process = Environment.ProcessId,
             Transaction = transaction,
             Databases = [.. _record.Databases, new EnlistedDatabase(resource.Name, resource.DatabaseId)],
         };
@@ -180,7 +178,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         var votes = await _gate.RunAsync(async () =>
         {
             using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
-            limit.CancelAfter(timeout);
+            client.CancelAfter(limit, timeout);
             return await Task.WhenAll(_resources.Select((r, i) => PrepareAsync(r, BranchOf(id, i), limit.Token)))
                 .ConfigureAwait(false);
         }).ConfigureAwait(false);
@@ -195,7 +193,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             Databases = [.. _record.Databases.Select(d => d with { Xids = [.. _resources.Zip(votes).Where(r => r.First.DatabaseId == d.Id && r.Second.Xid is not null).Select(r => r.Second.Xid!)] })],
         };
         _decidedAt = _time.GetTimestamp();
-        _decidedIn = new Zxid(client.LastZxid).Epoch;
+        _decidedIn = new Zxid(client.Client.LastZxid).Epoch;
         return await DecideAsync(id, operations, submit, isRepeated: false).ConfigureAwait(false);
     }
 
@@ -222,7 +220,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         {
             if (submit is null)
             {
-                var result = await client.MultiAsync(all).ConfigureAwait(false);
+                var result = await client.Client.MultiAsync(all).ConfigureAwait(false);
                 return result.Succeeded ? await FinishAsync(id).ConfigureAwait(false) : await AbortAsync([Explain(result, all)], isPrepared: true).ConfigureAwait(false);
             }
 
@@ -289,7 +287,8 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
         async Task FinishAllAsync()
         {
-            using var limit = new CancellationTokenSource(timeout);
+            using var limit = new CancellationTokenSource();
+            client.CancelAfter(limit, timeout);
             if (await AllAsync((r, i) => r.CommitAsync(BranchOf(id, i), limit.Token), "committed").ConfigureAwait(false))
             {
                 _ = transaction is null ? DeleteLaterAsync(id) : client.TransactionCleaner.RunAsync(id, DeleteAsync);
@@ -307,7 +306,8 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
         async Task AbortAllAsync()
         {
-            using var limit = new CancellationTokenSource(timeout);
+            using var limit = new CancellationTokenSource();
+            client.CancelAfter(limit, timeout);
             var isLeft = 0;
             var isFinished = await AllAsync(RollbackAsync, "rolled back").ConfigureAwait(false);
             if (isFinished && _creating is not null)
@@ -375,7 +375,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     {
         var finished = _record with { Decision = EnlistedTransactionRecord.Commit, Databases = [.. _record.Databases.Select(d => d with { IsFinished = true })] };
         await client.TransactionCleaner.RunAsync(id, (store, ended, token) => store.ReplaceAsync(ended, finished, token)).ConfigureAwait(false);
-        await Task.Delay(ScopeLifetime, client.Time).ConfigureAwait(false);
+        await client.DelayAsync(ScopeLifetime).ConfigureAwait(false);
         await client.TransactionCleaner.RunAsync(id, DeleteAsync).ConfigureAwait(false);
     }
 
@@ -396,8 +396,8 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private async Task<(bool Succeeded, EnlistedTransactionState? State)> EndAsync(string id, bool mayBeLocked)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
-        limit.CancelAfter(timeout);
-        GrainKeeperClient? other = null;
+        client.CancelAfter(limit, timeout);
+        IProgramSession? other = null;
         try
         {
             for (var pause = MinRetryDelay; ; pause = pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay)
@@ -418,7 +418,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
                 }
                 catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
                 {
-                    await Task.Delay(pause, limit.Token).ConfigureAwait(false);
+                    await client.PauseAsync(pause, limit.Token).ConfigureAwait(false);
                 }
             }
         }

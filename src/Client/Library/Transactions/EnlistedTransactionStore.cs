@@ -35,6 +35,9 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
     private RecordRoot? _root;
 
+    /// <summary>Fills a buffer with the random bytes of ids.</summary>
+    public Action<Span<byte>> FillRandom { get; init; } = RandomNumberGenerator.Fill;
+
     /// <summary>Returns the path of a record.</summary>
     public static string PathOf(string id) => $"{Root}/{id}";
 
@@ -53,7 +56,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             var root = _root ??= await ReadRootAsync().ConfigureAwait(false);
-            var id = root.NewId();
+            var id = root.NewId(NextRandom());
             var creating = client.MultiAsync(
                 [new TreeOperation.Create(PathOf(id), record.Encode(), CreateMode.Persistent, root.Acl), new TreeOperation.Create($"{PathOf(id)}/{Owner}", default, CreateMode.Ephemeral, root.Acl)]);
 
@@ -333,6 +336,13 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             : $"the client cannot {operation} {Root}: {error}",
         Root);
 
+    private ulong NextRandom()
+    {
+        Span<byte> random = stackalloc byte[sizeof(ulong)];
+        FillRandom(random);
+        return BinaryPrimitives.ReadUInt64BigEndian(random);
+    }
+
     /// <summary>Reads the parent of the records, and creates it if it is missing.</summary>
     private async Task<RecordRoot> ReadRootAsync()
     {
@@ -348,11 +358,12 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
                 }
 
                 // The node exists without data: an administrator has created it in advance to choose its ACL. Assign the prefix of the ids now.
-                await client.SetDataAsync(Root, RecordRoot.NewData(), node.Stat.Version).ConfigureAwait(false);
+                await client.SetDataAsync(Root, RecordRoot.NewData(NextRandom()), node.Stat.Version)
+                    .ConfigureAwait(false);
             }
             catch (NoNodeException)
             {
-                await CreateRootAsync(Root, RecordRoot.NewData()).ConfigureAwait(false);
+                await CreateRootAsync(Root, RecordRoot.NewData(NextRandom())).ConfigureAwait(false);
             }
             catch (BadVersionException)
             {
@@ -401,7 +412,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         private const int Digits = 16;
 
         /// <summary>Returns 64 random bits in hexadecimal digits.</summary>
-        public static byte[] NewData() => Encoding.ASCII.GetBytes(Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(Digits / 2)));
+        public static byte[] NewData(ulong random) =>
+            Encoding.ASCII.GetBytes(random.ToString("x16", CultureInfo.InvariantCulture));
 
         /// <summary>Returns the prefix of the ids: the data, formatted as the first half of a UUID.</summary>
         /// <exception cref="FormatException">The node has other data.</exception>
@@ -411,13 +423,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             ? string.Create(CultureInfo.InvariantCulture, $"{prefix >> 32:x8}-{(prefix >> 16) & 0xffff:x4}-{prefix & 0xffff:x4}-")
             : throw new FormatException($"node {Root} was not written by this library: its data has to be {Digits} hexadecimal digits, or empty");
 
-        public string NewId()
-        {
-            Span<byte> random = stackalloc byte[8];
-            RandomNumberGenerator.Fill(random);
-            var number = BinaryPrimitives.ReadUInt64BigEndian(random);
-            return string.Create(CultureInfo.InvariantCulture, $"{Prefix}{number >> 48:x4}-{number & 0xffff_ffff_ffff:x12}");
-        }
+        public string NewId(ulong random) =>
+            string.Create(CultureInfo.InvariantCulture, $"{Prefix}{random >> 48:x4}-{random & 0xffff_ffff_ffff:x12}");
 
         public bool IsOf(Stat? stat) => stat is { } now && now.Czxid == Stat.Czxid && now.AVersion == Stat.AVersion && now.Version == Stat.Version;
     }

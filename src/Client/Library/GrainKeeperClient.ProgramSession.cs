@@ -1,0 +1,25 @@
+using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.Logging;
+
+namespace GrainKeeper.Client;
+
+/// <content>The client as the session of transactions over a program's own connections.</content>
+public sealed partial class GrainKeeperClient : IProgramSession
+{
+    IGrainKeeperClient IProgramSession.Client => this;
+
+    EnlistedTransactionStore IProgramSession.EnlistedTransactions => EnlistedTransactions;
+
+    EnlistedTransactionCleaner IProgramSession.TransactionCleaner => TransactionCleaner;
+
+    string IProgramSession.Tree => Tree;
+
+    ILogger? IProgramSession.Logger => Logger;
+
+    TimeProvider IProgramSession.Time => Time;
+
+    bool IProgramSession.IsSessionEnded => IsSessionEnded;
+
+    async Task<IProgramSession> IProgramSession.ReopenAsync(CancellationToken cancellationToken) =>
+        await ReopenAsync(cancellationToken).ConfigureAwait(false);
+}
