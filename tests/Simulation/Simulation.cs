@@ -43,8 +43,8 @@ public sealed class Simulation
             var server = new SimServer(profile.IdOf(i), _world, setup, _random.Fork(), _judges);
             if (profile.PartyPause > 0)
             {
-                server.PartyHost = new SimTransactionHost(
-                    _world, new SimRandom((ulong)((seed * 100) + i)), _judges.PartyRecords, _judges.Transactions, request => server.Post(new ReplicaInput.TransactionLogCall(request)));
+                var random = new SimRandom((ulong)((seed * 100) + i));
+                server.PartyHost = new(_world, server, random, _judges.PartyRecords, _judges.Transactions);
             }
 
             _world.Servers.Add(server);

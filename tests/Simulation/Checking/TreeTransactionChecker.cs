@@ -45,6 +45,9 @@ public sealed class TreeTransactionChecker
         return id;
     }
 
+    /// <summary>Aborts a transaction before its vote.</summary>
+    public void Abort(TransactionId id) => _all[id].Decision = Decision.Abort;
+
     /// <summary>Decides a transaction, once.</summary>
     public Decision Decide(TransactionId id, SimRandom random)
     {

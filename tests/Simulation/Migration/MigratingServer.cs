@@ -13,10 +13,10 @@ internal sealed class MigratingServer : ReplicaHarness
     private const string LostConnection = "the connection broke";
     private static readonly byte[] Secret = "0123456789abcdef0123456789abcdef"u8.ToArray();
     private readonly MigrationSimulation _world;
-    private readonly DiskImageWriter _disk = new();
     private readonly Queue<ZabEffect> _toWrite = new();
     private readonly Queue<Action> _inputs = new();
     private readonly Queue<ReadOnlyMemory<byte>> _received = new();
+    private DiskImageWriter _disk = new();
     private ReplicaState _state = new();
     private ReplicaCore _core;
     private ZooKeeperLeaderProxy _proxy;
@@ -53,6 +53,9 @@ internal sealed class MigratingServer : ReplicaHarness
 
     /// <summary>Whether it has stopped following ZooKeeper, and its replica is ready for an election in the new ensemble.</summary>
     public bool HasEnded => _hasEnded && _core.Status.Role == ReplicaRole.Looking;
+
+    /// <summary>The last frames that it has sent to a client.</summary>
+    public ReadOnlyMemory<byte> LastReply { get; private set; }
 
     public DiskImage Image => _disk.Image;
 
@@ -136,7 +139,7 @@ internal sealed class MigratingServer : ReplicaHarness
     }
 
     /// <summary>Simulates a killed process: only some of the pending writes reach the disk.</summary>
-    public void Crash(int survivors)
+    public void Crash(int survivors, bool losesDisk = false)
     {
         for (; survivors > 0 && _toWrite.TryDequeue(out var effect); survivors--)
         {
@@ -144,6 +147,7 @@ internal sealed class MigratingServer : ReplicaHarness
         }
 
         _disk.Forget();
+        _disk = losesDisk ? new() : _disk;
         _toWrite.Clear();
         _inputs.Clear();
         BreakConnection();
@@ -154,6 +158,17 @@ internal sealed class MigratingServer : ReplicaHarness
     public void Elect(ServerId leader) => Post(new ZabInput.Elected(leader));
 
     public void Post(ZabInput input) => _inputs.Enqueue(() => StepReplica(new ReplicaInput.Zab(input)));
+
+    /// <summary>Passes an input to the replica, and returns the effects after it has carried them out.</summary>
+    public List<Effect> StepReplica(ReplicaInput input)
+    {
+        var effects = new List<Effect>();
+        _core.Step(input, _world.Now, effects);
+        effects.ForEach(Execute);
+        return effects;
+    }
+
+    protected override void SendToClient(ConnectionId connection, ReadOnlyMemory<byte> frames) => LastReply = frames;
 
     protected override void Send(ServerId to, ZabEnvelope envelope)
     {
@@ -245,13 +260,6 @@ internal sealed class MigratingServer : ReplicaHarness
         {
             _inputs.Enqueue(() => StepProxy(new LeaderProxyInput.ReplicaLooking()));
         }
-    }
-
-    private void StepReplica(ReplicaInput input)
-    {
-        var effects = new List<Effect>();
-        _core.Step(input, _world.Now, effects);
-        effects.ForEach(Execute);
     }
 
     private void StepProxy(LeaderProxyInput input)

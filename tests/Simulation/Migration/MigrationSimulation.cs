@@ -6,6 +6,7 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Simulation.Pairs;
 
 namespace GrainKeeper.Simulation.Migration;
 
@@ -24,6 +25,7 @@ public sealed class MigrationSimulation
     private const int Servers = 3;
     private readonly List<MigratingServer> _servers;
     private readonly Action<string>? _trace;
+    private readonly OtherFeatures _others;
     private long _milliseconds = 1_000_000;
 
     private MigrationSimulation(long seed, Action<string>? trace)
@@ -33,6 +35,7 @@ public sealed class MigrationSimulation
         ZooKeeper = new ZooKeeperEnsemble(Random.Fork(), isOld: Random.Chance(0.3));
         Configuration = new QuorumConfiguration(Zxid.Zero, Enumerable.Range(1, Servers).Select(i => new Member(new ServerId(i), MemberRole.Participant)));
         _servers = [];
+        _others = new OtherFeatures(this, _servers);
         for (var i = 1; i <= Servers; i++)
         {
             _servers.Add(new MigratingServer(this, new ServerId(i)));
@@ -55,15 +58,16 @@ public sealed class MigrationSimulation
     /// <param name="seed">Determines the run.</param>
     /// <param name="trace">Receives the events, or null.</param>
     /// <exception cref="PropertyViolatedException">A property does not hold.</exception>
-    /// <returns>The servers' disks, and the persistent nodes that ZooKeeper had.</returns>
-    public static (IReadOnlyList<DiskImage> Disks, IReadOnlyDictionary<string, byte[]> Nodes) Run(
+    /// <returns>The servers' disks, ZooKeeper's persistent nodes, and the features that met the migration.</returns>
+    public static (IReadOnlyList<DiskImage> Disks, IReadOnlyDictionary<string, byte[]> Nodes, Features Met) Run(
         long seed, Action<string>? trace = null)
     {
         var run = new MigrationSimulation(seed, trace);
         run.Run();
         var nodes = run.ZooKeeper.Applied.Nodes.Where(n => n.Value.Owner == 0 && n.Key.Length > 0
             && !n.Key.StartsWith("/zookeeper", StringComparison.Ordinal));
-        return (run._servers.ConvertAll(s => s.Image), nodes.ToDictionary(n => n.Key, n => n.Value.Data));
+        var disks = run._servers.ConvertAll(s => s.Image);
+        return (disks, nodes.ToDictionary(n => n.Key, n => n.Value.Data), run._others.Met);
     }
 
     internal void Deliver(ServerId from, ServerId to, ZabEnvelope envelope) => _servers.Single(s => s.Id == to).Post(new ZabInput.MessageReceived(from, envelope));
@@ -137,6 +141,12 @@ public sealed class MigrationSimulation
                 break;
             case < 470:
                 server.Adopt(Random.Pick(_servers).Record);
+                break;
+            case < 480:
+                _others.Try(server);
+                break;
+            case < 481:
+                _others.EmptyDisk(server);
                 break;
             default:
                 server.RunOne(Random);

@@ -57,6 +57,12 @@ public enum Features
 
     /// <summary>A decision may be lost, so a transaction stays in doubt.</summary>
     LostDecision = 1 << 16,
+
+    /// <summary>Finished roles were kept without their state machines, and forgotten after the retention.</summary>
+    PackedRoles = 1 << 24,
+
+    /// <summary>Participants of 3PC have decided without the coordinator, within the protocol's assumption.</summary>
+    Termination = 1 << 25,
 }
 
 /// <summary>Chooses the features of a run.</summary>
@@ -108,6 +114,9 @@ public sealed class FeatureMatrix
 
     /// <summary>Returns the number of runs that have used all the given features.</summary>
     public int Count(Features features) => _runs.Count(run => run.HasFlag(features));
+
+    /// <summary>Formats the count of each feature that was used.</summary>
+    public string FormatCounts() => string.Join(", ", _all.Where(f => Count(f) > 0).Select(f => $"{f} {Count(f)}"));
 
     /// <summary>Formats the counts as a triangle. The last number of a row counts the feature itself.</summary>
     public override string ToString()

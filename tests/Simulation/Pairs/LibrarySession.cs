@@ -22,28 +22,57 @@ public sealed class LibrarySession : PairSession
 
     /// <summary>Creates a session that is not connected.</summary>
     public LibrarySession(int tree, PairSimulation world, SimRandom random)
-        : base(tree, world, random)
-    {
-        Client = DispatchProxy.Create<IGrainKeeperClient, ClientProxy>();
-        ((ClientProxy)Client).Session = this;
-    }
+        : base(tree, world, random) => Client = CreateClient(null);
 
     private delegate void ReplyHandler(ErrorCode error, ref JuteReader body);
 
-    /// <summary>The client. It has only the operations that transactions of programs need.</summary>
+    /// <summary>A client that gets a new session after an expiry. It has only the operations of transactions.</summary>
     public IGrainKeeperClient Client { get; }
+
+    /// <summary>The number of sessions that have ended.</summary>
+    public int Generation { get; private set; }
 
     /// <inheritdoc/>
     protected override long ThinkTime => 0;
+
+    /// <summary>Creates a client.</summary>
+    /// <param name="generation">The only session that it uses; null for any.</param>
+    public IGrainKeeperClient CreateClient(int? generation)
+    {
+        var client = DispatchProxy.Create<IGrainKeeperClient, ClientProxy>();
+        (((ClientProxy)client).Session, ((ClientProxy)client).Generation) = (this, generation);
+        return client;
+    }
+
+    /// <summary>Abandons the session, and never answers its calls.</summary>
+    public void Abandon()
+    {
+        _calls.Clear();
+        _sent = null;
+        Restart();
+    }
 
     /// <inheritdoc/>
     protected override ClientRequest? Next() => _calls.TryDequeue(out _sent) ? _sent.Request : null;
 
     /// <inheritdoc/>
+    protected override void Expired()
+    {
+        Generation++;
+        var calls = _calls.ToList();
+        _calls.Clear();
+        foreach (var call in calls)
+        {
+            var body = new JuteReader([]);
+            call.Complete(ErrorCode.SessionExpired, ref body);
+        }
+    }
+
+    /// <inheritdoc/>
     protected override void Answered(ClientRequest request, ReplyHeader header, ref JuteReader body)
     {
-        (var call, _sent) = (_sent!, null);
-        call.Complete(header.Error, ref body);
+        (var call, _sent) = (_sent, null);
+        call?.Complete(header.Error, ref body);
     }
 
     /// <inheritdoc/>
@@ -58,7 +87,9 @@ public sealed class LibrarySession : PairSession
 
     private static CreatedNode ReadCreated(ref JuteReader body) => ReplyBodies.Created(ref body, _root);
 
-    private Task Invoke(string method, object?[] arguments)
+    private static Stat? ReadStat(ref JuteReader body) => ReplyBodies.Stat(ref body);
+
+    private Task Invoke(string method, object?[] arguments, int? generation)
     {
         var path = arguments[0] is string text ? _root.ToServer(text) : [];
         var isLinearizable = arguments.Contains(ReadConsistency.Linearizable);
@@ -66,6 +97,7 @@ public sealed class LibrarySession : PairSession
         {
             (nameof(Client.GetDataAsync), _) =>
                 Send(OpCode.GetData, RequestBodies.PathWatch(path, false), ReplyBodies.Data),
+            (nameof(Client.ExistsAsync), _) => Send(OpCode.Exists, RequestBodies.PathWatch(path, false), ReadStat),
             (nameof(Client.GetNodeAsync), _) => Send(OpCode.GetNode, RequestBodies.Path(path), ReplyBodies.Node),
             (nameof(Client.GetChildrenPageAsync), [_, var after, int limit, ..]) => Send(
                 OpCode.GetChildrenPage,
@@ -84,11 +116,15 @@ public sealed class LibrarySession : PairSession
             _ => throw new NotSupportedException($"the simulated client lacks {method}"),
         };
 
-        Task<T> Send<T>(OpCode type, ReadOnlyMemory<byte> body, ReplyDecoder<T> decode) =>
-            SendAsync(new ClientRequest { Type = type, Body = body, Linearizable = isLinearizable }, decode);
+        Task<T> Send<T>(OpCode type, ReadOnlyMemory<byte> body, ReplyDecoder<T> decode) => generation < Generation
+            ? Task.FromException<T>(GrainKeeperException.Of(ErrorCode.SessionExpired, type.ToString(), null))
+            : SendAsync(
+                new ClientRequest { Type = type, Body = body, Linearizable = isLinearizable },
+                decode,
+                (CancellationToken)arguments[^1]!);
     }
 
-    private Task<T> SendAsync<T>(ClientRequest request, ReplyDecoder<T> decode)
+    private Task<T> SendAsync<T>(ClientRequest request, ReplyDecoder<T> decode, CancellationToken token)
     {
         if (Environment.CurrentManagedThreadId != _thread)
         {
@@ -96,15 +132,17 @@ public sealed class LibrarySession : PairSession
         }
 
         var result = new TaskCompletionSource<T>();
+        var registration = token.Register(() => result.TrySetCanceled(token));
         _calls.Enqueue(new Call(request, (ErrorCode error, ref JuteReader body) =>
         {
-            if (error == ErrorCode.Ok)
+            registration.Dispose();
+            if (error == ErrorCode.Ok || (error, request.Type) is (ErrorCode.NoNode, OpCode.Exists))
             {
-                result.SetResult(decode(ref body));
+                result.TrySetResult(error == ErrorCode.Ok ? decode(ref body) : default!);
             }
             else
             {
-                result.SetException(GrainKeeperException.Of(error, request.Type.ToString(), null));
+                result.TrySetException(GrainKeeperException.Of(error, request.Type.ToString(), null));
             }
         }));
         Continue(0);
@@ -118,8 +156,12 @@ public sealed class LibrarySession : PairSession
     {
         internal LibrarySession Session { get; set; } = null!;
 
+        internal int? Generation { get; set; }
+
         /// <inheritdoc/>
         protected override object Invoke(MethodInfo? targetMethod, object?[]? args) =>
-            Session.Invoke(targetMethod!.Name, args!);
+            targetMethod!.Name == "get_LastZxid"
+                ? Session.LastSeen.Value
+                : Session.Invoke(targetMethod.Name, args!, Generation);
     }
 }

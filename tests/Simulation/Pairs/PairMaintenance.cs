@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
@@ -24,6 +25,7 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         var end = Run(standby, NewFollow(standby), _ => left-- == 0);
         if (world.Has(Features.Witness))
         {
+            RefuseMigration(standby.Other);
             return end!.Failure is null || world.Ensembles.Any(e => RoleOf(e) != PairRole.Alone)
                 ? throw new PropertyViolatedException("a pair with a witness is refused", $"{end}")
                 : false;
@@ -35,6 +37,7 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         }
 
         Follow(standby);
+        Array.ForEach([standby, standby.Other], RefuseMigration);
         return true;
     }
 
@@ -53,6 +56,14 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
             || TreesOf(standby).Any(t => copy.MayHaveLost(t.Leader!.Status!.CurrentEpoch.Value)))
         {
             throw new PropertyViolatedException("a detached standby has a lineage of its own", $"{copy}, {original}");
+        }
+    }
+
+    private static void RefuseMigration(PairEnsemble ensemble)
+    {
+        if (MigrationRules.FindFollowObstacle(RoleOf(ensemble), ensemble.Servers[0].Quorum) is null)
+        {
+            throw new PropertyViolatedException("a pair or a witness excludes a migration", ensemble.Name);
         }
     }
 
@@ -149,7 +160,48 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
     private void FollowAgain(PairEnsemble standby)
     {
         world.IsReplacing = true;
+        if (world.Lease == 0 || standby.Other.Servers.Count == 1)
+        {
+            Follow(standby);
+            return;
+        }
+
+        var late = standby.Other.Servers.First(s => s != standby.Other.Leader);
+        late.HasLongSyncLimit = true;
+        world.Restart(late, 0);
+        Await("a restarted server serves", () => TreesOf(standby.Other).All(t => t.IsHealthy && Serves(t)));
         Follow(standby);
+        PromoteEarly(standby, late);
+    }
+
+    /// <summary>
+    /// A server of the active ensemble misses the record that completes the pair, and so knows of no lease. The standby
+    /// is promoted by the lease as early as it permits that.
+    /// </summary>
+    private void PromoteEarly(PairEnsemble standby, PairServer late)
+    {
+        world.Network.Delay(late, 15 * Second);
+        Await("a standby gets a copy", () => standby.Servers.All(s => s.Status!.Standby is { LeaseWait: > 0 } status
+            && status.Record.IsComplete));
+        (world.Network.IsPartitioned, var accepted) = (true, 0);
+        var host = new PairProcedureHost(world, standby, NewPromotion(isStated: false))
+        {
+            ReachesOther = false,
+            Accepted = send =>
+            {
+                if (send.Command is StandbyCommand.Promote && ++accepted > standby.Servers.Count / 2
+                    && standby.Other.Servers.FirstOrDefault(s => s.Status!.Serving) is { } serving)
+                {
+                    throw new PropertyViolatedException(
+                        "no server outlives the lease", $"{serving.Name} serves while {standby.Name} is promoted");
+                }
+            },
+        };
+        host.Start();
+        Await("a command ends", () => host.End is not null);
+        world.PromotedAt = world.Loop.Now;
+        world.RunUntil(world.Loop.Now + (3 * Second));
+        (world.Network.IsPartitioned, world.PromotedAt) = (false, world.Loop.Now);
     }
 
     /// <summary>Waits until the standby is complete, and returns the active ensemble.</summary>

@@ -12,6 +12,7 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
 {
     private readonly Dictionary<long, (PairServer From, long Ticket, PairServer To, Zxid? Acknowledged)> _questions = [];
     private readonly Dictionary<PairEnsemble, long> _stalledUntil = [];
+    private (PairServer? Server, long Until) _delayed;
     private long _last;
 
     /// <summary>Whether the line between the ensembles is interrupted.</summary>
@@ -22,7 +23,8 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
     {
         if (to.Running && Passes(from, to))
         {
-            Carry(from, to, random.Between(200, 2_000), () => to.Receive(from.Id, message));
+            var delay = from == _delayed.Server || to == _delayed.Server ? Math.Max(0, _delayed.Until - Loop.Now) : 0;
+            Carry(from, to, delay + random.Between(200, 2_000), () => to.Receive(from.Id, message));
         }
         else
         {
@@ -58,6 +60,9 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
             ConnectAfter(duration, server, peer);
         }
     }
+
+    /// <summary>Holds back the messages from and to a replica for a while. No connection breaks.</summary>
+    public void Delay(PairServer replica, long duration) => _delayed = (replica, Loop.Now + duration);
 
     /// <summary>Drops the requests that one tree of one ensemble sends to the other ensemble, for a while. The other tree is not affected.</summary>
     public void Stall(PairEnsemble tree, long duration) => _stalledUntil[tree] = Loop.Now + duration;

@@ -1,17 +1,16 @@
-using GrainKeeper.Client;
+using System.Globalization;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Jute;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
 /// Programs that commit transactions over their own connections to two databases, and often die in between. The
-/// product's recovery worker finishes what they leave.
+/// library's coordinator runs them, its recovery worker finishes what they leave, and an operator decides the rest.
 /// </summary>
 public sealed class PairPrograms : IDisposable
 {
@@ -24,27 +23,32 @@ public sealed class PairPrograms : IDisposable
     private readonly List<LibrarySession> _sessions;
     private readonly EnlistedTransactionRecovery _worker;
     private readonly Dictionary<string, CheckedTransaction> _transactions = new(StringComparer.Ordinal);
-    private int _last;
+    private readonly ProgramProcess _operator;
+    private string? _prefix;
 
     /// <summary>Creates programs that do not run yet.</summary>
     public PairPrograms(PairSimulation world, SimRandom random)
     {
         (_world, _random, _tree) = (world, random, random.Below(world.Trees.Count));
         _sessions = [.. Enumerable.Range(0, Programs + 1).Select(_ => new LibrarySession(_tree, world, random.Fork()))];
-        _worker = new EnlistedTransactionRecovery(_sessions[0].Client, new Clock(world.Loop), NullLogger.Instance);
+        _operator = new ProgramProcess(world.Loop, random, _sessions[0], null);
+        _worker = new EnlistedTransactionRecovery(_sessions[0].Client, _operator.Time, NullLogger.Instance);
     }
 
     /// <summary>The sessions of the worker and the programs.</summary>
     public IReadOnlyList<PairSession> Sessions => _sessions;
+
+    private bool MayHaveLost => (_world.Used & (Features.Promotion | Features.RestoredDisk)) != 0;
 
     /// <summary>Starts the programs and the worker.</summary>
     public void Start()
     {
         foreach (var session in _sessions.Skip(1))
         {
-            _ = RepeatAsync(() => session.IsWorking ? CommitAsync(session) : Task.CompletedTask);
+            Start(session);
         }
 
+        _ = RepeatAsync(DecideByHandAsync);
         for (var i = 0; i < CheckedTransaction.Databases; i++)
         {
             var (database, known) = (new Database(i, this), new HashSet<string>());
@@ -52,44 +56,34 @@ public sealed class PairPrograms : IDisposable
         }
     }
 
-    /// <summary>Describes a transaction that holds locks, and is not marked as in doubt; null if none does.</summary>
-    public string? FindUnfinished()
-    {
-        var tree = _world.KnownTrees[_tree][0].Servers[0];
-        foreach (var transaction in _transactions.Values.Where(t => t.IsPrepared))
-        {
-            var data = tree.Read(EnlistedTransactionStore.PathOf(transaction.Name)) ?? [];
-            if (EnlistedTransactionRecord.Decode(data)?.Decision != EnlistedTransactionRecord.Lost
-                || (_world.Used & (Features.Promotion | Features.RestoredDisk)) == 0)
-            {
-                return $"{transaction.Name} is prepared in a database";
-            }
-
-            _world.Used |= Features.LostDecision;
-        }
-
-        return null;
-    }
+    /// <summary>Describes a transaction that holds locks; null if none does.</summary>
+    /// <remarks>If the parent of all records is lost, workers only report the branches with its prefix.</remarks>
+    public string? FindUnfinished() => _transactions.Values
+        .Where(t => t.IsPrepared && (!MayHaveLost || t.Name.StartsWith(_prefix ?? "none", StringComparison.Ordinal)))
+        .Select(t => $"{t.Name} is prepared in a database").FirstOrDefault();
 
     /// <summary>Removes the worker from the library's static metrics, which would keep the run in memory.</summary>
     public void Dispose() => ClientTelemetry.RecordUnfinished(_worker, null);
 
-    private static async Task<string> CreateRootAsync(IGrainKeeperClient client)
+    /// <summary>Starts a process, and the next one after its death.</summary>
+    private void Start(LibrarySession session)
     {
-        await client.MultiAsync(
-        [
-            new TreeOperation.Create("/grainkeeper", default),
-            new TreeOperation.Create(EnlistedTransactionStore.Root, "0123456789abcdef"u8.ToArray()),
-        ]);
-        return await new EnlistedTransactionStore(client).ReadPrefixAsync(CancellationToken.None)
-            ?? throw new ConnectionLossException("a promotion or a restore has lost the node");
+        var process = new ProgramProcess(_world.Loop, _random, session, _sessions[0]);
+        process.Death.Task.GetAwaiter().OnCompleted(() => Start(session));
+        _ = RepeatAsync(
+            () => session.IsWorking ? CommitAsync(process) : Task.CompletedTask, () => process.Death.Task.IsCompleted);
     }
 
-    private async Task RepeatAsync(Func<Task> work)
+    private async Task RepeatAsync(Func<Task> work, Func<bool>? hasEnded = null)
     {
         while (true)
         {
             await DelayAsync(_random.Between(500, 2_500) * Millisecond);
+            if (hasEnded?.Invoke() == true)
+            {
+                return;
+            }
+
             try
             {
                 await work();
@@ -105,58 +99,62 @@ public sealed class PairPrograms : IDisposable
         }
     }
 
-    /// <summary>Runs one transaction in the order of the library's coordinator.</summary>
-    private async Task CommitAsync(LibrarySession session)
+    /// <summary>Runs one transaction. Some are those of a scope, whose connections finish in the background.</summary>
+    private async Task CommitAsync(ProgramProcess process)
     {
-        var (client, store) = (session.Client, new EnlistedTransactionStore(session.Client));
-        var prefix = await store.ReadPrefixAsync(CancellationToken.None) ?? await CreateRootAsync(client);
-
-        // The library's own ids are random, so they would change the worker's order in a replay.
-        var id = $"{prefix}0000-{++_last:x12}";
-        var (path, transaction) = (EnlistedTransactionStore.PathOf(id), new CheckedTransaction(id, _world));
-        var record = new EnlistedTransactionRecord { Databases = [new("0", "0"), new("1", "1")] };
-        _transactions.Add(id, transaction);
-        try
+        if (process.IsSessionEnded)
         {
-            TreeOperation owner = new TreeOperation.Create($"{path}/owner", default, CreateMode.Ephemeral);
-            if (!(await client.MultiAsync([new TreeOperation.Create(path, record.Encode()), owner])).Succeeded
-                || !await InDatabasesAsync(transaction, database => transaction.Prepare(database)))
-            {
-                session.Restart();
-                return;
-            }
-
-            var commit = (await client.MultiAsync(EnlistedTransactionStore.Commit(id, record))).Succeeded;
-            CheckSplit(transaction);
-            transaction.Observe(commit ? Decision.Commit : Decision.Abort, "the program");
-            if (await InDatabasesAsync(transaction, database => transaction.Finish(database, commit, "the program")))
-            {
-                await store.RemoveAsync(id);
-            }
+            process.Die();
+            return;
         }
-        catch (GrainKeeperException)
+
+        var timeout = TimeSpan.FromSeconds(_random.Pick([1, 10]));
+        var name = _random.Chance(0.3) ? null : "transaction";
+        await using var coordinator = new EnlistedTransactionCoordinator(process, name, timeout);
+        coordinator.Enlist(new Connection(0, process, this));
+
+        // A task with two waiting continuations would run the second one on another thread.
+        var id = await coordinator.GetIdAsync();
+        var transaction = _transactions[id] = new CheckedTransaction(id, _world);
+        coordinator.Enlist(new Connection(1, process, this));
+        TransactionOutcome outcome;
+        do
         {
-            // The program does not wait for the outcome. The end of its session lets the worker continue.
-            session.Restart();
+            outcome = await coordinator.CommitAsync([], null, CancellationToken.None);
+        }
+        while (outcome is TransactionOutcome.InDoubt && _random.Chance(0.5));
+
+        if (outcome is not TransactionOutcome.InDoubt)
+        {
+            CheckSplit(transaction);
+            var decision = outcome is TransactionOutcome.Committed ? Decision.Commit : Decision.Abort;
+            transaction.Observe(decision, "the program");
         }
     }
 
-    /// <returns>False if the program dies before it has reached all databases.</returns>
-    private async Task<bool> InDatabasesAsync(CheckedTransaction transaction, Action<int> execute)
+    /// <summary>The operator lists the transactions, and finishes those in doubt as the manual describes.</summary>
+    private async Task DecideByHandAsync()
     {
-        for (var database = 0; database < CheckedTransaction.Databases; database++)
+        if (!_transactions.Values.Any(t => t.IsPrepared && _world.Loop.Now - t.BeganAt > 5 * EventLoop.Second))
         {
-            await DelayAsync(_random.Between(0, _random.Chance(0.2) ? 500 : 5) * Millisecond);
-            if (_random.Chance(transaction.Outcome is null ? 0.04 : 0.25))
-            {
-                return false;
-            }
-
-            CheckSplit(transaction);
-            execute(database);
+            return;
         }
 
-        return true;
+        _prefix = await _operator.EnlistedTransactions.ReadPrefixAsync(CancellationToken.None);
+        await foreach (var listed in _operator.EnlistedTransactions.ListAsync())
+        {
+            if (listed is { State: EnlistedTransactionState.InDoubt, Record.Decision: EnlistedTransactionRecord.Lost }
+                && MayHaveLost && _transactions.GetValueOrDefault(listed.Id) is { IsPrepared: true } transaction)
+            {
+                _world.Used |= Features.LostDecision;
+                var commit = transaction.Outcome == Decision.Commit;
+                transaction.CheckedUntil = commit ? transaction.CheckedUntil : 0;
+                foreach (var database in listed.Unfinished)
+                {
+                    transaction.Finish(int.Parse(database.Id, CultureInfo.InvariantCulture), commit, "the operator");
+                }
+            }
+        }
     }
 
     /// <summary>The worker relies on the operator's statement that the replaced ensemble commits nothing.</summary>
@@ -170,11 +168,43 @@ public sealed class PairPrograms : IDisposable
         return passed.Task;
     }
 
-    private sealed class Clock(EventLoop loop) : TimeProvider
+    /// <summary>A program's connection. A command may be slow or fail, and the program may die before it.</summary>
+    private sealed class Connection(int index, ProgramProcess process, PairPrograms programs) : ITransactionResource
     {
-        public override long TimestampFrequency => EventLoop.Second;
+        public string Name => $"{index}";
 
-        public override long GetTimestamp() => loop.Now;
+        public string DatabaseId => Name;
+
+        public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken) =>
+            (await ReachAsync(branch, 0.04, cancellationToken)).Prepare(index)
+                ? null
+                : throw new IOException("the transaction was rolled back");
+
+        public async Task CommitAsync(string branch, CancellationToken cancellationToken) =>
+            (await ReachAsync(branch, 0.25, cancellationToken)).Finish(index, commit: true, "the program");
+
+        public async Task RollbackAsync(string? branch, CancellationToken cancellationToken)
+        {
+            if (branch is not null)
+            {
+                (await ReachAsync(branch, 0.25, cancellationToken)).Finish(index, commit: false, "the program");
+            }
+        }
+
+        private async Task<CheckedTransaction> ReachAsync(string branch, double death, CancellationToken token)
+        {
+            var random = programs._random;
+            await process.PauseAsync(TimeSpan.FromMilliseconds(random.Between(0, random.Chance(0.2) ? 500 : 5)), token);
+            if (random.Chance(death))
+            {
+                process.Die();
+                await new TaskCompletionSource().Task;
+            }
+
+            var transaction = programs._transactions[branch.Split('/')[0]];
+            programs.CheckSplit(transaction);
+            return random.Chance(0.03) ? throw new IOException("the connection broke") : transaction;
+        }
     }
 
     private sealed class Database(int index, PairPrograms programs) : IRecoverableDatabase

@@ -5,6 +5,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
@@ -172,6 +173,9 @@ public sealed class PairServer : VirtualServer
     /// <summary>For the root tree: the server's acceptor.</summary>
     public AcceptorHost Acceptor { get; }
 
+    /// <summary>Whether it waits 10 s for a silent peer, as with ZooKeeper's usual syncLimit, after a start.</summary>
+    public bool HasLongSyncLimit { get; set; }
+
     /// <summary>Its clocks.</summary>
     public VirtualClock Clock => _clock;
 
@@ -235,6 +239,9 @@ public sealed class PairServer : VirtualServer
 
     /// <summary>The switch for which the tree is closed, or null.</summary>
     public long? ClosedForSwitch => (Replica as Adapter)?.ClosedForSwitch;
+
+    /// <summary>The unfinished roles that it lists for the operator.</summary>
+    public IReadOnlyList<UnfinishedTransaction> Unfinished => (Replica as Adapter)?.Unfinished ?? [];
 
     /// <summary>Its ensemble.</summary>
     public PairEnsemble Home => _ensemble;
@@ -393,7 +400,9 @@ public sealed class PairServer : VirtualServer
         var history = DiskImageRecovery.Begin(_disk.Image, recent: 10);
         var state = new ReplicaState { IsWitness = IsWitness };
         DiskImageRecovery.Load(_disk.Image, state.BeginRestore, state.Replay);
-        var options = _ensemble.Options with { Zab = _ensemble.Options.Zab with { IsWitness = IsWitness } };
+        var zab = _ensemble.Options.Zab with { IsWitness = IsWitness };
+        zab = HasLongSyncLimit ? zab with { SyncTimeout = 10_000 } : zab;
+        var options = _ensemble.Options with { Zab = zab };
         options = options.WithNewHistoryId((_ensemble.Name[0] << 8) + (_root is null ? 0 : 16) + Id.Value, Core);
         return new Adapter(new ReplicaCore(Id, Process.Quorum, options, history, state, (long)Core << 20, Core), state);
     }
@@ -588,6 +597,9 @@ public sealed class PairServer : VirtualServer
     private sealed class Adapter(ReplicaCore core, ReplicaState state) : ReplicaCoreAdapter(core, state)
     {
         public long? ClosedForSwitch => Core.ClosedForSwitch;
+
+        public IReadOnlyList<UnfinishedTransaction> Unfinished =>
+            Core.Report(ReplicaReportParts.UnfinishedTransactions, int.MaxValue).UnfinishedTransactions;
 
         public bool Has(TransactionDependency dependency) => Core.Has(dependency);
     }

@@ -91,6 +91,9 @@ public sealed class PairSimulation
     /// <summary>The features that have had an effect so far, for example a protocol that has committed.</summary>
     public Features Used { get; set; }
 
+    /// <summary>The features that have met the migration while it was running.</summary>
+    public Features MetMigration { get; private set; }
+
     /// <summary>Whether the pair was formed, and clients know the servers of both ensembles.</summary>
     public bool IsPaired => KnownTrees == Trees;
 
@@ -337,7 +340,7 @@ public sealed class PairSimulation
     {
         if (Has(Features.Migration))
         {
-            (var disks, _migrated) = MigrationSimulation.Run(_seed);
+            (var disks, _migrated, MetMigration) = MigrationSimulation.Run(_seed);
             foreach (var (server, disk) in Ensembles[0].Servers.Zip(disks))
             {
                 server.Image.Restore(disk);
@@ -424,7 +427,8 @@ public sealed class PairSimulation
             () => KnownTrees.All(t => t[0].AcknowledgingLeader is not null) && Transfers.FindUnfinished() is null);
     }
 
-    private bool MayFail => IsFaulty && Loop.Now > CalmUntil && !_operator.IsDisasterDue;
+    /// <summary>Whether a fault may be injected now.</summary>
+    public bool MayFail => IsFaulty && Loop.Now > CalmUntil && !_operator.IsDisasterDue;
 
     /// <summary>Runs all events up to a virtual time.</summary>
     public void RunUntil(long time)

@@ -21,6 +21,7 @@ public static class PairSimulationCommand
         var clock = Stopwatch.StartNew();
         var seen = RunAll(required, options.First, options.Count, options.Threads, options.KeepGoing, options.Limit);
         Console.WriteLine($"runs in which two features met:\n{seen.Met}");
+        Console.WriteLine($"runs in which a feature met a running migration: {seen.MetMigration.FormatCounts()}");
         foreach (var kind in seen.Failures.GroupBy(f => f.Value.Split(':')[0]).Take(10))
         {
             Console.WriteLine($"seed {kind.First().Key}: {kind.First().Value}");
@@ -71,6 +72,12 @@ public sealed class PairStatistics
     /// <summary>How often features have met.</summary>
     public FeatureMatrix Met { get; } = new();
 
+    /// <summary>How often features have met a migration before its end.</summary>
+    public FeatureMatrix MetMigration { get; } = new();
+
+    /// <summary>Transactions by 3PC whose agreement was checked until the end of their run.</summary>
+    public long ThreePhaseChecked { get; private set; }
+
     /// <summary>The number of runs.</summary>
     public long Runs { get; private set; }
 
@@ -99,6 +106,8 @@ public sealed class PairStatistics
     public void Add(PairSimulation run)
     {
         Met.Add(run.Used);
+        MetMigration.Add(run.MetMigration);
+        ThreePhaseChecked += run.Transfers.Delays.Checked;
         Runs++;
         Acknowledged += run.Acknowledged;
         Commits += run.Transfers.Committed;
@@ -111,5 +120,6 @@ public sealed class PairStatistics
 
     /// <inheritdoc/>
     public override string ToString() => $"{Runs} runs, {Acknowledged} writes, {Commits} commits, {Locks} locks, "
+        + $"{ThreePhaseChecked} transactions within the assumption of 3PC, "
         + $"{Switches} switches, {Disasters} disasters, {Bounds} known loss bounds, {Lost} writes lost within them";
 }

@@ -2,8 +2,11 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Clients;
 
 namespace GrainKeeper.Simulation.Pairs;
@@ -24,8 +27,8 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     /// </summary>
     private const long Turn = 2 * EventLoop.Second;
 
-    /// <summary>3PC needs bounded delays, so it is checked only until one of its timeouts can have passed.</summary>
-    private const long ThreePhaseTime = 2 * EventLoop.Second;
+    /// <summary>The time in ms for which finished roles are remembered. It exceeds the longest suspension.</summary>
+    private const int Retention = 60_000;
 
     private static readonly ParticipantId[] _trees = [new("tree.root"), new("tree.t")];
     private static readonly ParticipantId[] _databases = [new("postgres.0"), new("postgres.1")];
@@ -39,15 +42,30 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     private readonly Dictionary<TransactionId, Transfer> _transfers = [];
     private int _last;
 
+    /// <summary>The limits of all roles.</summary>
+    public static HostOptions Options { get; } = new(
+        new CommitOptions
+        {
+            Retention = Retention,
+            VoteTimeout = 3_000,
+            LockWait = 1_000,
+            MaxResendInterval = 4_000,
+            AcceptorPatience = 10_000,
+        },
+        MaxRoles: int.MaxValue,
+        LogTimeout: 3_000);
+
+    /// <summary>Watches the assumption of 3PC.</summary>
+    public ThreePhaseDelays Delays { get; } = new(world);
+
     /// <summary>Whether it begins further transactions.</summary>
     public bool IsWorking { get; set; } = true;
 
     /// <summary>The number of transactions that were committed.</summary>
     public int Committed => _transfers.Values.Count(t => t.Checked.Outcome == Decision.Commit);
 
-    /// <summary>Returns the index of a database; null for a tree.</summary>
-    public static int? DatabaseOf(ParticipantId participant) =>
-        Array.IndexOf(_databases, participant) is >= 0 and var index ? index : null;
+    /// <summary>Returns the index of a database.</summary>
+    public static int DatabaseOf(ParticipantId participant) => Array.IndexOf(_databases, participant);
 
     /// <summary>Returns the branches of a transaction.</summary>
     public CheckedTransaction Find(TransactionId id) => _transfers[id].Checked;
@@ -87,70 +105,89 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         var operations = _trees.Take(trees).Concat(databases).ToDictionary(p => p, _ => payload);
         var sites = protocol == CommitProtocol.PaxosCommit ? SelectAcceptors(leader) : [];
         var request = new TransactionRequest(protocol, operations, sites.Length, sites);
-        var id = leader.Roles.AllocateId();
-        var transfer = new Transfer(new CheckedTransaction(id.ToString(), world), request, home, path, trees);
+        var id = leader.Roles.Current!.Admission!.AllocateId()!.Value;
+        var transfer = new Transfer(new CheckedTransaction(id.ToString(), world), request, home, path, trees)
+        {
+            Until = leader.Clock.Now.Wall + (Retention / 2),
+        };
         if (!_transfers.TryAdd(id, transfer))
         {
             throw new PropertyViolatedException("transaction ids are unique", $"{leader.Name} allocates {id} again");
         }
 
-        if (protocol == CommitProtocol.ThreePhase && leader.RootState.Record is null)
-        {
-            transfer.Checked.CheckedUntil = world.Loop.Now + ThreePhaseTime;
-        }
-
-        leader.Deliver(() => leader.Roles.Submit(id, request, isNew: true));
+        Submit(leader, id, transfer);
         RepeatLater(id, transfer);
+        if (random.Chance(0.2))
+        {
+            // By then the roles may have forgotten the transaction, so the server must not guess its outcome.
+            var delay = random.Between(Retention / 2, 3 * Retention / 2) * EventLoop.Millisecond;
+            world.Loop.After(delay, () => Submit(FindLeader(home), id, transfer));
+        }
     }
 
     /// <summary>Sends a message to the server that hosts its receiver, as far as the sender knows.</summary>
-    public void Send(
-        PairServer from, CommitProtocol protocol, TransactionEnvelope envelope, TransactionDescriptor? descriptor)
+    public void Send(PairServer from, TransactionDelivery delivery, TransactionDescriptor? descriptor)
     {
-        var (to, process) = (envelope.To, from.Process);
-        if (to.Kind is TransactionRoleKind.Acceptor or TransactionRoleKind.Leader)
+        var process = from.Process;
+        if (delivery.FindTree(LogTreeOf) is { } name)
         {
-            var site = descriptor?.Sites.ElementAtOrDefault(to.Number - 1);
-            if (process.Home.Servers.FirstOrDefault(s => s.Id.Value == site) is { } server)
+            var tree = name == "root" ? 0 : process.Replicas.Count - 1;
+            var hosts = world.Trees[tree].SelectMany(e => e.Servers).Select(s => s.Roles.Current);
+            var arrived = Delays.Watch(delivery, hosts.OfType<HostIncarnation>());
+            if (process.Replicas[tree].KnownLeader is { } leader)
             {
-                world.Network.Call(process, server, () => server.Acceptor.Receive(protocol, envelope));
+                world.Network.Call(process, leader, () =>
+                {
+                    arrived?.Invoke(leader.Roles.Current);
+                    leader.Roles.Current?.Receive(delivery);
+                });
             }
-
-            return;
         }
-
-        // The records of each database are in the tree with its index, if that exists.
-        var isRoot = to == TransactionRole.Coordinator ? envelope.Id.Home == "root"
-            : to.Participant == _trees[0] || to.Participant == _databases[0];
-        if ((isRoot ? process : process.Replicas[^1]).KnownLeader is { } leader)
+        else if (process.Home.Servers.FirstOrDefault(s => s.Id.Value == delivery.FindSite(descriptor)) is { } server)
         {
-            world.Network.Call(process, leader, () => leader.Roles.Receive(protocol, envelope));
+            world.Network.Call(process, server, () => server.Acceptor.Current?.Receive(delivery));
         }
     }
 
-    /// <summary>Checks an outcome that a server reports to callers.</summary>
-    public void OnOutcome(PairServer server, TransactionId id, SubmissionOutcome outcome)
+    /// <summary>Writes a line of a transaction's timeline to the trace.</summary>
+    public void Trace(PairServer server, TransactionId id, TimelineEntry entry)
     {
-        var transfer = _transfers[id];
-        if (outcome is SubmissionOutcome.InDoubt doubt)
+        if (world.Trace.On && entry.Kind != TimelineKind.Received)
         {
-            transfer.IsLost |= doubt.Reason == TwoPhaseCoordinator.LostDecision;
-            return;
+            world.Trace.Write(server.Name, $"{id} {entry.Role}: {entry.What}");
+        }
+    }
+
+    /// <summary>Checks an effect of a role, and sometimes injects a fault soon after it.</summary>
+    /// <returns>True.</returns>
+    public bool OnEffect(PairServer server, HostedTransactionRole role, TransactionEffect effect)
+    {
+        var isThreePhase = role.Protocol == CommitProtocol.ThreePhase;
+        if (effect is TransactionEffect.Completed(var outcome))
+        {
+            OnOutcome(server, role.Key.Id, outcome);
+        }
+        else if (effect is TransactionEffect.ForceLog && random.Chance(0.05))
+        {
+            world.AtStep(server);
+        }
+        else if (effect is TransactionEffect.ForceLog && isThreePhase && world.MayFail && random.Chance(0.03))
+        {
+            // Only the roles of this tree crash, so those of the other tree must finish without them.
+            server.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault")));
+        }
+        else if (effect is TransactionEffect.Send { Envelope.Message: TransactionMessage.StateRequest })
+        {
+            _transfers[role.Key.Id].HasSubstitute = true;
         }
 
-        var (descriptor, isCommitted) = (transfer.Request.Descriptor, outcome is SubmissionOutcome.Committed);
-        transfer.Checked.Observe(isCommitted ? Decision.Commit : Decision.Abort, server.Name);
-        if (isCommitted)
-        {
-            world.Used |= Array.Find(_protocols, p => p.Protocol == descriptor.Protocol).Feature
-                | (descriptor.Participants.Count > transfer.Trees ? Features.Databases : Features.None);
-        }
+        return true;
     }
 
     /// <summary>Describes a transaction that holds locks although it could be finished; null if none does.</summary>
     public string? FindUnfinished()
     {
-        if (ActiveLeaders().SelectMany(l => l.Roles.Participants).FirstOrDefault(p => p.MayHoldLocks) is { } open)
+        if (ActiveLeaders().SelectMany(ParticipantsOf).FirstOrDefault(p => p.MayHoldLocks) is { } open)
         {
             return $"{open.Self} of {open.Id} is {open.State}";
         }
@@ -165,6 +202,8 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     /// <param name="nodes">The nodes of each tree.</param>
     public void Judge(IReadOnlyList<Dictionary<string, long>> nodes)
     {
+        var isTerminated = _transfers.Values.Any(t => t.HasSubstitute && t.Checked.CheckedUntil == long.MaxValue);
+        world.Used |= isTerminated ? Features.Termination : Features.None;
         if (world.Operator.Destroyed is not null || world.Operator.AcceptsInconsistency)
         {
             return;
@@ -197,21 +236,55 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         bool IsUp(ServerId id) => id == server.Id || server.CanReach(server.Home.Servers[id.Value - 1]);
     }
 
+    /// <summary>The records of each database are in the tree with its index, if that exists.</summary>
+    private static string LogTreeOf(ParticipantId participant) =>
+        participant == _trees[0] || participant == _databases[0] ? "root" : "t";
+
+    private static IEnumerable<ParticipantStateMachine> ParticipantsOf(PairServer leader) =>
+        (leader.Roles.Current?.Roles.Select(role => role.Machine) ?? []).OfType<ParticipantStateMachine>();
+
+    /// <summary>Checks an outcome that a server reports to callers.</summary>
+    private void OnOutcome(PairServer server, TransactionId id, SubmissionOutcome outcome)
+    {
+        var transfer = _transfers[id];
+        if (outcome is SubmissionOutcome.InDoubt)
+        {
+            return;
+        }
+
+        var (descriptor, isCommitted) = (transfer.Request.Descriptor, outcome is SubmissionOutcome.Committed);
+        transfer.Checked.Observe(isCommitted ? Decision.Commit : Decision.Abort, server.Name);
+        if (isCommitted)
+        {
+            world.Used |= Array.Find(_protocols, p => p.Protocol == descriptor.Protocol).Feature
+                | (descriptor.Participants.Count > transfer.Trees ? Features.Databases : Features.None);
+        }
+    }
+
+    private void Submit(PairServer? leader, TransactionId id, Transfer transfer) => leader?.Deliver(() =>
+    {
+        var isPaired = leader.RootState.Record is not null;
+        var result = leader.Roles.Current?.Admission!.Submit(id, transfer.Request, transfer.Until, isPaired, transfer);
+        if (result?.Outcome is { } outcome)
+        {
+            OnOutcome(leader, id, outcome);
+        }
+    });
+
     private IEnumerable<PairServer> ActiveLeaders() =>
         world.KnownTrees.SelectMany(t => t).Select(e => e.AcknowledgingLeader).OfType<PairServer>();
 
     private PairServer? FindLeader(int tree) =>
-        world.KnownTrees[tree].SelectMany(e => e.Servers).Where(s => s.IsAwake && s.Roles.Incarnation > 0).ToList()
-            is { Count: > 0 } leaders ? random.Pick(leaders) : null;
+        world.KnownTrees[tree].SelectMany(e => e.Servers).Where(s => s is { IsAwake: true, Roles.Current: not null })
+            .ToList() is { Count: > 0 } leaders ? random.Pick(leaders) : null;
 
     private void RepeatLater(TransactionId id, Transfer transfer) =>
         world.Loop.After(random.Between(0, 6 * EventLoop.Second), () =>
         {
             var age = (world.Loop.Now - transfer.Checked.BeganAt) / EventLoop.Millisecond;
-            if (age < RoleHost.Retention / 2)
+            if (age < Retention / 2)
             {
-                var leader = FindLeader(transfer.Home);
-                leader?.Deliver(() => leader.Roles.Submit(id, transfer.Request, isNew: false));
+                Submit(FindLeader(transfer.Home), id, transfer);
                 if (transfer.Checked.Outcome is null || random.Chance(0.6))
                 {
                     RepeatLater(id, transfer);
@@ -219,18 +292,30 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
             }
         });
 
-    /// <summary>The operator compares the databases, and decides as the manual describes.</summary>
+    /// <summary>
+    /// The operator lists the transactions in doubt, and asks their coordinators. If one reports that the decision may
+    /// be lost, the operator compares the databases and decides, as the manual describes.
+    /// </summary>
     private void ResolveLost()
     {
-        foreach (var leader in ActiveLeaders())
+        foreach (var leader in ActiveLeaders().Where(l => ParticipantsOf(l).Any(p => p.IsInDoubt)))
         {
-            var inDoubt = leader.Roles.Participants.Where(p => p.IsInDoubt && _transfers[p.Id].IsLost);
-            foreach (var machine in inDoubt.Where(p => !EndsByItself(p.Descriptor!)).ToList())
+            foreach (var listed in leader.Unfinished.Where(t => t.Decision is null))
             {
-                var (key, transaction) = (new TransactionRoleKey(machine.Id, machine.Self), Find(machine.Id));
-                transaction.CheckedUntil = 0;
-                world.Used |= Features.LostDecision;
-                leader.Deliver(() => leader.Roles.Resolve(key, transaction.Outcome ?? Decision.Abort));
+                var (id, transaction) = (listed.Key.Id, Find(listed.Key.Id));
+                var home = world.Trees[_transfers[id].Home][world.IndexOf(leader.Process.Home)].AcknowledgingLeader;
+                home?.Deliver(() =>
+                {
+                    if (home.Roles.Current?.Find(new(id, TransactionRole.Coordinator))?.Outcome
+                        is SubmissionOutcome.InDoubt { Reason: TwoPhaseCoordinator.LostDecision }
+                        && !EndsByItself(listed.Terms!))
+                    {
+                        transaction.CheckedUntil = 0;
+                        world.Used |= Features.LostDecision;
+                        var input = new TransactionInput.Resolve(transaction.Outcome ?? Decision.Abort);
+                        leader.Deliver(() => leader.Roles.Current?.Find(listed.Key)?.Step(input));
+                    }
+                });
             }
         }
 
@@ -238,10 +323,22 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
             descriptor.Protocol == CommitProtocol.TwoPhase && descriptor.Participants.All(_trees.Contains);
     }
 
+    /// <summary>A transaction and its caller. Outcomes are checked when a role reports them.</summary>
     private sealed record Transfer(
-        CheckedTransaction Checked, TransactionRequest Request, int Home, string Path, int Trees)
+        CheckedTransaction Checked, TransactionRequest Request, int Home, string Path, int Trees) : ITransactionCaller
     {
-        /// <summary>Whether a coordinator has reported that the decision may be lost.</summary>
-        public bool IsLost { get; set; }
+        /// <summary>The deadline for submitting its id.</summary>
+        public long Until { get; init; }
+
+        /// <summary>Whether a participant of 3PC has taken the place of the coordinator.</summary>
+        public bool HasSubstitute { get; set; }
+
+        public Action<Decision>? OnDecided => null;
+
+        public void Complete(SubmissionOutcome? outcome)
+        {
+        }
+
+        public ICoordinatorSpan? StartSpan(TransactionId id, TransactionDescriptor descriptor) => null;
     }
 }

@@ -1,164 +1,137 @@
+using System.Text;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.TwoPhase;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Simulation.Transactions;
 
 namespace GrainKeeper.Simulation.Pairs;
 
-/// <summary>Hosts the coordinators and participants whose records are in a tree, while the server leads it.</summary>
+/// <summary>Runs the product's coordinators and participants of a tree, while the server leads that tree.</summary>
 /// <param name="server">The server's replica of the tree.</param>
 /// <param name="world">The simulation.</param>
-public sealed class TreeRoleHost(PairServer server, PairSimulation world) : RoleHost(server, world)
+public sealed class TreeRoleHost(PairServer server, PairSimulation world)
 {
-    private readonly Dictionary<long, Action<TransactionLogEvent>> _asked = [];
-    private TransactionIdSequence? _ids;
-    private StandbyRecord? _pair;
-    private long _ticket;
+    private readonly TreeLogCalls _log = new(server);
 
-    private Epoch Epoch => new((int)Incarnation);
-
-    /// <summary>Allocates an id. The server must lead.</summary>
-    public TransactionId AllocateId() => _ids!.Next();
+    /// <summary>The roles; null while the server does not lead.</summary>
+    public HostIncarnation? Current { get; private set; }
 
     /// <summary>Handles an event of the replica.</summary>
     public void OnLogEvent(TransactionLogEvent logEvent)
     {
-        switch (logEvent)
+        if (logEvent is TransactionLogEvent.LeadershipStarted or TransactionLogEvent.LeadershipEnded)
         {
-            case TransactionLogEvent.LeadershipStarted started:
-                (Lineage, _pair) = (started.Lineage, started.Pair);
-                _ids = new TransactionIdSequence(Server.Home.Options.Tree, started.Epoch.Value);
-                Lead(started.Epoch.Value, started.Records.Select(r => (r.Key, Of(r))));
-                break;
-            case TransactionLogEvent.LeadershipEnded:
-                Resign();
-                break;
-            case TransactionLogEvent.RequestCompleted completed:
-                Answered(completed.Ticket, logEvent);
-                break;
-            case TransactionLogEvent.RecordsRead read:
-                Answered(read.Ticket, logEvent);
-                break;
-            case TransactionLogEvent.Prepared prepared:
-                Answered(prepared.Ticket, logEvent);
-                break;
-            default:
-                throw new InvalidOperationException($"unknown event {logEvent}");
+            Current?.End();
+            Current = logEvent is TransactionLogEvent.LeadershipStarted started
+                ? new Leadership(server, world, _log, started).Roles
+                : null;
+        }
+        else
+        {
+            _log.Answer(logEvent);
         }
     }
 
-    /// <summary>Passes a transaction to its coordinator.</summary>
-    /// <param name="id">The transaction.</param>
-    /// <param name="request">The caller's request.</param>
-    /// <param name="isNew">Whether the id was just allocated here.</param>
-    public void Submit(TransactionId id, TransactionRequest request, bool isNew)
+    /// <summary>Ends all roles without a message, because the replica is discarded.</summary>
+    public void Resign()
     {
-        var key = new TransactionRoleKey(id, TransactionRole.Coordinator);
-        var role = Find(key);
-        if (id.Incarnation > Incarnation || (id.Incarnation == Incarnation && role is null && !isNew))
-        {
-            return;
-        }
-
-        if (Server.RootState.Record is not null || (role is not null && Lineage.Id != 0))
-        {
-            request = SubmissionRules.AdaptToPair(id, request, role?.Protocol, isNew, _pair);
-        }
-
-        if (role is null && SubmissionRules.MayLackVotes(id, request, Lineage))
-        {
-            World.Transfers.OnOutcome(Server, id, new SubmissionOutcome.InDoubt(id, TwoPhaseCoordinator.LostDecision));
-            return;
-        }
-
-        role ??= Add(key, request.Descriptor.Protocol, readsFirst: !isNew, isNew);
-        if (role.Protocol == request.Descriptor.Protocol)
-        {
-            Step(role, new TransactionInput.Submit(request));
-        }
+        Current?.End();
+        Current = null;
+        _log.Abandon();
     }
 
-    /// <inheritdoc/>
-    public override void Resign()
+    /// <summary>Makes the roles repeat their unanswered questions, because a tree has a new leader.</summary>
+    public void OnLeaderAvailable() => Current?.OnLeaderAvailable((_, _) => true);
+
+    private sealed class Leadership : TreeRoleEnvironment
     {
-        base.Resign();
-        _asked.Clear();
-    }
+        private readonly PairServer _server;
+        private readonly PairSimulation _world;
 
-    /// <inheritdoc/>
-    protected override void Write(KeyedTransactionRecord entry, Action<bool> done) =>
-        Ask(new TransactionLogRequest.Write(Epoch, ++_ticket, entry), answer => done(IsDone(answer)));
-
-    /// <inheritdoc/>
-    protected override void Read(TransactionRoleKey key, Action<IReadOnlyList<TransactionRecord>?> done) => Ask(
-        new TransactionLogRequest.Read(Epoch, ++_ticket, key, Barrier: true),
-        answer => done(answer is TransactionLogEvent.RecordsRead read ? Of(read.Found) : null));
-
-    /// <inheritdoc/>
-    protected override void Forget(TransactionRoleKey key) =>
-        Ask(new TransactionLogRequest.Forget(Epoch, ++_ticket, key), _ => { });
-
-    /// <inheritdoc/>
-    protected override void Prepare(
-        TransactionRoleKey key, TransactionEffect.Prepare prepare, Action<TransactionInput> done)
-    {
-        if (PairTransfers.DatabaseOf(key.Role.Participant) is { } database)
+        public Leadership(
+            PairServer server, PairSimulation world, TreeLogCalls log, TransactionLogEvent.LeadershipStarted started)
+            : base(world.Loop, server.Clock, log, started.Epoch)
         {
-            CallDatabase(() =>
+            (_server, _world) = (server, world);
+            var (epoch, clock) = (started.Epoch.Value, started.PreviousLeaderClock);
+            var ids = new TransactionIdSequence(server.Home.Options.Tree, epoch);
+            Start(started.Table, settled => new(this, PairTransfers.Options, epoch, settled, ids, clock)
             {
-                var isPrepared = World.Transfers.Find(key.Id).Prepare(database);
-                var vote = isPrepared ? TransactionVote.Yes : TransactionVote.No("it was rolled back");
-                return () => done(new TransactionInput.ResourcePrepared(vote, prepare.Mark, prepare.Mark));
+                Lineage = started.Lineage,
+                Pair = started.Pair,
             });
-            return;
         }
 
-        Ask(
-            new TransactionLogRequest.Prepare(Epoch, ++_ticket, key.Id, prepare.Payload, prepare.LockWait),
-            answer => done(answer is TransactionLogEvent.Prepared prepared
-                ? new TransactionInput.ResourcePrepared(prepared.Vote, prepared.Redo, default)
-                : new TransactionInput.ResourcePrepared(TransactionVote.No("the tree refuses"), default, default)));
-    }
+        public override void Send(TransactionDelivery delivery, TransactionDescriptor? descriptor) =>
+            _world.Transfers.Send(_server, delivery, descriptor);
 
-    /// <inheritdoc/>
-    protected override void Finish(TransactionRoleKey key, bool commit, Action<bool> done)
-    {
-        if (PairTransfers.DatabaseOf(key.Role.Participant) is { } database)
+        public override void Write(KeyedTransactionRecord entry, int timeout, Action<bool> done) =>
+            base.Write(entry, timeout, _world.Transfers.Delays.Watch(entry.Id, Roles, done));
+
+        public override void Read(
+            TransactionRoleKey key, int timeout, Action<IReadOnlyList<TransactionRecord>?> done) =>
+            base.Read(key, timeout, _world.Transfers.Delays.Watch(key.Id, Roles, done));
+
+        public override void Forget(IReadOnlyList<TransactionRoleKey> keys, Action<bool[]> done)
         {
-            CallDatabase(() =>
+            _world.Used |= Features.PackedRoles;
+            base.Forget(keys, done);
+        }
+
+        public override ReadOnlyMemory<byte> CreateMark(HostedTransactionRole role) =>
+            role.IsTree ? default : Encoding.ASCII.GetBytes(role.Key.Id.ToString());
+
+        public override void Prepare(
+            HostedTransactionRole role,
+            TransactionEffect.Prepare prepare,
+            Action<TransactionInput.ResourcePrepared, bool> done)
+        {
+            if (role.IsTree)
             {
-                World.Transfers.Find(key.Id).Finish(database, commit, Server.Name);
+                base.Prepare(role, prepare, done);
+                return;
+            }
+
+            CallDatabase(role, (transaction, database) =>
+            {
+                var vote = transaction.Prepare(database) ? TransactionVote.Yes : TransactionVote.No("rolled back");
+                return () => done(new(vote, prepare.Mark, prepare.Mark), false);
+            });
+        }
+
+        public override void Finish(
+            HostedTransactionRole role, Decision decision, ReadOnlyMemory<byte> data, Action<bool> done)
+        {
+            if (role.IsTree)
+            {
+                base.Finish(role, decision, data, done);
+                return;
+            }
+
+            CallDatabase(role, (transaction, database) =>
+            {
+                // A database finds its branch only by the mark.
+                if (!data.IsEmpty)
+                {
+                    transaction.Finish(database, decision == Decision.Commit, _server.Name);
+                }
+
                 return () => done(true);
             });
-            return;
         }
 
-        Ask(new TransactionLogRequest.Finish(Epoch, ++_ticket, key.Id, commit), answer => done(IsDone(answer)));
-    }
+        public override void Trace(TransactionId id, TimelineEntry entry) => _world.Transfers.Trace(_server, id, entry);
 
-    private static IReadOnlyList<TransactionRecord> Of(TransactionRecordSet? found) => found?.Records() ?? [];
+        public override bool OnEffect(HostedTransactionRole role, TransactionEffect effect) =>
+            _world.Transfers.OnEffect(_server, role, effect);
 
-    private static bool IsDone(TransactionLogEvent answer) =>
-        answer is TransactionLogEvent.RequestCompleted { Result: TransactionLogResult.Done };
-
-    /// <summary>Executes a command in a database, and later passes its answer on. Some commands wait long.</summary>
-    private void CallDatabase(Func<Action> execute) => After(
-        World.Random.Between(0, World.Random.Chance(0.2) ? EventLoop.Second : 2 * EventLoop.Millisecond),
-        () => After(EventLoop.Millisecond, execute()));
-
-    private void Ask(TransactionLogRequest request, Action<TransactionLogEvent> answered)
-    {
-        _asked.Add(request.Ticket, answered);
-        Server.Post(new ReplicaInput.TransactionLogCall(request));
-    }
-
-    private void Answered(long ticket, TransactionLogEvent logEvent)
-    {
-        if (_asked.Remove(ticket, out var answered))
+        /// <summary>Executes a command in a database, and later passes its answer on. Some commands wait.</summary>
+        private void CallDatabase(HostedTransactionRole role, Func<CheckedTransaction, int, Action> execute)
         {
-            answered(logEvent);
+            var (random, database) = (_world.Random, PairTransfers.DatabaseOf(role.Key.Role.Participant));
+            Later(
+                random.Between(0, random.Chance(0.2) ? EventLoop.Second : 2 * EventLoop.Millisecond),
+                () => After(1, execute(_world.Transfers.Find(role.Key.Id), database)));
         }
     }
 }

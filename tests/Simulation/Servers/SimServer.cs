@@ -52,7 +52,7 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
     public DiskImage Image => Disk.Image;
 
     /// <summary>The host of atomic commit on this server; null if the server has none.</summary>
-    public SimTransactionHost? PartyHost { get; set; }
+    public RecordWorkload? PartyHost { get; set; }
 
     /// <summary>Its clocks.</summary>
     public ServerClock Clock { get; }
@@ -224,7 +224,8 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
     }
 
     /// <inheritdoc/>
-    protected override void HandleTransactionLogEvent(TransactionLogEvent transactionLogEvent) => PartyHost?.Receive(Id, transactionLogEvent);
+    protected override void HandleTransactionLogEvent(TransactionLogEvent transactionLogEvent) =>
+        PartyHost?.Receive(transactionLogEvent);
 
     /// <inheritdoc/>
     protected override void WriteSnapshot(ReplicaEffect.SnapshotChunk chunk)

@@ -2,85 +2,74 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Simulation.Checking;
+using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Transactions;
 
-/// <summary>Acts as the host of atomic commit on one server: while the server leads, it writes, reads and removes records at random.</summary>
-public sealed partial class SimTransactionHost(
-    World world, SimRandom random, TransactionRecordChecker checker, TreeTransactionChecker transactions, Action<TransactionLogRequest> ask)
+/// <summary>
+/// Uses a server's tree as the log of atomic commit while the server leads: writes, reads and removes records at
+/// random, and begins transactions in which the tree takes part.
+/// </summary>
+public sealed class RecordWorkload(
+    World world,
+    SimServer server,
+    SimRandom random,
+    TransactionRecordChecker checker,
+    TreeTransactionChecker transactions)
 {
     private const int keys = 6;
-    private readonly Dictionary<long, Action<TransactionLogEvent>> _asked = [];
-    private Epoch? _leading;
+    private readonly TreeLogCalls _log = new(server);
+    private ParticipantWorkload? _participants;
     private Epoch _before;
-    private long _ticket;
-    private int _incarnation;
 
     /// <summary>The number of unanswered calls.</summary>
-    public int Unanswered => _asked.Count;
+    public int Unanswered => _log.Unanswered;
+
+    private long Pause => random.Between(1, 2 * world.Profile.PartyPause);
 
     /// <summary>Called when the process or its core has ended.</summary>
     public void Stop()
     {
-        _leading = null;
-        _incarnation++;
-        _asked.Clear();
+        _participants?.Roles.End();
+        _log.Abandon();
     }
 
     /// <summary>Receives an event of the replica.</summary>
-    public void Receive(ServerId server, TransactionLogEvent transactionLogEvent)
+    public void Receive(TransactionLogEvent transactionLogEvent)
     {
         switch (transactionLogEvent)
         {
-            case TransactionLogEvent.LeadershipStarted leadershipStarted:
-                checker.Began(server, leadershipStarted.Epoch, [.. leadershipStarted.Records.Where(c => c.Key.Role != TreeTransactionChecker.Tree)]);
-                _leading = leadershipStarted.Epoch;
-                Resume(leadershipStarted.Records);
-                Plan(_incarnation);
+            case TransactionLogEvent.LeadershipStarted started:
+                var own = started.Records.Where(role => role.Key.Role != TreeTransactionChecker.Tree).ToList();
+                checker.Began(server.Id, started.Epoch, own);
+                own.ForEach(role => started.Table.Remove(role.Key));
+                _participants = new ParticipantWorkload(world, server.Clock, _log, started, random, transactions);
+                Plan(_participants, started.Epoch);
                 break;
-            case TransactionLogEvent.LeadershipEnded leadershipEnded:
-                _before = leadershipEnded.Epoch;
-                _leading = null;
-                _incarnation++;
-                break;
-            case TransactionLogEvent.RequestCompleted requestCompleted:
-                Take(requestCompleted.Ticket, requestCompleted);
-                break;
-            case TransactionLogEvent.Prepared prepared:
-                Take(prepared.Ticket, prepared);
-                break;
-            case TransactionLogEvent.RecordsRead read:
-                Take(read.Ticket, read);
+            case TransactionLogEvent.LeadershipEnded ended:
+                _before = ended.Epoch;
+                _participants?.Roles.End();
                 break;
             default:
-                throw new InvalidOperationException($"unknown event {transactionLogEvent}");
+                _log.Answer(transactionLogEvent);
+                break;
         }
     }
 
-    private void Take(long ticket, TransactionLogEvent transactionLogEvent)
+    private void Plan(ParticipantWorkload participants, Epoch epoch) => world.Loop.After(Pause, () =>
     {
-        if (!_asked.Remove(ticket, out var then))
-        {
-            throw new PropertyViolatedException("every call is answered once", $"{transactionLogEvent} belongs to no open call");
-        }
-
-        then(transactionLogEvent);
-    }
-
-    private void Plan(int incarnation) => world.Loop.After(random.Between(1, 2 * world.Profile.PartyPause), () =>
-    {
-        if (incarnation == _incarnation && _leading is { } epoch && world.Committing)
+        if (!participants.Roles.HasEnded && world.Committing)
         {
             if (world.Profile.PartyTransactions && random.Chance(0.4))
             {
-                Begin(epoch);
+                participants.Begin();
             }
             else
             {
                 Act(epoch);
             }
 
-            Plan(incarnation);
+            Plan(participants, epoch);
         }
     });
 
@@ -132,9 +121,5 @@ public sealed partial class SimTransactionHost(
         });
     }
 
-    private void Ask(Func<long, TransactionLogRequest> make, Action<TransactionLogEvent> then)
-    {
-        _asked.Add(++_ticket, then);
-        ask(make(_ticket));
-    }
+    private void Ask(Func<long, TransactionLogRequest> make, Action<TransactionLogEvent> then) => _log.Ask(make, then);
 }
