@@ -31,6 +31,13 @@ internal sealed class Discovery(
     public LearnerProgress? Join(ServerId learner, ZabEnvelope first, Now now, List<Effect> effects)
     {
         var info = (ZabMessage.FollowerInfo)first.Message;
+        if (peer.Options.AdoptsConfigurations && info.Origin is null
+            && info.ConfigurationVersion != peer.Configuration.Version)
+        {
+            // Version 0.3.0 keeps its list until it restarts. Without an answer, it tries again only after a timeout.
+            return null;
+        }
+
         if (!origins.TryAdmit(learner, first, effects))
         {
             return null;
@@ -55,6 +62,11 @@ internal sealed class Discovery(
         var link = new LearnerProgress(learner, place, new ZabChannel(learner, first.Channel), info, choice.Join(learner, info.AcceptedEpoch), now.Monotonic);
         link.Channel.Receive(first);
         learners.Add(link);
+        if (peer.Options.AdoptsConfigurations && info.Origin is not null)
+        {
+            link.Channel.Send(new ZabMessage.ConfigurationInfo(peer.Configuration.Version), effects);
+        }
+
         origins.Announce(link, effects);
         emptyVoters.NoteOrigin(info.Origin);
         peer.NoteAcceptedEpoch(info.AcceptedEpoch);

@@ -36,7 +36,7 @@ internal sealed class EmptyVoters
     public bool NeedsMorePromises =>
         _historyExists
         && _empty.Count > 0
-        && !_peer.History.Configurations.MeetsEveryQuorum([.. _choice.Promised.Except(_empty)])
+        && !HaveAllCommits([.. _choice.Promised.Except(_empty)])
         && Missing.Any();
 
     /// <summary>Whether a quorum may have committed transactions that none of the promising servers has.</summary>
@@ -93,6 +93,15 @@ internal sealed class EmptyVoters
         var witness = missing is [var only] && _peer.Configuration.IsWitness(only) ? only : (ServerId?)null;
         effects.Add(new ZabEffect.VotersAwaited(reason, witness, _peer.AcceptedEpoch));
     }
+
+    /// <summary>
+    /// Under an adopted list, the last commits may be those of the previous list. Only a whole quorum is known to
+    /// include a member of each of its quorums.
+    /// </summary>
+    private bool HaveAllCommits(ServerId[] withData) =>
+        _peer.Options.AdoptsConfigurations && _peer.Configuration.Version != Zxid.Zero
+            ? _peer.Configuration.IsQuorum(withData)
+            : _peer.History.Configurations.MeetsEveryQuorum(withData);
 }
 
 /// <summary>An application that must know when its history may have lost committed transactions.</summary>

@@ -295,6 +295,7 @@ internal sealed class LeaderRole : PeerRole
             case ZabMessage.AckEpoch or ZabMessage.SnapshotChunkReceived or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Application
                 or ZabMessage.FollowerInfo or ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot
                 or ZabMessage.SnapshotChunk or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Proposals or ZabMessage.Commit
+                or ZabMessage.ConfigurationInfo
                 or ZabMessage.HistoryInfo or ZabMessage.HashRequest or ZabMessage.HashReport or ZabMessage.HashMismatch
                 or ZabMessage.Ping or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
                 Learners.DropForFault(link, $"unexpected {message} in stage {link.State}; the last zxid sent was {link.Sent}", now, effects);

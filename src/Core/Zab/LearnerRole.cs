@@ -100,6 +100,11 @@ internal sealed class LearnerRole : PeerRole
 
         if (_refusal is not null)
         {
+            if (envelope.Message is ZabMessage.Leaving)
+            {
+                Peer.Leave(_refusal);
+            }
+
             return;
         }
 
@@ -216,6 +221,9 @@ internal sealed class LearnerRole : PeerRole
         }
     }
 
+    /// <summary>Returns a role with a new channel to the same leader; null once it has sent its epoch.</summary>
+    public LearnerRole? Reopen() => _stage == Stage.AwaitingEpoch ? new LearnerRole(Peer, _leader, _established) : null;
+
     public void SendApplication(ServerId to, ReadOnlyMemory<byte> payload, List<Effect> effects)
     {
         if (to == _leader && _stage == Stage.Serving)
@@ -270,6 +278,9 @@ internal sealed class LearnerRole : PeerRole
                 break;
             case ZabMessage.HistoryInfo m:
                 OnHistoryInfo(m, effects);
+                break;
+            case ZabMessage.ConfigurationInfo m when _stage == Stage.AwaitingEpoch:
+                OnConfigurationInfo(m);
                 break;
             case ZabMessage.HistoryRequest m when _stage == Stage.AwaitingSync:
                 _historySource.OnRequested(m.After, effects);
@@ -327,6 +338,7 @@ internal sealed class LearnerRole : PeerRole
             case ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot or ZabMessage.SnapshotChunk
                 or ZabMessage.Proposals or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Commit or ZabMessage.Application
                 or ZabMessage.FollowerInfo or ZabMessage.AckEpoch or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Pong
+                or ZabMessage.ConfigurationInfo
                 or ZabMessage.HashRequest or ZabMessage.HashReport or ZabMessage.HashMismatch
                 or ZabMessage.SnapshotChunkReceived or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
                 LeaveForFault($"{message.GetType().Name} is out of place in {_stage}", effects);
@@ -352,6 +364,15 @@ internal sealed class LearnerRole : PeerRole
             _refusal = $"server {_leader} has data of another origin (history {m.Id}, here {History.Id}): "
                 + "start all voting servers";
             Peer.LeadershipObstacle = _refusal;
+        }
+    }
+
+    private void OnConfigurationInfo(ZabMessage.ConfigurationInfo m)
+    {
+        if (m.Version != Peer.Configuration.Version)
+        {
+            // One of the two servers soon learns the newer list. Leaving at the next tick limits the rate of attempts.
+            _refusal = $"server {_leader} has the server list {m.Version}, but this one {Peer.Configuration.Version}";
         }
     }
 

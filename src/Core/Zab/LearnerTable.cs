@@ -45,7 +45,13 @@ internal sealed class LearnerTable(ZabPeer peer)
     public IReadOnlyList<LearnerPosition> Positions =>
     [
         .. _links.Values.Select(l => new LearnerPosition(
-            l.Id, l.State == LearnerProgress.Stage.UpToDate, Configurations.IsParticipant(l.Id) ? new Zxid(Math.Max(0, Durable[l.ServerIndex])) : l.Sent) { IsWitness = l.IsWitness }),
+            l.Id,
+            l.State == LearnerProgress.Stage.UpToDate,
+            Configurations.IsParticipant(l.Id) ? new Zxid(Math.Max(0, Durable[l.ServerIndex])) : l.Sent)
+        {
+            IsWitness = l.IsWitness,
+            IsOutdated = l.Origin is null && peer.Options.ChecksOrigin,
+        }),
     ];
 
     /// <summary>
@@ -253,4 +259,7 @@ public readonly record struct LearnerPosition(ServerId Server, bool IsSynchroniz
 {
     /// <summary>Whether it keeps only the end of the log.</summary>
     public bool IsWitness { get; init; }
+
+    /// <summary>Whether it runs 0.3.0 or earlier: it has reported no origin to a leader that checks origins.</summary>
+    internal bool IsOutdated { get; init; }
 }

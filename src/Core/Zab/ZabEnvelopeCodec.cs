@@ -57,6 +57,7 @@ public static class ZabEnvelopeCodec
         HashRequest = 24,
         HashReport = 25,
         HashMismatch = 26,
+        ConfigurationInfo = 27,
     }
 
     /// <summary>Appends the bytes of an envelope.</summary>
@@ -79,6 +80,10 @@ public static class ZabEnvelopeCodec
                 w.Header(envelope, Tag.HistoryInfo);
                 w.Long(m.Id.Value);
                 w.Bool(m.IsEstablished);
+                break;
+            case ZabMessage.ConfigurationInfo m:
+                w.Header(envelope, Tag.ConfigurationInfo);
+                w.Long(m.Version.Value);
                 break;
             case ZabMessage.LeaderInfo m:
                 w.Header(envelope, Tag.LeaderInfo);
@@ -226,6 +231,7 @@ public static class ZabEnvelopeCodec
         ZabMessage message = tag switch
         {
             Tag.FollowerInfo => DecodeFollowerInfo(ref r),
+            Tag.ConfigurationInfo => new ZabMessage.ConfigurationInfo(r.Zxid()),
             Tag.LeaderInfo => new ZabMessage.LeaderInfo(r.Epoch()),
             Tag.AckEpoch => new ZabMessage.AckEpoch(r.Epoch(), r.Zxid(), r.Zxid(), r.Bool("newlyAccepted"), r.Epoch()),
             Tag.SyncDiff => new ZabMessage.SyncDiff(r.Zxid()),

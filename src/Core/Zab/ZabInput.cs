@@ -61,6 +61,13 @@ public abstract record ZabInput
     /// <param name="Version">The zxid of the reconfiguration.</param>
     public sealed record ConfigurationCommitted(Zxid Version) : ZabInput;
 
+    /// <summary>
+    /// In a tree other than the root tree: the root tree has committed a configuration, and the host has stored it. A
+    /// newer configuration ends the present role, so each epoch is established and used under one configuration.
+    /// </summary>
+    /// <param name="Configuration">The configuration.</param>
+    public sealed record ConfigurationAdopted(QuorumConfiguration Configuration) : ZabInput;
+
     /// <summary>The answer to <see cref="ZabEffect.VotersAwaited"/>: the witness runs, but has no history.</summary>
     /// <param name="Witness">The witness.</param>
     /// <param name="Epoch">The epoch of the request.</param>

@@ -34,6 +34,13 @@ public abstract record ZabMessage
     /// <param name="IsEstablished">Whether a quorum follows the leader.</param>
     public sealed record HistoryInfo(HistoryId Id, bool IsEstablished) : ZabMessage;
 
+    /// <summary>
+    /// Phase 1, in a tree other than the root tree: the leader's server list. It precedes LEADERINFO for a learner that
+    /// has reported its origin, which takes the place of its own version in FOLLOWERINFO.
+    /// </summary>
+    /// <param name="Version">The version of the list. A learner with another one promises nothing.</param>
+    public sealed record ConfigurationInfo(Zxid Version) : ZabMessage;
+
     /// <summary>Phase 1: the epoch that the leader proposes (LEADERINFO).</summary>
     /// <param name="NewEpoch">The epoch; greater than every accepted epoch of a quorum.</param>
     public sealed record LeaderInfo(Epoch NewEpoch) : ZabMessage;

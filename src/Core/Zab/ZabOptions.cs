@@ -73,6 +73,12 @@ public sealed record ZabOptions
     /// <summary>Whether the state is hashed and compared with other servers (digest.enabled). Default true.</summary>
     public bool Digest { get; init; } = true;
 
+    /// <summary>
+    /// Whether the server list comes from another tree's log (<see cref="ZabInput.ConfigurationAdopted"/>). Leader and
+    /// learner must then have the same list, because their own log does not show which one is newer.
+    /// </summary>
+    internal bool AdoptsConfigurations { get; init; }
+
     internal bool ChecksOrigin => NewHistoryId != HistoryId.None;
 
     /// <summary>The range of each option. In addition, the timeouts are at least two heartbeats.</summary>

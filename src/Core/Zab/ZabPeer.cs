@@ -554,6 +554,9 @@ public sealed class ZabPeer
             case ZabInput.ConfigurationCommitted settled:
                 HandleConfigurationCommitted(settled.Version);
                 break;
+            case ZabInput.ConfigurationAdopted adopted:
+                Adopt(adopted.Configuration, now, effects);
+                break;
             case ZabInput.WitnessIsEmpty empty:
                 (_role as LeaderRole)?.OnWitnessIsEmpty(empty, now, effects);
                 break;
@@ -627,6 +630,26 @@ public sealed class ZabPeer
         else if (Phase != ZabPhase.Broadcast && History.Configurations.CommitVersion(version) && Role == ReplicaRole.Leading && !Configuration.CanLead(Self))
         {
             Leave($"configuration {Configuration.Version} does not let this server lead");
+        }
+    }
+
+    private void Adopt(QuorumConfiguration configuration, Now now, List<Effect> effects)
+    {
+        if (configuration.Version <= Configuration.Version)
+        {
+            return;
+        }
+
+        History.Configurations.Replace(configuration, null);
+        if ((_role as LearnerRole)?.Reopen() is { } learner)
+        {
+            // The leader may have had this list first, and need this server. An election would not find that leader.
+            (_role, Role) = (learner, learner.Role);
+            learner.Enter(now, effects);
+        }
+        else if (_role is not LookingRole)
+        {
+            Leave($"the ensemble has the new server list {configuration.Version}");
         }
     }
 

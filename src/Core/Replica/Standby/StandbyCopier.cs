@@ -115,12 +115,14 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     public void Continue(StandbyRecord record, int generation, bool isComplete, Now now, List<Effect> effects)
     {
         (_record, _generation, _now, _effects) = (record, generation, now, effects);
+
+        // The active ensemble may have removed a server.
+        _server %= Math.Max(1, record.Remote.Servers.Count);
         if (IsCopyingState || _aloneTicket != 0 || record.Remote.Servers.Count == 0)
         {
             return;
         }
 
-        _server %= record.Remote.Servers.Count;
         if (record.NeedsCopy || (peer.LastLogged > Zxid.Zero && state.Standby?.Pair != record.Pair))
         {
             // This tree's data is not part of the other ensemble's history.
