@@ -153,6 +153,11 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
             case TransactionMessage.Decide m:
                 OnDecide(from, m.Decision);
                 break;
+            case TransactionMessage.Undecided when MayHaveLostRecords && AwaitsConfirmation:
+                // The coordinator runs without the decision, so it is lost, and would be asked for it forever.
+                Note("the protocol's decision is lost, so that of the administrator stands");
+                EndInquiries();
+                break;
             default:
                 OnOther(from, message);
                 break;
@@ -277,6 +282,9 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
 
     /// <summary>Whether it continues to ask for the protocol's decision after a decision by hand.</summary>
     private protected virtual bool InquiresAfterManualDecision => true;
+
+    private bool AwaitsConfirmation =>
+        InquiresAfterManualDecision && IsByHand && !_isConfirmed && Decision is not null;
 
     private protected abstract void OnPrepared();
 
@@ -449,13 +457,18 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
 
     private void Confirm(Decision decision)
     {
-        if (!InquiresAfterManualDecision || !IsByHand || _isConfirmed || Decision is null)
+        if (!AwaitsConfirmation)
         {
             return;
         }
 
-        _isConfirmed = true;
         Note(decision == Decision ? "the protocol has made the same decision as the administrator" : "the protocol's decision contradicts the administrator's: the participants disagree for good");
+        EndInquiries();
+    }
+
+    private void EndInquiries()
+    {
+        _isConfirmed = true;
         Append(new TransactionRecord.End());
         Clear(TransactionTimer.Inquiry);
         if (State != ParticipantState.Finishing)

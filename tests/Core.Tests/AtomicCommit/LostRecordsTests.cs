@@ -27,6 +27,26 @@ public sealed class LostRecordsTests
         Assert.Equal(["decided Commit", "apply 4 bytes"], p.CompleteForcedWrite());
     }
 
+    [Theory]
+    [InlineData(CommitProtocol.TwoPhase)]
+    [InlineData(CommitProtocol.PaxosCommit)]
+    public void Participant_stops_asking_for_a_lost_decision_only_after_a_decision_by_hand(CommitProtocol protocol)
+    {
+        var descriptor = CreateDescriptor(protocol);
+        var prepared = new TransactionRecord.Prepared(descriptor, new byte[1], new byte[1]);
+        var byHand = new TransactionRecord.Decided(Decision.Commit, descriptor, string.Empty) { ByHand = true };
+        var done = byHand with { Descriptor = null };
+        var undecided = new TransactionMessage.Undecided();
+        var p = Restore("b", protocol, prepared, byHand, done);
+
+        Assert.Empty(Restore("b", protocol, prepared).Receive("coordinator", undecided));
+        Assert.Contains("coordinator ← Inquiry", p.StartEffects);
+        Assert.Equal(["append end"], p.Receive("coordinator", undecided));
+        Assert.DoesNotContain(
+            "coordinator ← Inquiry",
+            Restore("b", protocol, prepared, byHand, done, new TransactionRecord.End()).StartEffects);
+    }
+
     [Fact]
     public void Three_phase_participant_without_a_decision_reports_no_state()
     {
