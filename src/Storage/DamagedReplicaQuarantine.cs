@@ -19,6 +19,7 @@ public static class DamagedReplicaQuarantine
 
     private const string SetPrefix = "damaged-";
     private const string LostMark = "GKLOST1\n";
+    private const string DivergedMark = "GKDIVERGED1\n";
     private const string EmptiedMark = "GKLOST1 emptied\n";
 
     /// <summary>Returns the last epoch that a damaged replica has promised (its acceptedEpoch), if the files in its directory prove it.</summary>
@@ -49,6 +50,16 @@ public static class DamagedReplicaQuarantine
         using var held = DiskFileSystem.Instance.Lock(directory);
         AcceptLoss(DiskFileSystem.Instance, directory, state, logger);
     }
+
+    /// <summary>
+    /// Marks the data of a replica whose state differs from that of a quorum, so that no later start loads it. It could
+    /// otherwise answer clients, or become the leader and send its state to other servers.
+    /// </summary>
+    /// <exception cref="StorageException">The disk fails.</exception>
+    public static void MarkDiverged(string directory) => MarkDiverged(DiskFileSystem.Instance, directory);
+
+    internal static void MarkDiverged(IFileSystem files, string directory) =>
+        AtomicFile.Replace(files, directory, FileNames.Diverged, DivergedMark);
 
     internal static void SetAside(IFileSystem files, StorageOptions options, Epoch promised, ILogger logger)
     {
@@ -229,7 +240,7 @@ public static class DamagedReplicaQuarantine
     }
 
     private static bool IsHistory(string name) =>
-        name is FileNames.Install or FileNames.HistoryId or FileNames.Voter
+        name is FileNames.Install or FileNames.HistoryId or FileNames.Voter or FileNames.Diverged
         || FileNames.TryParseLogSegment(name, out _) || FileNames.TryParseSnapshot(name, out _);
 
     /// <summary>

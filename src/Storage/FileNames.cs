@@ -15,6 +15,9 @@ internal static class FileNames
     /// <summary>Marks an empty replica that has nothing to recover, so that it counts in every quorum.</summary>
     public const string Voter = "voter";
 
+    /// <summary>Marks data that a quorum has proved wrong. It counts as damaged from the next start on.</summary>
+    public const string Diverged = "diverged";
+
     /// <summary>Marks the history as lost (<see cref="DamagedReplicaQuarantine"/>), unless a <see cref="CurrentEpoch"/> exists.</summary>
     public const string Lost = "lost";
 

@@ -73,6 +73,16 @@ internal sealed class StorageRecovery
             return new RecoveryResult(new RecoveredHistory(accepted, Epoch.None, Zxid.Zero, Zxid.Zero, [], IsLost: true), new LogCatalog([], Zxid.Zero), []);
         }
 
+        if (Path.Combine(directory, FileNames.Diverged) is var mark && _files.FileExists(mark))
+        {
+            throw new StorageCorruptException(
+                mark,
+                0,
+                "the replica's data differed from that of the majority",
+                "With a quorum of the other servers running, this replica copies the leader's data automatically. "
+                + "If they are lost, delete this file to use the data nevertheless (docs/use/operations.md)");
+        }
+
         var current = EpochFile.Read(_files, directory, FileNames.CurrentEpoch);
         var id = OriginFiles.ReadId(_files, directory);
         if (SnapshotInstaller.FinishInterrupted(_files, directory))

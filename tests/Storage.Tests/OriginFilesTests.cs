@@ -29,6 +29,19 @@ public sealed class OriginFilesTests
     }
 
     [Fact]
+    public void Diverged_replica_is_not_loaded_again_until_its_files_are_set_aside()
+    {
+        Open(_files).Dispose();
+        DamagedReplicaQuarantine.MarkDiverged(_files, StorageHarness.Directory);
+
+        var files = _files.LosePower(new Random(1));
+        Assert.Contains("differed", Assert.Throws<StorageCorruptException>(() => Open(files)).Message);
+        DamagedReplicaQuarantine.SetAside(files, Options, Epoch.None, NullLogger.Instance);
+        Assert.True(Load(files).IsLost);
+        Assert.False(files.FileExists(StorageHarness.Path(FileNames.Diverged)));
+    }
+
+    [Fact]
     public void Replica_of_a_new_tree_remembers_that_it_has_nothing_to_recover()
     {
         Open(_files, Options with { IsNew = true }).Dispose();

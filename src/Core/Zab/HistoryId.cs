@@ -11,6 +11,8 @@ public readonly record struct HistoryId
     /// <summary>The number of bits in an identity.</summary>
     public const int Bits = 48;
 
+    private const long OriginalFlag = 1L << (Bits - 1);
+
     /// <summary>Creates the identity that consists of the low <see cref="Bits"/> bits of a number.</summary>
     public HistoryId(long value) => Value = value & ((1L << Bits) - 1);
 
@@ -20,8 +22,17 @@ public readonly record struct HistoryId
     /// <summary>The number; 0 for <see cref="None"/>.</summary>
     public long Value { get; }
 
+    /// <summary>
+    /// Whether the history has had this identity since before its first transaction. Transactions without an identity,
+    /// such as those of version 0.3.0, then belong to another history.
+    /// </summary>
+    public bool IsOriginal => (Value & OriginalFlag) != 0;
+
     /// <summary>Creates an identity other than <see cref="None"/> from 8 random bytes or the start of a hash.</summary>
-    public static HistoryId From(ReadOnlySpan<byte> bytes) => new(BitConverter.ToInt64(bytes) | 1);
+    public static HistoryId From(ReadOnlySpan<byte> bytes) => new((BitConverter.ToInt64(bytes) & ~OriginalFlag) | 1);
+
+    /// <summary>Returns this identity with the given value of <see cref="IsOriginal"/>.</summary>
+    public HistoryId WithOriginal(bool isOriginal) => new(isOriginal ? Value | OriginalFlag : Value & ~OriginalFlag);
 
     /// <inheritdoc/>
     public override string ToString() => Value.ToString("x12", CultureInfo.InvariantCulture);
@@ -42,13 +53,15 @@ public readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, 
     /// <summary>
     /// Whether the problem in a server's status is data of another origin or diverged data, which no leader repairs.
     /// </summary>
-    public static bool IsConflict(string? problem) => problem is not null
-        && (problem.StartsWith(Conflict, StringComparison.Ordinal)
-            || problem.StartsWith(Mismatch, StringComparison.Ordinal));
+    public static bool IsConflict(string? problem) =>
+        problem is not null && (problem.StartsWith(Conflict, StringComparison.Ordinal) || IsMismatch(problem));
+
+    /// <summary>Whether the problem in a server's status is diverged data.</summary>
+    public static bool IsMismatch(string problem) => problem.StartsWith(Mismatch, StringComparison.Ordinal);
 
     /// <summary>Whether the server has transactions of another history than the given one.</summary>
     public bool ConflictsWith(HistoryId other) =>
-        HasTransactions && Id != HistoryId.None && other != HistoryId.None && Id != other;
+        HasTransactions && (Id != HistoryId.None || other.IsOriginal) && other != HistoryId.None && Id != other;
 }
 
 /// <summary>Why a replica has never entered an epoch. The values are sent between servers.</summary>

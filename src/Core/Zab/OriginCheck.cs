@@ -31,10 +31,12 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
         }
 
         var own = _isFirstEpoch ? peer.Options.NewHistoryId : _id;
-        if (origin.ConflictsWith(own))
+        if (origin.ConflictsWith(own) || (origin.HasTransactions && History.Origin.ConflictsWith(origin.Id)))
         {
+            // A leader without an identity names the one that it would create, which the learner cannot have.
+            var named = own == HistoryId.None ? peer.Options.NewHistoryId.WithOriginal(false) : own;
             var isEstablished = peer.Phase == ZabPhase.Broadcast;
-            new ZabChannel(learner, first.Channel).Send(new ZabMessage.HistoryInfo(own, isEstablished), effects);
+            new ZabChannel(learner, first.Channel).Send(new ZabMessage.HistoryInfo(named, isEstablished), effects);
             _foreign.Add(learner);
             if (own == History.Id && !isEstablished && !History.Configurations.IsQuorumWithout(_foreign))
             {
@@ -46,7 +48,8 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
 
         if (own == HistoryId.None && origin.Id != HistoryId.None)
         {
-            Publish(origin.Id, effects);
+            // The learner has no transactions if its identity is original, and this leader's are older than that.
+            Publish(History.Origin.HasTransactions ? origin.Id.WithOriginal(false) : origin.Id, effects);
         }
 
         return true;
@@ -76,7 +79,10 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
     {
         if (_isFirstEpoch)
         {
-            Publish(peer.Options.NewHistoryId, effects);
+            // A learner of 0.3.0 receives the transactions without the identity.
+            var isKnownToAll = Enumerable.Range(0, learners.Count).All(i => learners[i].Origin is not null);
+            var id = peer.Options.NewHistoryId;
+            Publish(id.WithOriginal(id.IsOriginal && isKnownToAll), effects);
         }
     }
 
@@ -92,7 +98,7 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
         else if (_id == HistoryId.None && peer.Options.ChecksOrigin && peer.Phase == ZabPhase.Broadcast
             && History.Configurations.Voters.All(HasReportedOrigin))
         {
-            _id = peer.Options.NewHistoryId;
+            _id = peer.Options.NewHistoryId.WithOriginal(false);
             History.Identify(_id, effects);
             _creationToken = History.LastToken;
         }

@@ -85,6 +85,22 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     {
         _damage = reason;
         logger.LogCritical("Tree {Tree}: this server cannot join the others: {Reason}", context.Tree, reason);
+        if (!HistoryOrigin.IsMismatch(reason))
+        {
+            return;
+        }
+
+        try
+        {
+            DamagedReplicaQuarantine.MarkDiverged(context.Directory);
+        }
+        catch (Exception error) when (error is StorageException or IOException or UnauthorizedAccessException)
+        {
+            logger.LogCritical(
+                "Tree {Tree}: the data cannot be marked as wrong, so move it away before the next start: {Reason}",
+                context.Tree,
+                error.Message);
+        }
     }
 
     /// <summary>Releases the load that was passed to the constructor, if <see cref="LoadAsync"/> has not used it.</summary>
@@ -194,6 +210,9 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     {
         var options = tree.Options.Replica with { Tree = tree.Tree, Standby = tree is TreeContext { OutsideLeader.IsActive: true } };
         var newId = HistoryId.From(RandomNumberGenerator.GetBytes(sizeof(long)));
+
+        // Other trees are also created during an upgrade, when servers of 0.3.0 receive them without their identity.
+        newId = newId.WithOriginal(tree.IsRoot);
         options = options with { Zab = options.Zab with { NewHistoryId = newId } };
         return tree.Ensemble.Text.IsEmpty ? options : options with { Membership = Encoding.UTF8.GetBytes(MembershipListFormat.Format(tree.Ensemble.List.Servers)) };
     }

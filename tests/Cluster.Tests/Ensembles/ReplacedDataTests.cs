@@ -70,6 +70,29 @@ public sealed class ReplacedDataTests
     }
 
     [Fact]
+    public async Task Server_with_wrong_data_copies_that_of_the_others_after_a_restart()
+    {
+        await using var cluster = await Ensemble.StartAsync(3);
+        await cluster.WaitForLeaderAsync();
+        await CreateAsync(cluster, 1, "/kept");
+        var replica = cluster[1].Services.GetRequiredService<TreeHosts>().Find("root")!.Replica!;
+        await replica.InspectAsync(core =>
+        {
+            core.Peer.Exclude(new ZabMessage.HashMismatch(default, 1, 2));
+            return core;
+        });
+        await WaitAsync(cluster, 1, s => HistoryOrigin.IsConflict(s.Damage));
+        await cluster.KillAsync(1);
+
+        await cluster.StartAsync(1);
+        await cluster.WaitForLeaderAsync();
+
+        var root = Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root");
+        Assert.Single(Directory.GetFiles(root, "damaged-*diverged"));
+        Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(1, "/"));
+    }
+
+    [Fact]
     public async Task Server_keeps_its_data_when_empty_servers_have_formed_an_ensemble_without_it()
     {
         await using var cluster = await Ensemble.StartAsync(3);
@@ -83,6 +106,8 @@ public sealed class ReplacedDataTests
         await cluster.WaitForLeaderAsync();
         await CreateAsync(cluster, 2, "/new");
 
+        // Version 0.3.0 has left no identity.
+        File.Delete(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "history"));
         await cluster.StartAsync(1);
         await WaitAsync(cluster, 1, s => HistoryOrigin.IsConflict(s.Damage) && s.Role == ServerRole.Looking);
         Assert.Equal(["new", "zookeeper"], await cluster.ChildrenAsync(3, "/"));

@@ -130,6 +130,40 @@ public sealed class HistoryOriginTests
     }
 
     [Fact]
+    public void Data_without_an_identity_is_kept_when_empty_servers_have_formed_an_ensemble()
+    {
+        var net = WithForeignServer(1, HistoryId.None, isOriginal: true);
+        net.Lead(3, 1);
+        AssertExcluded(net[1], 1, HistoryId.None);
+    }
+
+    [Fact]
+    public void Elected_server_without_an_identity_does_not_replace_the_data_of_a_new_ensemble()
+    {
+        var net = WithForeignServer(7, HistoryId.None, isOriginal: true);
+        net.Break(2, 3);
+        net.Elect(1);
+        net.Settle();
+        net.Advance(500);
+        AssertExcluded(net[1], 7, HistoryId.None);
+        Assert.Equal(["new"], net.Lead(3).Application.Applied.Select(Text));
+    }
+
+    [Fact]
+    public void Server_of_an_earlier_version_that_helped_to_form_the_ensemble_joins_after_its_upgrade()
+    {
+        var net = new ZabNetwork(3);
+        net[3].NewHistoryId = new HistoryId(3).WithOriginal(true);
+        net.StartAll().Lead(3, 1, 3).Propose("kept");
+        net.Settle();
+        net.Crash(1);
+        net[1].NewHistoryId = new HistoryId(1).WithOriginal(true);
+        net[1].Start();
+        net.Lead(3, 1, 3);
+        Assert.Equal([3, 0, 3], Identities(net));
+    }
+
+    [Fact]
     public void Existing_history_gets_its_identity_when_the_last_voter_is_upgraded()
     {
         var net = new ZabNetwork(3).StartAll();
@@ -183,12 +217,12 @@ public sealed class HistoryOriginTests
         return output.WrittenSpan.ToArray();
     }
 
-    private static ZabNetwork Start(int servers)
+    private static ZabNetwork Start(int servers, bool isOriginal = false)
     {
         var net = new ZabNetwork(servers);
         foreach (var (id, node) in net.Nodes)
         {
-            node.NewHistoryId = new HistoryId(id);
+            node.NewHistoryId = new HistoryId(id).WithOriginal(isOriginal);
         }
 
         return net.StartAll();
@@ -218,25 +252,25 @@ public sealed class HistoryOriginTests
         return net;
     }
 
-    private static ZabNetwork WithForeignServer(int epoch)
+    private static ZabNetwork WithForeignServer(int epoch, HistoryId? id = null, bool isOriginal = false)
     {
-        var net = Start(3);
+        var net = Start(3, isOriginal);
         net.Crash(1);
         net.Lead(3, 2, 3).Propose("new");
         net.Settle();
         var disk = net[1].Disk.Image;
         disk.AcceptedEpoch = disk.CurrentEpoch = new Epoch(epoch);
-        disk.HistoryId = Foreign;
+        disk.HistoryId = id ?? Foreign;
         disk.Append(Ts(epoch, 1, 1)[0]);
         net[1].Start();
         return net;
     }
 
-    private static void AssertExcluded(ZabNode node, int epoch)
+    private static void AssertExcluded(ZabNode node, int epoch, HistoryId? id = null)
     {
         var change = node.Effects.OfType<ZabEffect.RoleChanged>().Last();
         Assert.True(change.IsExcluded && HistoryOrigin.IsConflict(change.Reason), change.Reason);
         var disk = node.Disk.Image;
-        Assert.Equal((Foreign, new Epoch(epoch), Z(epoch, 1)), (disk.HistoryId, disk.AcceptedEpoch, disk.Last));
+        Assert.Equal((id ?? Foreign, new Epoch(epoch), Z(epoch, 1)), (disk.HistoryId, disk.AcceptedEpoch, disk.Last));
     }
 }
