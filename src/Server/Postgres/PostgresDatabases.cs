@@ -1,6 +1,7 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
@@ -17,7 +18,12 @@ internal sealed class PostgresDatabases : ITransactionDatabases, IAsyncDisposabl
     private readonly IDisposable? _watched;
 
     /// <exception cref="ArgumentException">Two databases have the same name.</exception>
-    public PostgresDatabases(IEnumerable<PostgresOptions> options, ParticipantCallSigner signer, GrainKeeperServerOptions server, ILogger<PostgresDatabases> logger)
+    public PostgresDatabases(
+        IEnumerable<PostgresOptions> options,
+        ParticipantCallSigner signer,
+        GrainKeeperServerOptions server,
+        EnsembleDirectory ensemble,
+        ILogger<PostgresDatabases> logger)
     {
         foreach (var database in options)
         {
@@ -25,6 +31,8 @@ internal sealed class PostgresDatabases : ITransactionDatabases, IAsyncDisposabl
             {
                 throw new ArgumentException($"database '{database}' is declared twice, possibly in the configuration and by the host", nameof(options));
             }
+
+            _databases[database.Participant].ReadOrigin = ensemble.ReadOrigin;
         }
 
         _watched = _databases.Count > 0 ? GrainKeeperMetrics.RegisterDatabases(() => _databases.Values.Where(d => d.Leadership is not null).Select(Measure)) : null;

@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
 using GrainKeeper.Grains.Transactions.Postgres;
@@ -28,6 +29,7 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     private readonly PostgresFinisher _finisher;
     private readonly ILogger _logger;
     private volatile PostgresFence _fence;
+    private volatile string _prefix;
     private PostgresLeadership? _leadership;
 
     /// <param name="options">The database.</param>
@@ -39,14 +41,17 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
         (Options, _identity, _limits, _logger) = (options, identity, limits, logger);
         _preparing = new SemaphoreSlim(options.MaxPreparing);
         _connections = PostgresDataSourceFactory.Open(options);
-        _fence = new PostgresFence(identity);
+        (_fence, _prefix) = (new PostgresFence(identity), PreparedTransactionId.PrefixOf(identity));
         _finisher = new PostgresFinisher(options, _connections, limits, AtAsync, logger);
     }
 
     public PostgresOptions Options { get; }
 
     /// <summary>The prefix of new ids of this ensemble and database.</summary>
-    public string Prefix => PreparedTransactionId.PrefixOf(_fence.Keys[0]);
+    public string Prefix => _prefix;
+
+    /// <summary>Returns the identity of the root tree's history, if this server knows it.</summary>
+    public Func<HistoryId> ReadOrigin { get; set; } = static () => HistoryId.None;
 
     /// <summary>The leadership that uses the database on this server, or null.</summary>
     public PostgresLeadership? Leadership => Volatile.Read(ref _leadership);
@@ -66,6 +71,11 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
         _fence = host.Incarnation?.Lineage is { Id: not 0 } lineage
             ? new PostgresFence(KeyOf(lineage.Id), lineage.Copy == 0 ? _identity : null)
             : new PostgresFence(_identity);
+
+        // Each new history counts epochs and transactions from the same start, so only its identity makes ids unique.
+        _prefix = _fence.Keys[0] == _identity && ReadOrigin() is var history && history != HistoryId.None
+            ? $"{PreparedTransactionId.StartOfHistories(_identity)}{history}:"
+            : PreparedTransactionId.PrefixOf(_fence.Keys[0]);
         var leadership = new PostgresLeadership(epoch, host);
         Interlocked.Exchange(ref _leadership, leadership)?.Dispose();
         _finisher.Begin();

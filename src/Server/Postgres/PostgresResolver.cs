@@ -108,25 +108,29 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
         // The former key has the older transactions.
         foreach (var key in Enumerable.Reverse(fence.Keys))
         {
-            await ListAsync(connection, PreparedTransactionId.PrefixOf(key), found, timeout.Token);
+            await ListAsync(connection, key, found, timeout.Token);
         }
 
         return null;
     }
 
     private static async Task ListAsync(
-        NpgsqlConnection connection, string prefix, List<PostgresPreparedTransaction> found, CancellationToken token)
+        NpgsqlConnection connection, string key, List<PostgresPreparedTransaction> found, CancellationToken token)
     {
         await using var command = new NpgsqlCommand(
             "SELECT gid, (extract(epoch FROM prepared) * 1000)::bigint, greatest(0, extract(epoch FROM clock_timestamp() - prepared) * 1000)::bigint FROM pg_prepared_xacts " +
-            "WHERE database = current_database() AND starts_with(gid, $1) ORDER BY prepared LIMIT $2",
+            "WHERE database = current_database() AND (starts_with(gid, $1) OR starts_with(gid, $2)) " +
+            "ORDER BY prepared LIMIT $3",
             connection);
-        command.Parameters.Add(new NpgsqlParameter { Value = prefix });
+
+        // Transactions of other histories are reported too, because a recreated ensemble replaces their owner.
+        command.Parameters.Add(new NpgsqlParameter { Value = PreparedTransactionId.PrefixOf(key) });
+        command.Parameters.Add(new NpgsqlParameter { Value = PreparedTransactionId.StartOfHistories(key) });
         command.Parameters.Add(new NpgsqlParameter { Value = MaxListed });
         await using var reader = await command.ExecuteReaderAsync(token);
         while (await reader.ReadAsync(token))
         {
-            if (PreparedTransactionId.Parse(prefix, reader.GetString(0)) is { } mark)
+            if (PreparedTransactionId.Parse(reader.GetString(0)) is { } mark)
             {
                 found.Add(new PostgresPreparedTransaction(mark, reader.GetInt64(1), reader.GetInt64(2), string.Empty));
             }

@@ -8,7 +8,7 @@ namespace GrainKeeper.Silo.Postgres;
 /// Identifies a prepared transaction by its global id, <c>gk:ENSEMBLE:EPOCH:TRANSACTION</c>, and, after it has been prepared, by its number in the
 /// database. A transaction is prepared at most once per epoch, so no two attempts share a global id.
 /// </summary>
-/// <param name="Gid">The global id. It has at most 148 characters; PostgreSQL allows 199.</param>
+/// <param name="Gid">The global id. It has at most 161 characters; PostgreSQL allows 199.</param>
 /// <param name="Epoch">The epoch of the leadership that prepares it.</param>
 /// <param name="Id">The transaction.</param>
 /// <param name="Xid">Its number in the database (<c>xid8</c>); null until it is known.</param>
@@ -17,6 +17,14 @@ internal sealed record PreparedTransactionId(string Gid, long Epoch, Transaction
     /// <summary>Returns the prefix of all ids of an ensemble and participant.</summary>
     /// <param name="identity">Identifies the ensemble and the participant.</param>
     public static string PrefixOf(string identity) => $"gk:{identity}:";
+
+    /// <summary>Returns the start of the ids that also name a history, which follows it.</summary>
+    /// <inheritdoc cref="PrefixOf"/>
+    public static string StartOfHistories(string identity) => $"gk:{identity}.";
+
+    /// <summary>Parses a global id of any ensemble; null if it has another form.</summary>
+    public static PreparedTransactionId? Parse(string gid) =>
+        gid.Split(':', 3) is ["gk", var identity, _] ? Parse(PrefixOf(identity), gid) : null;
 
     /// <summary>Creates the id, before the transaction is prepared.</summary>
     public static PreparedTransactionId Of(string prefix, long epoch, TransactionId id) => new(string.Create(CultureInfo.InvariantCulture, $"{prefix}{epoch}:{id}"), epoch, id, null);
@@ -40,7 +48,8 @@ internal sealed record PreparedTransactionId(string Gid, long Epoch, Transaction
     public static PreparedTransactionId Decode(ReadOnlyMemory<byte> bytes)
     {
         var lines = Encoding.ASCII.GetString(bytes.Span).Split('\n');
-        if (lines.Length is 1 or 2 && lines[0].Split(':', 3) is ["gk", var identity, _] && Parse(PrefixOf(identity), lines[0]) is { } mark && (lines.Length == 1 || ulong.TryParse(lines[1], NumberStyles.None, CultureInfo.InvariantCulture, out _)))
+        if (lines.Length is 1 or 2 && Parse(lines[0]) is { } mark
+            && (lines.Length == 1 || ulong.TryParse(lines[1], NumberStyles.None, CultureInfo.InvariantCulture, out _)))
         {
             return mark with { Xid = lines.Length == 2 ? lines[1] : null };
         }

@@ -6,6 +6,7 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Postgres;
@@ -191,6 +192,26 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
             Assert.True(await IsPreparedAsync(gid), gid);
             await server.RunAsync($"ROLLBACK PREPARED '{gid}'");
         }
+    }
+
+    [Fact]
+    public async Task Recreated_ensemble_reports_a_transaction_of_the_earlier_history_and_does_not_reuse_its_id()
+    {
+        await using var rig = await ReadyAsync();
+        var prefixes = new List<string>();
+        foreach (var history in new[] { 1, 2 })
+        {
+            rig.Database.ReadOrigin = () => new HistoryId(history);
+            rig.Database.Lead(rig.Database.Leadership!.Host, rig.Database.Leadership.Epoch);
+            prefixes.Add(rig.Database.Prefix);
+        }
+
+        var earlier = $"{prefixes[0]}1:home:1:7";
+        await PrepareByHandAsync(earlier);
+
+        Assert.Equal([$"gk:{rig.Identity}.000000000001:", $"gk:{rig.Identity}.000000000002:"], prefixes);
+        await Eventually.Is(() => rig.Database.Leadership!.Prepared.Any(p => p.Mark.Gid == earlier), "the report");
+        await server.RunAsync($"ROLLBACK PREPARED '{earlier}'");
     }
 
     [Theory]
