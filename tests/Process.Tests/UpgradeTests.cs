@@ -10,7 +10,7 @@ namespace GrainKeeper.Process.Tests;
 /// <summary>
 /// Tests a rolling upgrade from an earlier release and the rolling downgrade back to it, under continuous writes.
 /// GRAINKEEPER_EARLIER is the path of the earlier program (<c>./check --long</c> builds version 0.3.0). Without it, the
-/// test only restarts the leader.
+/// test only restarts the leader, and has no case with a witness or a pair.
 /// </summary>
 public sealed class UpgradeTests(ITestOutputHelper output)
 {
@@ -22,20 +22,29 @@ public sealed class UpgradeTests(ITestOutputHelper output)
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
     private static readonly CommitProtocol[] Protocols = Enum.GetValues<CommitProtocol>();
+    private static readonly string? Earlier = Environment.GetEnvironmentVariable("GRAINKEEPER_EARLIER");
 
-    [Fact]
-    public async Task Rolling_upgrade_and_downgrade_lose_no_acknowledged_write()
+    public static TheoryData<string> Layouts => Earlier is null ? ["servers"] : ["servers", "witness", "pair"];
+
+    [Theory]
+    [MemberData(nameof(Layouts))]
+    public Task Rolling_upgrade_and_downgrade_lose_no_acknowledged_write(string layout) =>
+        layout == "pair" ? UpgradePairAsync(Earlier!) : UpgradeAsync(Earlier, hasWitness: layout == "witness");
+
+    private async Task UpgradeAsync(string? earlier, bool hasWitness)
     {
-        var earlier = Environment.GetEnvironmentVariable("GRAINKEEPER_EARLIER");
         var programs = Enumerable.Repeat(earlier ?? ServerProgram.Executable, 4).ToArray();
-        await using var ensemble = new Ensemble(3, "DigestAuthenticationProvider.superDigest=" + Digest) { ProgramOf = n => programs[n] };
-        await ensemble.StartAllAsync();
-        await using (var administrator = await GrainKeeperClient.ConnectAsync(ensemble.ClientOfAll() with { Credentials = [ClientCredentials.Parse("digest:super:secret")] }))
+        await using var ensemble = CreateEnsemble(programs);
+        int[] full = hasWitness ? [1, 2] : [1, 2, 3];
+        if (hasWitness)
         {
-            await new TreeDirectory(administrator).CreateAsync(OtherTree);
+            await WitnessProcessTests.MakeWitnessAsync(ensemble);
         }
 
-        await using var continuousWriters = await ContinuousWriters.StartAsync(ensemble, 4);
+        var options = ensemble.ClientOf(full);
+        await ensemble.StartAllAsync();
+        await CreateTreeAsync(options);
+        await using var continuousWriters = await ContinuousWriters.StartAsync(ensemble, 4, options);
         var transactions = 0;
         foreach (var next in earlier is null ? [ServerProgram.Executable] : new[] { ServerProgram.Executable, earlier })
         {
@@ -47,21 +56,110 @@ public sealed class UpgradeTests(ITestOutputHelper output)
                 ensemble.Start(server);
                 var leader = await ensemble.AllServeAsync();
                 await continuousWriters.WaitForWritesAsync(300, 60);
-                await CommitAsync(ensemble, $"/t{transactions++}");
-                foreach (var n in ensemble.Ids)
+                await CommitAsync(options, $"/t{transactions++}");
+                foreach (var n in full)
                 {
                     await DeleteSubtreeAsync(ensemble, n);
                 }
 
-                await AssertKeeperFeaturesAsync(ensemble);
+                await AssertKeeperFeaturesAsync(ensemble, full);
                 output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"server {server} is now {next}, {leader} leads; {continuousWriters.Acknowledged} writes, failures: {continuousWriters.Failures}"));
             }
         }
 
         await continuousWriters.StopAsync();
-        await continuousWriters.AssertAllWritesOnAsync(ensemble.Ids);
+        await continuousWriters.AssertAllWritesOnAsync(full);
         Assert.Equal(0, continuousWriters.Expired);
-        await using var other = await GrainKeeperClient.ConnectAsync(ensemble.ClientOfAll() with { Tree = OtherTree });
+        await AssertTransactionsAsync(options, transactions);
+    }
+
+    /// <summary>
+    /// Changes the standby, switches to it and back, and changes the active ensemble. So each release copies the other.
+    /// </summary>
+    private async Task UpgradePairAsync(string earlier)
+    {
+        string[][] programs = [[.. Enumerable.Repeat(earlier, 4)], [.. Enumerable.Repeat(earlier, 4)]];
+        await using var first = CreateEnsemble(programs[0]);
+        await using var second = CreateEnsemble(programs[1]);
+        await Task.WhenAll(first.StartAllAsync(), second.StartAllAsync());
+        await CreateTreeAsync(first.ClientOfAll());
+        await RunStandbyAsync(second, "follow", ServersOf(first));
+        var options = first.ClientOfAll() with
+        {
+            Servers = ConnectString.Parse($"{ServersOf(first)},{ServersOf(second)}"),
+        };
+        await using var writers = await ContinuousWriters.StartAsync(first, 4, options);
+        var (pair, active, transactions) = (new[] { first, second }, 0, 0);
+        foreach (var next in new[] { ServerProgram.Executable, earlier })
+        {
+            await ChangeAsync(1 - active, next);
+            await SwitchAsync();
+            await SwitchAsync();
+            await ChangeAsync(active, next);
+        }
+
+        await SwitchAsync();
+        await writers.StopAsync();
+        await writers.AssertAllWritesOnAsync(second.Ids, second);
+        Assert.Equal(0, writers.Expired);
+        await AssertTransactionsAsync(second.ClientOfAll(), transactions);
+
+        async Task ChangeAsync(int side, string next)
+        {
+            var ensemble = pair[side];
+            foreach (var server in ensemble.Ids.OrderBy(n => n == ensemble.Leader()).ToArray())
+            {
+                await ensemble[server].StopAsync(Signals.Terminate, Timeout);
+                programs[side][server] = next;
+                ensemble.Start(server);
+                await ensemble.AllServeAsync();
+                await WriteAsync($"server {server} of ensemble {side + 1} is now {next}");
+            }
+        }
+
+        async Task SwitchAsync()
+        {
+            await RunStandbyAsync(pair[active], "switch", "--yes");
+            active = 1 - active;
+            await WriteAsync($"ensemble {active + 1} is active");
+        }
+
+        async Task WriteAsync(string step)
+        {
+            await writers.WaitForWritesAsync(100, 60);
+            await CommitAsync(pair[active].ClientOfAll(), $"/t{transactions++}");
+            output.WriteLine($"{step}; {writers.Acknowledged} writes, failures: {writers.Failures}");
+        }
+    }
+
+    private static Ensemble CreateEnsemble(string[] programs) =>
+        new(3, "DigestAuthenticationProvider.superDigest=" + Digest) { ProgramOf = n => programs[n] };
+
+    private static string ServersOf(Ensemble ensemble) =>
+        string.Join(',', ensemble.Ids.Select(n => $"127.0.0.1:{ensemble.GatewayPort(n)}"));
+
+    /// <summary>Repeats a command until it succeeds. A switch is refused while the standby is behind.</summary>
+    private static async Task RunStandbyAsync(Ensemble ensemble, params string[] command)
+    {
+        string[] line =
+        [
+            "--server", ServersOf(ensemble), "--cluster", "process-tests", "--auth", "digest:super:secret",
+            "standby", .. command,
+        ];
+        var result = (Code: 0, Output: string.Empty, Error: string.Empty);
+        await Eventually.Is(async () => (result = await Gk.RunAsync(line)).Code == 0, () => result.Error, 120_000);
+    }
+
+    private static async Task CreateTreeAsync(GrainKeeperClientOptions options)
+    {
+        await using var administrator = await GrainKeeperClient.ConnectAsync(
+            options with { Credentials = [ClientCredentials.Parse("digest:super:secret")] });
+        await new TreeDirectory(administrator).CreateAsync(OtherTree);
+    }
+
+    private static async Task AssertTransactionsAsync(GrainKeeperClientOptions options, int transactions)
+    {
+        await using var other = await GrainKeeperClient.ConnectAsync(options with { Tree = OtherTree });
         await other.SyncAsync();
         await Eventually.Is(async () => (await other.GetChildrenAsync("/")).Names.Count(c => c.StartsWith('t')) == transactions * Protocols.Length, "the other tree has applied its part of all transactions");
     }
@@ -71,16 +169,12 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     public async Task Data_of_the_first_release_is_opened_without_loss()
     {
         var programs = Enumerable.Repeat(Environment.GetEnvironmentVariable("GRAINKEEPER_FIRST") ?? ServerProgram.Executable, 4).ToArray();
-        await using var ensemble = new Ensemble(3, "DigestAuthenticationProvider.superDigest=" + Digest) { ProgramOf = n => programs[n] };
+        await using var ensemble = CreateEnsemble(programs);
         await ensemble.StartAllAsync();
-        await using (var administrator = await GrainKeeperClient.ConnectAsync(ensemble.ClientOfAll() with { Credentials = [ClientCredentials.Parse("digest:super:secret")] }))
-        {
-            await new TreeDirectory(administrator).CreateAsync(OtherTree);
-        }
-
+        await CreateTreeAsync(ensemble.ClientOfAll());
         await using var continuousWriters = await ContinuousWriters.StartAsync(ensemble, 4);
         await continuousWriters.WaitForWritesAsync(1_000, 60);
-        await CommitAsync(ensemble, "/t");
+        await CommitAsync(ensemble.ClientOfAll(), "/t");
         await continuousWriters.StopAsync();
         foreach (var server in ensemble.Ids)
         {
@@ -106,9 +200,9 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     }
 
     /// <summary>Asserts that every server offers ClickHouse the features of ClickHouse Keeper.</summary>
-    private static async Task AssertKeeperFeaturesAsync(Ensemble ensemble)
+    private static async Task AssertKeeperFeaturesAsync(Ensemble ensemble, int[] servers)
     {
-        foreach (var server in ensemble.Ids)
+        foreach (var server in servers)
         {
             await using var client = await GrainKeeperClient.ConnectAsync(ensemble.ClientOf(server));
             var flags = new TreeRead.Data("/keeper/feature_flags");
@@ -119,9 +213,9 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     }
 
     /// <summary>Creates a node in two trees atomically, with each protocol.</summary>
-    private static async Task CommitAsync(Ensemble ensemble, string path)
+    private static async Task CommitAsync(GrainKeeperClientOptions options, string path)
     {
-        await using var client = await GrainKeeperClient.ConnectAsync(ensemble.ClientOfAll());
+        await using var client = await GrainKeeperClient.ConnectAsync(options);
         foreach (var protocol in Protocols)
         {
             var create = new TreeOperation.Create(path + protocol, ContinuousWriters.ValueOf(path));

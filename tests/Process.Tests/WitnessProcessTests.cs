@@ -65,7 +65,7 @@ public sealed class WitnessProcessTests
             .Replace("PORT", ensemble.ClientPort(3).ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal);
     }
 
-    private static async Task MakeWitnessAsync(Ensemble ensemble)
+    internal static async Task MakeWitnessAsync(Ensemble ensemble)
     {
         var lines = await File.ReadAllTextAsync(ensemble.ConfigurationFile);
         await File.WriteAllTextAsync(ensemble.ConfigurationFile, lines.Replace($";127.0.0.1:{ensemble.ClientPort(3)}\n", ":witness\n", StringComparison.Ordinal));

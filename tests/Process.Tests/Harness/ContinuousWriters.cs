@@ -15,6 +15,7 @@ internal sealed class ContinuousWriters : IAsyncDisposable
     private const int ReadsAtOnce = 500;
     private readonly WritePace _pace = new();
     private readonly Ensemble _ensemble;
+    private readonly GrainKeeperClientOptions _options;
     private readonly CancellationTokenSource _stop = new();
     private readonly ConcurrentQueue<(long When, string Path)> _acknowledged = new();
     private readonly ConcurrentDictionary<int, int> _byWriter = new();
@@ -22,7 +23,8 @@ internal sealed class ContinuousWriters : IAsyncDisposable
     private Task[] _running = [];
     private int _sessions;
 
-    private ContinuousWriters(Ensemble ensemble) => _ensemble = ensemble;
+    private ContinuousWriters(Ensemble ensemble, GrainKeeperClientOptions? options) =>
+        (_ensemble, _options) = (ensemble, options ?? ensemble.ClientOfAll());
 
     public int Acknowledged => _acknowledged.Count;
 
@@ -32,9 +34,10 @@ internal sealed class ContinuousWriters : IAsyncDisposable
     public string Failures => _failures.IsEmpty ? "none" : string.Join(", ", _failures.OrderBy(f => f.Key).Select(f => $"{f.Value} × {f.Key}"));
 
     /// <summary>Starts writers. Each connects to a server of its own choice, and to another one when the connection is lost.</summary>
-    public static async Task<ContinuousWriters> StartAsync(Ensemble ensemble, int count)
+    public static async Task<ContinuousWriters> StartAsync(
+        Ensemble ensemble, int count, GrainKeeperClientOptions? options = null)
     {
-        var continuousWriters = new ContinuousWriters(ensemble);
+        var continuousWriters = new ContinuousWriters(ensemble, options);
         continuousWriters._running = [.. Enumerable.Range(0, count).Select(n => Task.Run(() => continuousWriters.WriteAsync(n)))];
         await Eventually.Is(() => continuousWriters.Acknowledged > count, "the first writes are acknowledged", 60_000, () => ensemble.Tails);
         return continuousWriters;
@@ -84,11 +87,11 @@ internal sealed class ContinuousWriters : IAsyncDisposable
     }
 
     /// <summary>Checks that each of the given servers has all acknowledged nodes.</summary>
-    public async Task AssertAllWritesOnAsync(IEnumerable<int> servers)
+    public async Task AssertAllWritesOnAsync(IEnumerable<int> servers, Ensemble? other = null)
     {
         foreach (var server in servers)
         {
-            await using var client = await GrainKeeperClient.ConnectAsync(_ensemble.ClientOf(server));
+            await using var client = await GrainKeeperClient.ConnectAsync((other ?? _ensemble).ClientOf(server));
             await client.SyncAsync();
             foreach (var some in _acknowledged.Chunk(ReadsAtOnce))
             {
@@ -128,7 +131,7 @@ internal sealed class ContinuousWriters : IAsyncDisposable
                 {
                     if (client is null)
                     {
-                        client = await GrainKeeperClient.ConnectAsync(_ensemble.ClientOfAll(), _stop.Token);
+                        client = await GrainKeeperClient.ConnectAsync(_options, _stop.Token);
                         Interlocked.Increment(ref _sessions);
                     }
 
