@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -9,7 +10,7 @@ public static class RestoredReplica
 {
     /// <summary>Raises the accepted epoch, so that the next leader recognizes a restore.</summary>
     /// <param name="directory">The replica's directory, which must not be open.</param>
-    /// <exception cref="StorageException">The replica is in use, is damaged, or belongs to a pair.</exception>
+    /// <exception cref="StorageException">The replica is in use, is damaged, or belongs to a standby.</exception>
     public static void Mark(string directory)
     {
         var files = DiskFileSystem.Instance;
@@ -18,13 +19,15 @@ public static class RestoredReplica
             ?? throw new StorageException($"{directory} has no valid file '{FileNames.Identity}': name a replica");
         var loaded = new ReplicaRecoveryTarget();
         var history = StorageRecovery.Run(files, options, loaded, NullLogger.Instance).History;
-        if (loaded.State.Standby is not null)
+        var later = loaded.State.Standby?.EpochAfterRestore(history.LastLogged.Epoch)
+            ?? Lineage.EpochAfterRestore(history.LastLogged.Epoch, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        if (later == Epoch.None)
         {
             throw new StorageException(
-                $"{directory} belongs to a pair: use 'gk standby promote' instead. Nothing was changed");
+                $"{directory} belongs to a standby, or its pair has no epochs left for a restore. Nothing was changed: "
+                + "start the server, and use 'gk standby promote' if its ensemble must serve");
         }
 
-        var later = Lineage.EpochAfterRestore(history.LastLogged.Epoch, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
         var epoch = history.AcceptedEpoch > later ? history.AcceptedEpoch : later;
         EpochFile.Write(files, directory, FileNames.AcceptedEpoch, epoch);
     }

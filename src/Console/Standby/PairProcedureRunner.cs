@@ -103,8 +103,14 @@ internal sealed class PairProcedureRunner(StandbyConnection own, StandbyConnecti
         null => new() { Action = StandbyAction.Authorize },
         StandbyCommand.SetRecord set =>
             new() { Action = StandbyAction.SetRecord, Record = set.Record is null ? [] : Encode(set.Record) },
-        StandbyCommand.LeavePair leave =>
-            new() { Action = StandbyAction.LeavePair, Number = leave.Pair, From = leave.From, To = leave.To },
+        StandbyCommand.LeavePair leave => new()
+        {
+            Action = StandbyAction.LeavePair,
+            Number = leave.Pair,
+            From = leave.From,
+            To = leave.To,
+            IsStated = leave.IsStated,
+        },
         StandbyCommand.GiveTicket give => new() { Action = StandbyAction.GiveTicket, Number = give.Number },
         StandbyCommand.Promote promote => new()
         {

@@ -81,15 +81,14 @@ internal static class StandbyCommands
 
     private static async Task<StandbyReport> AwaitFirstCopyAsync(StandbyConnection own, Terminal terminal, CancellationToken token)
     {
-        var problem = string.Empty;
+        var problems = new LastingProblems();
         var wasPaired = false;
         try
         {
             while (own.Leader is not { IsComplete: true, IsActive: false })
             {
-                if (own.Leader?.Problem is { Length: > 0 } reason && reason != problem)
+                if (problems.Observe(own.Leader?.Problem, Environment.TickCount64) is { } reason)
                 {
-                    problem = reason;
                     await terminal.Error.WriteLineAsync($"waits: {reason}");
                 }
 
@@ -246,15 +245,16 @@ internal static class StandbyCommands
     /// <summary>Prints which writes a promotion may lose.</summary>
     private static void DescribeLoss(Terminal terminal, StandbyReport leader)
     {
-        if (leader.IsActive)
-        {
-            terminal.Line($"{leader.Name} was active last, as far as it knows. If {leader.RemoteName} was promoted later, it lacks those writes.");
-            return;
-        }
-
         if (leader.Inconsistency.Length > 0)
         {
             terminal.Line($"Warning: {leader.Inconsistency}.");
+        }
+
+        if (leader.IsActive)
+        {
+            terminal.Line($"{leader.Name} was active last, as far as it knows. "
+                + $"If {leader.RemoteName} was promoted later, it lacks those writes.");
+            return;
         }
 
         if (leader.CompleteUntil == 0 || leader.LastContact == 0)

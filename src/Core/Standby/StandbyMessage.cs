@@ -108,6 +108,9 @@ public abstract record StandbyAnswer
     /// <summary>The response of a server that does not know the pair. Its text is part of the protocol.</summary>
     public static Refused NotInPair { get; } = new(0, null, "this ensemble does not belong to the pair");
 
+    /// <summary>Returns the reason in a detached standby's refusals. The text is part of the protocol.</summary>
+    internal static string DescribeDetached(StandbyEnsemble standby) => $"{standby.Name} has left the pair";
+
     /// <summary>This server cannot serve the request, or cannot serve it now.</summary>
     /// <param name="Generation">The highest generation that this server knows; 0 if it belongs to no pair or to a different pair.</param>
     /// <param name="Leader">The leader of the tree, if that is another server.</param>

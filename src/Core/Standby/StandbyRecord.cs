@@ -28,6 +28,7 @@ public sealed record StandbyRecord
     private const int EpochsPerGeneration = 65_536;
     private const int EpochsForPromotion = 1_024;
     private const int FirstFollowingEpoch = 32_768;
+    private const int EpochsOfRestore = 2_048;
     private const int MaxForks = 16;
     private const byte Format = 1;
     private const byte SecondFlag = 1;
@@ -35,6 +36,7 @@ public sealed record StandbyRecord
     private const byte NeedsCopyFlag = 4;
     private const byte AwaitsReturnFlag = 8;
     private const byte DetachedFlag = 16;
+    private const byte EndingFlag = 32;
 
     /// <summary>The number that identifies this pair of ensembles; never 0.</summary>
     public required long Pair { get; init; }
@@ -61,6 +63,12 @@ public sealed record StandbyRecord
 
     /// <summary>Whether this ensemble has left the pair: see <see cref="PairRole.Detached"/>.</summary>
     public bool IsDetached { get; init; }
+
+    /// <summary>
+    /// Whether the active ensemble is about to leave the pair. It still obeys the lease, but the standby must no longer
+    /// rely on that.
+    /// </summary>
+    public bool IsEnding { get; init; }
 
     /// <summary>The number of the planned switch for which this tree is closed to writes; 0 if the tree is open. Always 0 in the root tree.</summary>
     public long Switch { get; init; }
@@ -131,6 +139,25 @@ public sealed record StandbyRecord
     public int GenerationOf(Epoch epoch) => Math.Max(0, (epoch.Value - Base.Value) / EpochsPerGeneration);
 
     /// <summary>
+    /// Returns the lowest epoch for a restored tree of the active ensemble. It skips the epochs of the lost history,
+    /// but stays in their range, so that a promotion still uses later ones.
+    /// </summary>
+    /// <param name="last">The last epoch in the restored data.</param>
+    /// <returns><see cref="Epoch.None"/> if this ensemble is not active, or if the range is used up.</returns>
+    public Epoch EpochAfterRestore(Epoch last)
+    {
+        var start = Epoch.Max(last, ActiveEpoch(Generation));
+        var later = new Epoch((int)Math.Min((long)start.Value + EpochsOfRestore, int.MaxValue));
+        return IsActive && RangeOf(later) == RangeOf(start) ? later : Epoch.None;
+    }
+
+    /// <summary>Whether a leader's epoch follows from <see cref="EpochAfterRestore"/>.</summary>
+    /// <param name="last">The epoch of the tree's last transaction.</param>
+    /// <param name="current">The leader's epoch.</param>
+    public bool ShowsRestore(Epoch last, Epoch current) => EpochAfterRestore(last) is var later
+        && later != Epoch.None && current >= later && RangeOf(current) == RangeOf(later);
+
+    /// <summary>
     /// Whether all transactions of an epoch began in this pair, and so used 2PC whatever their callers requested. A
     /// standby copies trees, not acceptors, and only 2PC writes the outcome to a tree before it informs the caller.
     /// </summary>
@@ -170,6 +197,7 @@ public sealed record StandbyRecord
         Generation = generation,
         Switch = 0,
         AwaitsReturn = true,
+        IsEnding = false,
         Forks = [.. Forks.Skip(Math.Max(0, Forks.Count + 1 - MaxForks)), new StandbyFork(generation, last)],
     };
 
@@ -196,7 +224,7 @@ public sealed record StandbyRecord
         writer.Unsigned((uint)record.Generation);
         writer.Byte((byte)((record.IsSecond ? SecondFlag : 0) | (record.IsComplete ? CompleteFlag : 0)
             | (record.NeedsCopy ? NeedsCopyFlag : 0) | (record.AwaitsReturn ? AwaitsReturnFlag : 0)
-            | (record.IsDetached ? DetachedFlag : 0)));
+            | (record.IsDetached ? DetachedFlag : 0) | (record.IsEnding ? EndingFlag : 0)));
         writer.Unsigned((uint)record.Base.Value);
         writer.Fixed64(record.Switch);
         writer.Unsigned((uint)record.Lease);
@@ -251,6 +279,7 @@ public sealed record StandbyRecord
             NeedsCopy = (flags & NeedsCopyFlag) != 0,
             AwaitsReturn = (flags & AwaitsReturnFlag) != 0,
             IsDetached = (flags & DetachedFlag) != 0,
+            IsEnding = (flags & EndingFlag) != 0,
             Base = new Epoch((int)first),
             Switch = closed,
             Lease = (int)lease,
@@ -268,6 +297,8 @@ public sealed record StandbyRecord
     public override string ToString() => IsDetached
         ? $"detached from {Remote.Name}"
         : $"generation {Generation}, active: {(IsActive ? Own : Remote).Name}";
+
+    private int RangeOf(Epoch epoch) => (epoch.Value - Base.Value) / FirstFollowingEpoch;
 
     private Epoch EpochOf(int generation, int offset) => new(Base.Value + (generation * EpochsPerGeneration) + offset);
 

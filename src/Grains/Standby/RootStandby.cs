@@ -119,8 +119,8 @@ internal sealed class RootStandby
         catch (IOException e)
             when (tree.IsRoot && e.Message.Contains(StandbyAnswer.NotInPair.Reason, StringComparison.Ordinal))
         {
-            // An ensemble that has left the pair has no key to sign this. A forged refusal does no harm: it only makes
-            // a promotion require the operator's statement.
+            // An ensemble that has left the pair has no key to sign this. A forged refusal only makes a promotion
+            // require the operator's statement, or lets an administrator end the pair without one.
             answer = StandbyAnswer.NotInPair.Encode();
         }
         catch (Exception e) when (e is not OutOfMemoryException)

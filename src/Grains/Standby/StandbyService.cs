@@ -128,7 +128,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     {
         StandbyAction.SetRecord => replica.Standby.CommandAsync(new StandbyCommand.SetRecord(request.Record.Length == 0 ? null : StandbyRecord.Decode(request.Record)), CallTimeout),
         StandbyAction.LeavePair => replica.Standby.CommandAsync(
-            new StandbyCommand.LeavePair(request.Number, request.From, request.To), CallTimeout),
+            new StandbyCommand.LeavePair(request.Number, request.From, request.To, request.IsStated), CallTimeout),
         StandbyAction.Reconfigure => replica.Standby.CommandAsync(
             new StandbyCommand.Reconfigure(request.Joining, request.Leaving, request.Members), CallTimeout),
         StandbyAction.Switch when tree == TreeName.Root => SwitchAsync(replica, request.Number),
@@ -238,7 +238,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             CopiedAt = standby.InconsistentUntil,
             LastContact = standby.LastContact,
             ContactAge = standby.ContactAge,
-            NextGeneration = standby.NextGeneration,
+            NextGeneration = standby.FindNextGeneration(_trees.Standby.Statuses()),
+            Inconsistency = standby.Inconsistency,
             ServerListProblem = standby.ServerListProblem,
             IsStandbyConnected = standby.IsStandbyConnected,
             IsCaughtUp = standby.IsCaughtUp,
@@ -248,7 +249,24 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             Role = standby.Role,
             LeaseWait = standby.LeaseWait,
         };
-        return tree == TreeName.Root && report.Leads && standby.Mode == StandbyMode.Following ? await AddTreesAsync(report) : report;
+        return tree != TreeName.Root || !report.Leads || report.Serves ? report
+            : report.IsActive ? await AddReplacedTreesAsync(report)
+            : await AddTreesAsync(report);
+    }
+
+    /// <summary>Adds whether an ensemble that was active last has already replaced some of its trees.</summary>
+    private async Task<StandbyReport> AddReplacedTreesAsync(StandbyReport root)
+    {
+        var reports = await Task.WhenAll(
+            _trees.Standby.ListedTrees.Select(t => AskLeaderAsync(t.Name, StandbyAction.None, 0)));
+        return root with
+        {
+            Problem = reports.Prepend(root).FirstOrDefault(r => r.Problem.Length > 0)?.Problem ?? string.Empty,
+            Inconsistency = Array.Find(reports, r => r.Inconsistency.Length > 0)?.Inconsistency
+                ?? (Array.Find(reports, r => r.Refusal.Length > 0) is { } silent
+                    ? $"{silent.Refusal}, so it is unknown whether it has copied the data of {root.RemoteName}"
+                    : string.Empty),
+        };
     }
 
     /// <summary>Merges the reports of the other trees' leaders into the report of a standby's root tree.</summary>

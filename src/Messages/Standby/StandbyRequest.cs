@@ -80,6 +80,9 @@ public sealed record StandbyRequest
     /// <summary>For <see cref="StandbyAction.Reconfigure"/>: the complete list, in place of the other two.</summary>
     public byte[] Members { get; init; } = [];
 
+    /// <summary>For <see cref="StandbyAction.LeavePair"/>: whether the standby has left or is stopped.</summary>
+    public bool IsStated { get; init; }
+
     /// <summary>Encodes the request.</summary>
     public byte[] Encode()
     {
@@ -95,6 +98,7 @@ public sealed record StandbyRequest
         writer.Bytes(Joining);
         writer.Bytes(Leaving);
         writer.Bytes(Members);
+        writer.Bool(IsStated);
         return writer.Written.ToArray();
     }
 
@@ -116,6 +120,7 @@ public sealed record StandbyRequest
             Joining = reader.Bytes(),
             Leaving = reader.Bytes(),
             Members = reader.Bytes(),
+            IsStated = reader.Bool(),
         };
     }
 

@@ -27,6 +27,22 @@ public class DetachProcedureTests
         Assert.Equal([(PairSide.Other, PairRole.Detached), (PairSide.Own, PairRole.Alone)], changes);
     }
 
+    [Fact]
+    public void Servers_inform_a_standby_that_refuses_the_credentials()
+    {
+        var server = new PairServerView(1, "host", IsVoter: true) { Leads = true, Pair = 7, Lease = 10_000 };
+        var procedure = new DetachProcedure(staysClosed: false);
+        procedure.Next();
+        procedure.Next(view: new([server with { Role = PairRole.Active, Serves = true }]));
+        procedure.Next();
+        procedure.Next(view: new([server with { Role = PairRole.Standby }]));
+
+        Assert.IsType<PairStep.Confirm>(procedure.Next("only the administrator may do this"));
+
+        var leave = new StandbyCommand.LeavePair(7, PairRole.Active, PairRole.Alone, IsStated: false);
+        Assert.Equal(new PairStep.Send(PairSide.Own, 1, leave), procedure.Next());
+    }
+
     private static (DetachProcedure, List<(PairSide, PairRole)>) Run(int lease, bool standbyAnswers)
     {
         var server = new PairServerView(1, "host", IsVoter: true) { Leads = true, Pair = 7, Lease = lease };

@@ -456,6 +456,7 @@ public enum PairDisaster
 /// <param name="IsFalse">Whether the replaced ensemble continued to serve.</param>
 public sealed record Promotion(string Replaced, int Generation, long CompleteUntil, long At, bool IsFalse)
 {
-    /// <summary>Whether the promotion is part of the history in the end.</summary>
-    public bool TookEffect(PairSimulation world) => world.Ensembles[0].Servers[0].State!.Standby!.Forks.Any(f => f.Generation == Generation);
+    /// <summary>Whether the promotion is part of the history of a tree in the end.</summary>
+    public bool TookEffect(PairSimulation world) =>
+        world.Trees.Any(t => t[0].Servers[0].State!.Standby?.Forks.Any(f => f.Generation == Generation) == true);
 }

@@ -96,7 +96,7 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
             HasData = server.State!.HasNodes,
             HasEqualVotes = !server.Home.Servers[^1].IsWitness,
             HighestEpoch = server.Replicas.Max(r => r.Status?.AcceptedEpoch.Value ?? 0),
-            NextGeneration = status.Standby?.NextGeneration ?? 0,
+            NextGeneration = status.Standby?.FindNextGeneration(server.Replicas.Select(r => r.Status?.Standby)) ?? 0,
             Lease = world.Lease,
             LeaseWait = status.Standby?.LeaseWait ?? 0,
 

@@ -29,8 +29,12 @@ internal sealed class LineageKeeper(ReplicaState state, ZabPeer peer, bool isRoo
     /// <summary>Whether a proposal of the lineage is not applied yet.</summary>
     public bool IsStoring => state.LastApplied < _proposed;
 
+    /// <summary>Whether this leader's epoch shows that the tree of an active ensemble was restored.</summary>
+    public bool IsRestoredInPair => state.Standby?.ShowsRestore(state.LastApplied.Epoch, peer.CurrentEpoch) == true;
+
     /// <summary>A restore skips many epochs. So every leader recognizes it, until one has stored the lineage.</summary>
-    private bool IsRestored => peer.CurrentEpoch >= Lineage.EpochAfterRestore(state.LastApplied.Epoch);
+    private bool IsRestored =>
+        peer.CurrentEpoch >= Lineage.EpochAfterRestore(state.LastApplied.Epoch) || IsRestoredInPair;
 
     /// <summary>Reads the stored lineage again.</summary>
     public void Refresh()

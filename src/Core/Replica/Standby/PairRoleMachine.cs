@@ -16,9 +16,11 @@ internal sealed class PairRoleMachine(
     ZabPeer peer,
     ReplicaHostInfo host,
     PendingCommands commands,
-    LineageKeeper lineage)
+    LineageKeeper lineage,
+    LeaseRelease lease)
 {
     private (long Ticket, PairRole From, PairRole To)? _leaving;
+    private bool _mayEndLease;
 
     // The last transaction before the detachment. If another leader has detached the ensemble, it is unknown, and all
     // earlier transactions count as lost.
@@ -26,6 +28,9 @@ internal sealed class PairRoleMachine(
 
     /// <summary>Whether the ensemble is leaving its pair. During that time it neither writes nor copies.</summary>
     public bool IsLeaving => _leaving is not null;
+
+    /// <summary>Monotonic ms at which a departure that waits for the standby fails.</summary>
+    public long NextDeadline => lease.Deadline;
 
     /// <summary>Joins a pair.</summary>
     public string Join(long ticket, StandbyRecord record)
@@ -61,7 +66,7 @@ internal sealed class PairRoleMachine(
             return "this ensemble does not belong to that pair: check 'gk standby status'";
         }
 
-        _leaving = (ticket, command.From, command.To);
+        (_leaving, _mayEndLease) = ((ticket, command.From, command.To), command.IsStated);
         return PendingCommands.Pending;
     }
 
@@ -71,6 +76,11 @@ internal sealed class PairRoleMachine(
     /// </summary>
     public void Continue(bool isServing, Now now)
     {
+        if (now.Monotonic >= lease.Deadline)
+        {
+            End(LeaseRelease.DescribeFailure(state.Standby!));
+        }
+
         if (_leaving is not var (ticket, from, to) || !pair.CanPropose || peer.OutstandingCount > 0)
         {
             return;
@@ -86,7 +96,8 @@ internal sealed class PairRoleMachine(
             (_leaving, _lastShared) = ((ticket, PairRole.Detached, to), peer.LastProposed);
             pair.ProposeRecord(record.Detach(), 0);
         }
-        else if (lineage.TryStore(pair.Propose, now.Wall, DetachmentOf(record)))
+        else if ((from != PairRole.Active || TryEndLease(record, isServing))
+            && lineage.TryStore(pair.Propose, now.Wall, DetachmentOf(record)))
         {
             if (to == PairRole.Alone)
             {
@@ -103,6 +114,18 @@ internal sealed class PairRoleMachine(
     {
         commands.Complete(_leaving?.Ticket ?? 0, problem);
         (_leaving, _lastShared) = (null, Zxid.Zero);
+        lease.Reset();
+    }
+
+    private bool TryEndLease(StandbyRecord record, bool isServing)
+    {
+        if (!_mayEndLease && lease.TryRelease(record, peer.LastProposed, isServing))
+        {
+            _mayEndLease = true;
+            lease.Reset();
+        }
+
+        return _mayEndLease;
     }
 
     private HistoryGap? DetachmentOf(StandbyRecord record) =>

@@ -11,6 +11,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCommands commands, CopyAges ages)
 {
     private readonly PromotionTicket _ticket = new();
+    private bool _isStated;
 
     /// <summary>The generation that the promotion in progress would begin; null if there is none.</summary>
     public int? Generation => _ticket.GetPromotion(Now);
@@ -23,7 +24,7 @@ internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCo
     private bool CanPropose => !commands.HasProposals && pair.CanPropose;
 
     private bool TrustsLease => pair.Record is { Lease: > 0, IsActive: false, AwaitsReturn: false }
-        && ages.ContactAt is not null && !ages.IsAbandoned;
+        && !pair.Record.IsEnding && ages.ContactAt is not null && !ages.IsAbandoned;
 
     /// <inheritdoc cref="PromotionTicket.Observe"/>
     public void Observe(StandbyRecord record) => _ticket.Observe(record, Now);
@@ -62,6 +63,7 @@ internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCo
         }
 
         _ticket.Promote(command.Generation, Now);
+        _isStated = command.IsStated;
         if (pair.IsLeader)
         {
             pair.Leave("the administrator promotes this ensemble");
@@ -85,6 +87,12 @@ internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCo
             || elected <= record.Generation)
         {
             return null;
+        }
+
+        if (record.IsEnding && !_isStated)
+        {
+            // This server had not applied that record when it accepted the command.
+            Cancel();
         }
 
         if (Generation == elected && CanPropose)

@@ -19,7 +19,11 @@ public abstract record StandbyCommand
     /// <param name="Pair">The number of the pair.</param>
     /// <param name="From">The role that the sender has seen. The command is refused if the role has changed.</param>
     /// <param name="To"><see cref="PairRole.Alone"/> or <see cref="PairRole.Detached"/>.</param>
-    public sealed record LeavePair(long Pair, PairRole From, PairRole To) : StandbyCommand;
+    /// <param name="IsStated">
+    /// Whether the sender has seen that the standby has left the pair, or the operator has stated that it is stopped.
+    /// If not, an active ensemble with a lease leaves only after it has informed the standby.
+    /// </param>
+    public sealed record LeavePair(long Pair, PairRole From, PairRole To, bool IsStated = false) : StandbyCommand;
 
     /// <summary>On the root tree's leader in a detached standby: change the server list, as a client would.</summary>
     public sealed record Reconfigure(
@@ -102,6 +106,13 @@ public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool 
     /// </summary>
     public long LeaseWait { get; init; }
 
+    /// <summary>
+    /// Returns the lowest generation for a promotion, from one server's replicas of all trees. A tree that has copied a
+    /// later generation than the root tree would not serve in a lower one.
+    /// </summary>
+    public int FindNextGeneration(IEnumerable<StandbyStatus?> trees) =>
+        trees.Append(this).Max(t => t?.Record.Pair == Record.Pair ? t.NextGeneration : 0);
+
     /// <summary>In a standby: the latest wall-clock time, in ms, such that the standby has all writes that the active ensemble acknowledged before it; 0 if unknown.</summary>
     public long CompleteUntil { get; init; }
 
@@ -146,6 +157,12 @@ public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool 
 
     /// <summary>In the root tree: why this ensemble's server list no longer matches the record of the pair, and the remedy; empty if it matches.</summary>
     public string ServerListProblem { get; init; } = string.Empty;
+
+    /// <summary>
+    /// In another tree: a warning for a promotion if the tree has the history of the ensemble that replaced this one,
+    /// while the root tree still has its own; otherwise empty.
+    /// </summary>
+    public string Inconsistency { get; init; } = string.Empty;
 
     /// <summary>Why copying has stopped or permission was refused; empty if no problem exists.</summary>
     public string Problem { get; init; } = string.Empty;

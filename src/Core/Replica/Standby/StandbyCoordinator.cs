@@ -73,7 +73,7 @@ internal sealed class StandbyCoordinator
         _permission = new StandbyPermission(this, peer, _calls, _promotion);
         _switch = new PlannedSwitch(this, state, peer, _commands);
         _lineage = new LineageKeeper(state, peer, _isRoot);
-        _roles = new PairRoleMachine(this, state, peer, host, _commands, _lineage);
+        _roles = new PairRoleMachine(this, state, peer, host, _commands, _lineage, new LeaseRelease(this, _calls));
         _reconfiguration = new DetachedReconfiguration(options, state, peer, host, _commands);
         _knownRecord = state.Standby;
     }
@@ -103,6 +103,9 @@ internal sealed class StandbyCoordinator
         : PairRole.Active;
 
     public Lineage Lineage => _lineage.Lineage;
+
+    /// <inheritdoc cref="StandbySource.StandbyCommitted"/>
+    public Zxid StandbyCommitted => _source?.StandbyCommitted ?? Zxid.Zero;
 
     /// <summary>Whether this leader has proposed the lineage, and has not applied it yet.</summary>
     public bool IsStoringLineage => _lineage.IsStoring;
@@ -137,7 +140,7 @@ internal sealed class StandbyCoordinator
             next = Math.Min(next, _permission.NextDeadline);
             if (IsLeader)
             {
-                next = Math.Min(Math.Min(next, _nextMessage), _switch.NextDeadline);
+                next = Math.Min(Math.Min(next, _nextMessage), Math.Min(_switch.NextDeadline, _roles.NextDeadline));
                 next = Math.Min(next, Math.Min(_source?.NextDeadline ?? long.MaxValue, _copier?.NextDeadline ?? long.MaxValue));
             }
 
@@ -161,10 +164,14 @@ internal sealed class StandbyCoordinator
         NextGeneration = record.NextOwnGeneration(Math.Max(Generation, record.GenerationOf(_peer.AcceptedEpoch))),
         RemoteCommitted = _copier?.RemoteCommitted ?? Zxid.Zero,
         IsCaughtUp = _copier?.IsCaughtUp ?? false,
-        StandbyCommitted = _source?.StandbyCommitted ?? Zxid.Zero,
+        StandbyCommitted = StandbyCommitted,
         IsStandbyConnected = _source?.LastQuestionAt is { } at && _now.Monotonic - at < PermissionInterval,
         ServerListProblem = _isRoot ? record.FindServerListProblem(_peer.Configuration) ?? string.Empty : string.Empty,
         Problem = _copier?.Problem ?? _permission.Problem,
+        Inconsistency = OwnGeneration > record.Generation && record.IsActive
+            ? $"tree '{_tree}' has already copied the data of {record.Remote.Name}, but tree 'root' has not: the tree "
+                + $"lacks the last writes of {record.Own.Name}, and transactions over trees may be partially applied"
+            : string.Empty,
     };
 
     public StandbyRecord? Record => _isRoot ? _state.Standby : _root.Record;
@@ -184,9 +191,12 @@ internal sealed class StandbyCoordinator
     public bool CanPropose => _peer.CanPropose && !_peer.IsReconfiguring;
 
     /// <summary>Whether this leader's own transactions would count as possibly lost, because of their epoch.</summary>
-    private bool NeedsLaterEpoch => _peer.CurrentEpoch < Lineage.FirstEpoch && !IsPaired && IsLeader;
+    private bool NeedsLaterEpoch =>
+        _peer.CurrentEpoch < Lineage.FirstEpoch && Mode is StandbyMode.None or StandbyMode.Active && IsLeader;
 
-    private bool MustStoreLineage => IsLeader && !IsPaired && _lineage.HasNewGap;
+    private bool MustStoreLineage => IsLeader && (IsPaired
+        ? _lineage.IsRestoredInPair && Mode == StandbyMode.Active && HasPresentRecord
+        : _lineage.HasNewGap);
 
     private long ServesUntil => _permission.ServesUntil;
 
@@ -271,6 +281,12 @@ internal sealed class StandbyCoordinator
         _permission.AwaitsLeader = IsPaired && phase == ZabPhase.Broadcast && _peer.Role != ReplicaRole.Leading;
         _nextMessage = _now.Monotonic;
         _permission.AskSoon();
+        if (IsPaired && MustStoreLineage)
+        {
+            // This server may have kept running while the others lost their disks. The standby may have what they had.
+            _permission.Revoke();
+        }
+
         if (IsLeader && Mode == StandbyMode.Active && !Record!.IsComplete)
         {
             // No permission is needed: the standby has no complete copy yet, so it cannot have replaced this ensemble.
@@ -341,6 +357,11 @@ internal sealed class StandbyCoordinator
             return;
         }
 
+        if (before?.Pair != record?.Pair)
+        {
+            ForgetPair();
+        }
+
         BeginGeneration();
         _permission.Revoke();
         if (record is null || record.Generation >= _permission.HigherGeneration)
@@ -361,6 +382,19 @@ internal sealed class StandbyCoordinator
                 Leave("the promotion is complete: the next leader serves clients");
             }
         }
+    }
+
+    /// <summary>
+    /// Discards what this server has learned in its last pair, and the requests that it has sent there. Each pair
+    /// counts its generations from 1, so a late response would look like a promotion, or would grant a lease.
+    /// </summary>
+    private void ForgetPair()
+    {
+        DropCopier();
+        _calls.Forget();
+        _permission.ForgetPair();
+        _source?.End(_effects);
+        (_source, _remoteEpoch) = (null, Epoch.None);
     }
 
     private void BeginGeneration()
@@ -424,7 +458,7 @@ internal sealed class StandbyCoordinator
         }
         else if (record.IsDetached)
         {
-            Refuse(ticket, $"{record.Own.Name} has left the pair");
+            Refuse(ticket, StandbyAnswer.DescribeDetached(record.Own));
         }
         else if (_source is null || !IsLeader)
         {
@@ -484,9 +518,7 @@ internal sealed class StandbyCoordinator
 
         if (state.Record?.Pair != before.Record?.Pair)
         {
-            // One pair may directly replace another pair. The copier's state belongs to the old pair, so discard it.
-            _permission.HigherGeneration = 0;
-            DropCopier();
+            ForgetPair();
         }
 
         _certainAt = before.Record is not null ? _now.Monotonic : _certainAt;
@@ -543,14 +575,15 @@ internal sealed class StandbyCoordinator
     public Epoch ChooseEpoch(Epoch next)
     {
         _promotion.OnElected();
+        next = Epoch.Max(next, Mode is StandbyMode.None or StandbyMode.Active ? Lineage.FirstEpoch : next);
         return Record is { } record
             ? StandbyRecordRules.ChooseEpoch(record, next, _promotion.Generation, Mode, Generation, _remoteEpoch)
-            : Epoch.Max(next, Lineage.FirstEpoch);
+            : next;
     }
 
-    /// <summary>See <see cref="IRestorableApplication"/>. A pair detects losses by its permissions instead.</summary>
-    public Epoch FindEpochAfterLoss() => IsPaired || _state.Standby is not null || _peer.LastLogged == Zxid.Zero
-        ? Epoch.None
+    /// <summary>See <see cref="IRestorableApplication"/>.</summary>
+    public Epoch FindEpochAfterLoss() => _state.Standby is { } own ? own.EpochAfterRestore(_peer.LastLogged.Epoch)
+        : IsPaired || _peer.LastLogged == Zxid.Zero ? Epoch.None
         : Lineage.EpochAfterRestore(_peer.LastLogged.Epoch, _now.Wall);
 
     /// <inheritdoc cref="Promotion.MayPromise"/>
@@ -578,7 +611,7 @@ internal sealed class StandbyCoordinator
         }
 
         _permission.Continue(effects);
-        var until = Mode == StandbyMode.Active ? ServesUntil : 0;
+        var until = Mode == StandbyMode.Active && !MustStoreLineage ? ServesUntil : 0;
         var state = new RootStandbyState(Record, Generation, until) { Lineage = Lineage };
         if (_isRoot && state != _reported)
         {
@@ -722,6 +755,17 @@ internal sealed class StandbyCoordinator
             return;
         }
 
+        if (MustStoreLineage)
+        {
+            // The standby has nothing newer, so the writes after the restored copy are lost in both ensembles.
+            if (CanPropose && _stepDownReason is null)
+            {
+                _lineage.TryStore(Propose, _now.Wall);
+            }
+
+            return;
+        }
+
         var isNewEpoch = _peer.LastLogged.Epoch < record.ActiveEpoch(record.Generation) && _peer.CurrentEpoch >= record.ActiveEpoch(record.Generation);
         if (!_commands.HasProposals && CanPropose)
         {
@@ -735,6 +779,11 @@ internal sealed class StandbyCoordinator
             {
                 // From now on this ensemble needs a lease, if the pair uses leases.
                 ProposeRecord(record with { IsComplete = true, AwaitsReturn = false }, 0);
+            }
+            else if (_isRoot && record.IsEnding && !_roles.IsLeaving)
+            {
+                // The departure has failed, and this ensemble has obeyed the lease throughout.
+                ProposeRecord(record with { IsEnding = false }, 0);
             }
         }
 

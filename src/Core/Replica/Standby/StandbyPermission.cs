@@ -20,8 +20,8 @@ internal sealed class StandbyPermission(StandbyCoordinator pair, ZabPeer peer, R
     /// <summary>Milliseconds for which a learner waits for its leader's permission before it offers its own.</summary>
     private const int OfferInterval = 1_000;
 
-    private readonly StandbyLease _lease = new(calls);
     private readonly HashSet<int> _permittedBy = [];
+    private StandbyLease _lease = new(calls);
     private long? _permittedAt;
     private long _nextAsk;
     private long _probes;
@@ -98,6 +98,13 @@ internal sealed class StandbyPermission(StandbyCoordinator pair, ZabPeer peer, R
 
     /// <summary>Forgets the responses to the last leadership.</summary>
     public void EndLeadership() => _permittedBy.Clear();
+
+    /// <summary>Forgets the responses and the lease of the last pair.</summary>
+    public void ForgetPair()
+    {
+        _permittedBy.Clear();
+        (_lease, HigherGeneration, Problem) = (new StandbyLease(calls), 0, string.Empty);
+    }
 
     /// <summary>On the active leader: gets the permission if it is missing. Returns whether it is held.</summary>
     /// <param name="record">The pair.</param>

@@ -72,7 +72,9 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
             yield return Leave(PairSide.Other, PairRole.Detached);
         }
 
-        yield return Leave(PairSide.Own, PairRole.Alone);
+        // If the standby is still in the pair, the servers inform it themselves.
+        var isStated = detachesOther || Partner is null or { Role: PairRole.Detached };
+        yield return Leave(PairSide.Own, PairRole.Alone, isStated: isStated);
     }
 
     private IEnumerable<PairStep> RunInStandby(PairServerView own)
@@ -90,6 +92,11 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
         Consequence = staysClosed ? DescribeClosed(own.Name)
             : $"{own.Name} serves clients on its own from now on, even if {own.RemoteName} does too. Each client must "
                 + "first name only one of them: otherwise a lock can have two holders. --closed avoids that";
+        if (!staysClosed && own.Inconsistency.Length > 0)
+        {
+            Consequence += $". Warning: {own.Inconsistency}";
+        }
+
         if (Other.Leader is null)
         {
             Consequence += $". Run this command in {own.RemoteName}, too: otherwise it waits for {own.Name} after a "
@@ -105,7 +112,8 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
 
         if (Partner is { } partner)
         {
-            yield return Leave(PairSide.Other, partner.Role == PairRole.Active ? PairRole.Alone : PairRole.Detached);
+            var to = partner.Role == PairRole.Active ? PairRole.Alone : PairRole.Detached;
+            yield return Leave(PairSide.Other, to, isStated: own.KnowsRoles);
         }
 
         if (!staysClosed)

@@ -52,11 +52,11 @@ public abstract class PairProcedure
         new(side, ViewOf(side).Leader!.Id, command);
 
     /// <summary>Makes an ensemble leave its pair, unless its role has changed since it was read.</summary>
-    private protected PairStep.Send Leave(PairSide side, PairRole to, PairRole? from = null)
+    private protected PairStep.Send Leave(PairSide side, PairRole to, PairRole? from = null, bool isStated = false)
     {
         var leader = ViewOf(side).Leader!;
         return ToLeader(side, leader.KnowsRoles
-            ? new StandbyCommand.LeavePair(leader.Pair, from ?? leader.Role, to)
+            ? new StandbyCommand.LeavePair(leader.Pair, from ?? leader.Role, to, isStated)
             : new StandbyCommand.SetRecord(null));
     }
 

@@ -1,0 +1,79 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Replica.Standby;
+
+/// <summary>
+/// On the leader of an active ensemble that leaves its pair: makes sure that the standby no longer relies on the lease.
+/// Otherwise it could be promoted without a statement while this ensemble serves.
+/// </summary>
+/// <remarks>
+/// Either a quorum of the standby has copied a record with <see cref="StandbyRecord.IsEnding"/>, so that every later
+/// leader there knows it. Or a majority of its servers answers that it has left the pair.
+/// </remarks>
+internal sealed class LeaseRelease(StandbyCoordinator pair, RemoteCalls calls)
+{
+    /// <summary>The maximum time for the standby's confirmation, in ms. Writes wait for that time.</summary>
+    private const int MaxTime = 3_000;
+
+    private HashSet<int> _departed = [];
+    private Zxid? _announced;
+
+    /// <summary>Monotonic ms at which the departure fails; <see cref="long.MaxValue"/> if none is waiting.</summary>
+    public long Deadline { get; private set; } = long.MaxValue;
+
+    /// <summary>Returns the refusal after the deadline. Its commands also exist in version 0.3.0.</summary>
+    public static string DescribeFailure(StandbyRecord record) =>
+        $"{record.Remote.Name} has not confirmed the end of the lease within {MaxTime} ms, and could be promoted "
+        + "without a question. Nothing has changed: repair the connection; or stop it, and run 'gk standby promote' "
+        + "here before 'gk standby detach'";
+
+    /// <summary>Returns whether the lease may end. If not, takes the next step. Call it when all is applied.</summary>
+    /// <param name="record">The pair.</param>
+    /// <param name="last">The last transaction.</param>
+    /// <param name="isServing">Whether this leader serves. Otherwise its data may be older than the standby's.</param>
+    public bool TryRelease(StandbyRecord record, Zxid last, bool isServing)
+    {
+        if (record is not { Lease: > 0, IsComplete: true, AwaitsReturn: false })
+        {
+            return true;
+        }
+
+        if (Deadline == long.MaxValue)
+        {
+            Deadline = pair.Now.Monotonic + MaxTime;
+            AskForDepartures(record);
+        }
+
+        if (record.IsEnding)
+        {
+            _announced ??= last;
+        }
+        else if (isServing)
+        {
+            pair.ProposeRecord(record with { IsEnding = true }, 0);
+            return false;
+        }
+
+        return pair.StandbyCommitted >= _announced || _departed.Count > record.Remote.Servers.Count / 2;
+    }
+
+    /// <summary>Forgets the departure, and ignores late responses.</summary>
+    public void Reset() => (Deadline, _announced, _departed) = (long.MaxValue, null, []);
+
+    private void AskForDepartures(StandbyRecord record)
+    {
+        var (departed, detached) = (_departed, StandbyAnswer.DescribeDetached(record.Remote));
+        for (var i = 0; i < record.Remote.Servers.Count; i++)
+        {
+            var (server, question) = (i, new StandbyQuestion.Position(record.Pair, record.Generation));
+            calls.Ask(server, question, pair.Now.Monotonic, answer =>
+            {
+                if (answer == StandbyAnswer.NotInPair || (answer as StandbyAnswer.Refused)?.Reason == detached)
+                {
+                    departed.Add(server);
+                }
+            });
+        }
+    }
+}

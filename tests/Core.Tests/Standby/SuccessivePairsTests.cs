@@ -1,0 +1,63 @@
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Replica;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>Tests that nothing from one pair or history is taken for a part of the next one.</summary>
+public class SuccessivePairsTests
+{
+    [Fact]
+    public void Late_refusal_from_the_last_pair_does_not_make_the_active_ensemble_a_standby()
+    {
+        var (server, record, late) = EndPair(lease: 0);
+        server.Command(new StandbyCommand.SetRecord(record with { Pair = 8 }));
+
+        server.Answer(late, new StandbyAnswer.Refused(2, null, "us has left the pair"));
+
+        Assert.Equal((PairRole.Active, true), (server.Core.Status.Standby!.Role, server.Core.Status.Serving));
+    }
+
+    [Fact]
+    public void Lease_of_the_last_pair_does_not_count_in_the_next_one()
+    {
+        var (server, record, _) = EndPair(lease: 60_000);
+
+        server.Command(new StandbyCommand.SetRecord(record with { Pair = 8 }));
+
+        Assert.False(server.Core.Status.Serving);
+    }
+
+    [Fact]
+    public void Tree_that_has_copied_a_later_generation_than_root_warns_and_raises_the_generation_of_a_promotion()
+    {
+        var root = new TestEnsemble(1).Leader;
+        var tree = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        var own = root.CreateRecord();
+        var copied = own.Promote(4, tree.Peer.LastLogged);
+        root.Command(new StandbyCommand.SetRecord(own));
+        tree.Peer.Propose(Core.Zab.TxnKind.Application, StandbyTranslation.Encode(copied, 0));
+        tree.Run(new ReplicaInput.RootStandbyChanged(new RootStandbyState(own, 4, 0)));
+
+        // A restart makes the root tree forget generation 4.
+        tree.Run(new ReplicaInput.RootStandbyChanged(new RootStandbyState(own, 1, 0)));
+
+        var (ofRoot, ofTree) = (root.Core.Status.Standby!, tree.Core.Status.Standby!);
+        Assert.StartsWith("tree 'shop' has already copied the data of us", ofTree.Inconsistency);
+        Assert.Equal((3, 5), (ofRoot.NextGeneration, ofRoot.FindNextGeneration([ofTree, null])));
+    }
+
+    /// <summary>Forms and ends a pair. Returns a request that its standby has not answered.</summary>
+    private static (TestServer Server, StandbyRecord Record, long Request) EndPair(int lease)
+    {
+        var server = new TestEnsemble(1).Leader;
+        var record = server.CreateRecord() with { Lease = lease };
+        server.Join(record);
+        server.Ensemble.Advance(2_000);
+        var request = server.LastAsked<StandbyQuestion.Position>();
+        server.Command(new StandbyCommand.LeavePair(7, PairRole.Active, PairRole.Alone, IsStated: true));
+        Assert.Equal((null, true), (server.Core.Status.Standby, server.Core.Status.Serving));
+        return (server, record, request);
+    }
+}
