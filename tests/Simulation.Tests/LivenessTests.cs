@@ -10,10 +10,10 @@ public sealed class LivenessTests
     [Fact]
     public void Writes_resume_despite_permanent_faults_outside_a_majority()
     {
-        for (var seed = 1; seed <= 150; seed++)
+        for (var seed = 1; seed <= GateSeeds.Liveness; seed++)
         {
-            var failure = Record.Exception(() => LivenessSimulation.RunSeed(seed));
-            Assert.True(failure is null, $"seed {seed}: {failure}");
+            var failure = SeedCommand.Liveness.Try(seed);
+            Assert.True(failure is null, failure);
         }
     }
 

@@ -1,5 +1,3 @@
-using GrainKeeper.Simulation.Migration;
-
 namespace GrainKeeper.Simulation.Tests;
 
 /// <summary>Runs migrations from a modelled ZooKeeper. A failure names the seed and the command that repeats it.</summary>
@@ -10,7 +8,7 @@ public sealed class MigrationSeedTests
     {
         for (var seed = 1L; seed <= GateSeeds.Migration; seed++)
         {
-            Assert.Null(MigrationSimulationCommand.Try(seed));
+            Assert.Null(SeedCommand.Migration.Try(seed));
         }
     }
 }

@@ -23,4 +23,7 @@ public static class GateSeeds
 
     /// <summary>Migrations from ZooKeeper.</summary>
     public const int Migration = 80;
+
+    /// <summary>Progress despite permanent faults.</summary>
+    public const int Liveness = 150;
 }

@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using GrainKeeper.Simulation;
 using GrainKeeper.Simulation.AtomicCommit;
-using GrainKeeper.Simulation.Migration;
 using GrainKeeper.Simulation.Pairs;
 
 RunnerOptions options;
@@ -22,9 +21,9 @@ if (options.Hashes)
     return 0;
 }
 
-if (options.Migration)
+if (options.Migration || options.Liveness)
 {
-    return MigrationSimulationCommand.Run(options);
+    return (options.Migration ? SeedCommand.Migration : SeedCommand.Liveness).Run(options);
 }
 
 if (options.Combined is { } required)

@@ -22,6 +22,7 @@ public sealed record RunnerOptions
           --witness      make one of the voting servers a witness
           --commit P     atomic commit instead: TwoPhase, ThreePhase or PaxosCommit
           --migration    a migration from ZooKeeper instead
+          --liveness     progress of a working majority, while all other faults are permanent
           --combined     all features together: each seed chooses some, with faults and operator commands
           --with F,G     the same, but each seed includes these features, for example Witness,PaxosCommit
           --pairs        the same as --with Pair
@@ -32,6 +33,7 @@ public sealed record RunnerOptions
     public long Seeds => Wanted ?? this switch
     {
         { Migration: true } => GateSeeds.Migration,
+        { Liveness: true } => GateSeeds.Liveness,
         { Combined: not null } => GateSeeds.Combined,
         { Commit: not null } => GateSeeds.Commit,
         { Bare: true } => Witness ? GateSeeds.Witness : GateSeeds.Bare,
@@ -80,6 +82,9 @@ public sealed record RunnerOptions
     /// <summary>Whether to run a migration from ZooKeeper instead of an ensemble.</summary>
     public bool Migration { get; private init; }
 
+    /// <summary>Whether to check progress under permanent faults.</summary>
+    public bool Liveness { get; private init; }
+
     /// <summary>For runs of all features together: those that each seed includes. Otherwise null.</summary>
     public Features? Combined { get; private init; }
 
@@ -104,6 +109,7 @@ public sealed record RunnerOptions
                 "--damage" => options with { Damage = true },
                 "--witness" => options with { Witness = true },
                 "--migration" => options with { Migration = true },
+                "--liveness" => options with { Liveness = true },
                 "--combined" => options with { Combined = Features.None },
                 "--with" => options with { Combined = Required() },
                 "--pairs" => options with { Combined = Features.Pair },

@@ -81,6 +81,7 @@ public sealed class LivenessSimulation
             ThriftyDelay = (int)(seed % 2) * 16,
             JoinDelay = seed % 5 * EventLoop.Millisecond,
         };
+        profile = seed % 7 < 2 ? profile with { RecentTxns = 1, MaxDiffBytes = 0 } : profile;
         var simulation = new LivenessSimulation(seed, profile, listener);
         simulation.InjectOutsideMajority();
         return simulation.RequireProgress();
@@ -174,11 +175,30 @@ public sealed class LivenessSimulation
         var gap = _random.Pick([0, 100, 1_500]) * EventLoop.Millisecond;
         foreach (var i in _random.Permutation(faults.Count))
         {
-            Run(_random.Between(0, gap));
+            if (gap > 0 && _random.Chance(0.3))
+            {
+                RunUntilHistoryIsSent(2 * gap);
+            }
+            else
+            {
+                Run(_random.Between(0, gap));
+            }
+
             faults[i]();
         }
 
         _lastFault = _loop.Now;
+    }
+
+    private void RunUntilHistoryIsSent(long limit)
+    {
+        var end = _loop.Now + limit;
+        while (!_world.Servers.Exists(s => s.Replica?.Status.Phase == ZabPhase.Synchronization) && _loop.RunNext(end))
+        {
+            // Each event is checked when it happens.
+        }
+
+        Run(_random.Between(0, 5 * EventLoop.Millisecond));
     }
 
     private Action LinkFault(SimServer a, SimServer b)
