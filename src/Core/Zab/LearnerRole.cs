@@ -210,8 +210,9 @@ internal sealed class LearnerRole : PeerRole
         {
             Peer.Leave($"the leader, server {_leader}, was silent for {now.Monotonic - _lastMessageAt} ms");
         }
-        else if (ExpectsHeartbeats && now.Monotonic - _lastMessageAt > Options.JoinTimeout)
+        else if (IsJoining && now.Monotonic - _lastMessageAt > LongestSilenceWhileJoining)
         {
+            Peer.AbandonedTransfers += IsReceivingHistory ? 1 : 0;
             _isLeaderUnresponsive = true;
             Peer.Leave($"the elected server {_leader} was silent for {now.Monotonic - _lastMessageAt} ms");
         }
@@ -224,6 +225,15 @@ internal sealed class LearnerRole : PeerRole
     /// <summary>Returns a role with a new channel to the same leader; null once it has sent its epoch.</summary>
     public LearnerRole? Reopen() => _stage == Stage.AwaitingEpoch ? new LearnerRole(Peer, _leader, _established) : null;
 
+    /// <summary>Stops joining, so that a new leader does not wait for this server's disk.</summary>
+    public void OnDiskStopped()
+    {
+        if (IsJoining && _label == ReplicaRole.Following && History.Configurations.IsQuorumWithout([Peer.Self]))
+        {
+            Peer.Leave("its disk hangs");
+        }
+    }
+
     public void SendApplication(ServerId to, ReadOnlyMemory<byte> payload, List<Effect> effects)
     {
         if (to == _leader && _stage == Stage.Serving)
@@ -232,12 +242,14 @@ internal sealed class LearnerRole : PeerRole
         }
     }
 
-    /// <summary>
-    /// Whether silence shows, before this learner serves, that the leader is lost. A leader that sends its history may
-    /// be busy for longer, and so may ZooKeeper's leader, which is not in the configuration.
-    /// </summary>
-    private bool ExpectsHeartbeats => _stage is not (Stage.ReceivingLog or Stage.ReceivingSnapshot or Stage.Serving)
-        && Peer.Configuration.Contains(_leader);
+    /// <summary>Whether this learner does not serve yet, and its leader is not ZooKeeper's.</summary>
+    private bool IsJoining => _stage != Stage.Serving && Peer.Configuration.Contains(_leader);
+
+    private bool IsReceivingHistory => _stage is Stage.ReceivingLog or Stage.ReceivingSnapshot;
+
+    /// <summary>In ms. A leader that sends a large history may be busy, so each further attempt waits longer.</summary>
+    private long LongestSilenceWhileJoining =>
+        Options.JoinTimeout * (IsReceivingHistory ? 1L + Peer.AbandonedTransfers : 1);
 
     private bool IsWaitingForDisk => _stage is Stage.MakingPromiseDurable or Stage.MakingHistoryDurable or Stage.MakingEpochDurable;
 

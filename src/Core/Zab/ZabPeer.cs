@@ -154,7 +154,7 @@ public sealed class ZabPeer
 
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
     public long? NextDeadline => _restarting ? null
-        : Role == ReplicaRole.Looking && _disk.Due is { } due && !(_role.NextTick < due) ? due
+        : Phase != ZabPhase.Broadcast && _disk.Due is { } due && !(_role.NextTick < due) ? due
         : _role.NextTick;
 
     /// <summary>The monotonic time in ms since which this server's disk hangs, or null.</summary>
@@ -230,6 +230,11 @@ public sealed class ZabPeer
         _stall.Observe(_role.NextTick, now.Monotonic);
         Handle(input, now, effects);
         _disk.Observe(now);
+        if (_disk.HasStopped)
+        {
+            (_role as LearnerRole)?.OnDiskStopped();
+        }
+
         if (!IsLeaving && _role.NextTick is { } due && now.Monotonic >= due)
         {
             _role.Tick(now, effects);
@@ -393,6 +398,9 @@ public sealed class ZabPeer
         (_role as LearnerRole)?.SendApplication(to, payload, effects);
     }
 
+    /// <summary>How often a leader fell silent while it sent its history, since this server last served.</summary>
+    internal int AbandonedTransfers { get; set; }
+
     /// <summary>Changes the phase within the present role.</summary>
     internal void Advance(ZabPhase phase, string reason, Now now, List<Effect> effects) => Become(_role, phase, reason, now, effects);
 
@@ -418,6 +426,7 @@ public sealed class ZabPeer
         Role = role.Role;
         Phase = phase;
         _isWithdrawn = Role == ReplicaRole.Looking && DiskHangsSince.HasValue;
+        AbandonedTransfers = phase == ZabPhase.Broadcast ? 0 : AbandonedTransfers;
         LeadershipObstacle = phase == ZabPhase.Broadcast ? null : LeadershipObstacle;
         Application.RoleChanged(Role, Phase, Leader, now, effects);
         effects.Add(new ZabEffect.RoleChanged(Role, Phase, Leader, CurrentEpoch, LastLogged, reason, _failedToLead)

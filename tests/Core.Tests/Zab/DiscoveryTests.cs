@@ -108,6 +108,31 @@ public sealed class DiscoveryTests
     }
 
     [Fact]
+    public void Learner_whose_disk_stops_leaves_its_new_leader_but_stays_once_the_disk_has_proved_slow()
+    {
+        var learner = new ZabProbe(1, 3).Start().Elect(3).Receive(3, new ZabMessage.LeaderInfo(new Epoch(1)));
+        Assert.Equal("Following/Discovery", learner.Wait(1_999).Receive(3, new ZabMessage.Ping(Zxid.Zero)).State);
+        Assert.Equal(("Looking/Election", "its disk hangs"), (learner.Wait(1).State, learner.LastReason));
+
+        learner.FlushAll().Elect(3).Receive(3, new ZabMessage.LeaderInfo(new Epoch(2)));
+        learner.Wait(1_500).Receive(3, new ZabMessage.Ping(Zxid.Zero)).Wait(1_500);
+        Assert.Equal("Following/Synchronization", learner.FlushAll().State);
+    }
+
+    [Fact]
+    public void Learner_leaves_a_leader_that_falls_silent_during_a_snapshot_and_waits_longer_the_next_time()
+    {
+        var learner = new ZabProbe(1, 3).Start();
+        for (var attempt = 1; attempt <= 3; attempt++)
+        {
+            learner.Elect(3).Receive(3, new ZabMessage.LeaderInfo(new Epoch(attempt))).FlushAll();
+            learner.Receive(3, new ZabMessage.SyncSnapshot(Z(1, 9), Z(1, 9)));
+            Assert.Equal("Following/Synchronization", learner.Wait(attempt * 2_000).State);
+            Assert.Equal("Looking/Election", learner.Wait(250).State);
+        }
+    }
+
+    [Fact]
     public void Leader_that_a_quorum_has_joined_and_needs_steps_down_only_after_the_init_timeout()
     {
         var leader = new ZabProbe(2, 2).Start().Elect(2).Join(1, accepted: 0).Wait(9_700);

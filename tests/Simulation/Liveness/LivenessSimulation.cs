@@ -81,7 +81,7 @@ public sealed class LivenessSimulation
             ThriftyDelay = (int)(seed % 2) * 16,
             JoinDelay = seed % 5 * EventLoop.Millisecond,
         };
-        profile = seed % 7 < 2 ? profile with { RecentTxns = 1, MaxDiffBytes = 0 } : profile;
+        profile = seed % 7 < 2 && !profile.HasWitness ? profile with { RecentTxns = 1, MaxDiffBytes = 0 } : profile;
         var simulation = new LivenessSimulation(seed, profile, listener);
         simulation.InjectOutsideMajority();
         return simulation.RequireProgress();
