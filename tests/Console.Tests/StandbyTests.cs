@@ -72,6 +72,27 @@ public sealed class StandbyTests
     }
 
     [Fact]
+    public async Task Switch_moves_all_trees_to_the_standby()
+    {
+        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        await using var first = await starting[0];
+        await using var second = await starting[1];
+        var (eu, us) = ($"localhost:{first.GatewayPort}", $"localhost:{second.GatewayPort}");
+        Assert.Equal(0, (await Gk.RunAsync(first, ["--auth", TestSilo.Administrator, "trees", "create", "t"])).Code);
+        await using (var before = await GrainKeeperClient.ConnectAsync(first.ClientOptions with { Tree = "t" }))
+        {
+            await before.CreateAsync("/data", "1"u8.ToArray());
+        }
+
+        await SucceedAsync(second, "follow", eu, "--replace", "--yes");
+        await SwitchAsync(second, eu, us);
+
+        await using var after = await GrainKeeperClient.ConnectAsync(second.ClientOptions with { Tree = "t" });
+        Assert.Equal("1"u8.ToArray(), (await after.GetDataAsync("/data")).Data.ToArray());
+        Assert.Equal(1, (await after.SetDataAsync("/data", "2"u8.ToArray())).Version);
+    }
+
+    [Fact]
     public async Task Detach_ends_the_pair_in_both_ensembles_and_opens_the_standby_only_on_request()
     {
         var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };

@@ -24,6 +24,7 @@ public sealed class PairTests(ITestOutputHelper output)
         if (TestDepth.IsLong)
         {
             Assert.True(seen.Bounds > 0 && seen.Lost > 0, "promotions lost writes within a known bound");
+            Assert.True(seen.Substitutes > 0, "participants of 3PC finished without their coordinator");
             var all = Enum.GetValues<Features>();
             var pairs = all.SelectMany(first => all.Select(second => first | second)).Distinct();
             Assert.DoesNotContain(pairs, pair => FeatureChoice.CanMeet(pair) && seen.Met.Count(pair) == 0);

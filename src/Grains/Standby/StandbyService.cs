@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Security.Cryptography;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
@@ -5,6 +6,7 @@ using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
@@ -35,9 +37,6 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     /// <summary>The timeout for a switch. It is longer than the time for which the core holds writes during a switch.</summary>
     private static readonly TimeSpan SwitchTimeout = TimeSpan.FromSeconds(10);
 
-    /// <summary>Milliseconds after which the leader of a tree that was closed for a switch asks the root tree's leader whether the switch has failed.</summary>
-    private const int ClosedTreeTimeout = 7_000;
-
     /// <summary>Milliseconds between writes of the loss bound to disk.</summary>
     private const int BoundInterval = 1_000;
 
@@ -49,7 +48,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     private readonly ILogger _logger;
     private readonly long _process = BitConverter.ToInt64(RandomNumberGenerator.GetBytes(sizeof(long)));
     private readonly CancellationTokenSource _stopping = new();
-    private readonly Dictionary<string, long> _closedSince = new(StringComparer.Ordinal);
+    private readonly ClosedTreeMonitor _closed = new();
     private Task _monitor = Task.CompletedTask;
     private long _boundStoredAt;
 
@@ -131,7 +130,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             new StandbyCommand.LeavePair(request.Number, request.From, request.To, request.IsStated), CallTimeout),
         StandbyAction.Reconfigure => replica.Standby.CommandAsync(
             new StandbyCommand.Reconfigure(request.Joining, request.Leaving, request.Members), CallTimeout),
-        StandbyAction.Switch when tree == TreeName.Root => SwitchAsync(replica, request.Number),
+        StandbyAction.Switch when tree == TreeName.Root => SwitchAsync(request.Number),
         StandbyAction.GiveTicket => replica.Standby.CommandAsync(new StandbyCommand.GiveTicket(request.Number), CallTimeout),
         StandbyAction.Promote => replica.Standby.CommandAsync(new StandbyCommand.Promote(request.Number, request.Generation, IsStated: true), CallTimeout),
         StandbyAction.PromoteAfterLease => replica.Standby.CommandAsync(new StandbyCommand.Promote(request.Number, request.Generation, IsStated: false), CallTimeout),
@@ -142,28 +141,64 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     };
 
     /// <summary>Makes the standby active. Writes to all trees wait until the switch is decided.</summary>
-    private async Task<string?> SwitchAsync(ReplicaHost root, long number)
+    private async Task<string?> SwitchAsync(long number)
     {
         _logger.LogWarning("The administrator is switching to the standby ensemble: writes are paused");
-        var decided = root.Standby.CommandAsync(new StandbyCommand.Switch(number), SwitchTimeout);
-        ListedTree[] others = [.. _trees.All.Where(t => !t.Context.IsRoot).Select(t => new ListedTree(t.Context.Tree, t.Context.Created))];
-        var closed = await Task.WhenAll(others.Select(t => AskLeaderAsync(t.Name, StandbyAction.Close, number)));
-        if (Array.Find(closed, c => c.Refusal.Length > 0) is { } open)
+        var others = _trees.All.Where(t => !t.Context.IsRoot)
+            .Select(t => new ListedTree(t.Context.Tree, t.Context.Created));
+        var failure = await RunAsync(TreesProcedure.Switch(number, [.. others]));
+        if (failure is not null)
         {
-            _logger.LogWarning("The switch fails, because a tree cannot be closed: {Reason}", open.Refusal);
-        }
-        else
-        {
-            await root.Standby.CommandAsync(new StandbyCommand.SetTreesClosed(number, others), CallTimeout);
+            _logger.LogWarning("The switch has failed: {Reason}", failure);
         }
 
-        var problem = await decided;
-        if (problem is not null && (await AskLeaderAsync(TreeName.Root, StandbyAction.ConfirmFailed, number)).Refusal.Length == 0)
+        return failure;
+    }
+
+    /// <summary>Carries out the steps of a procedure.</summary>
+    /// <returns>Its failure, or null.</returns>
+    private async Task<string?> RunAsync(TreesProcedure procedure)
+    {
+        var (step, decided) = (procedure.Next(), Task.FromResult<string?>(null));
+        while (step is not TreesStep.End)
         {
-            await Task.WhenAll(others.Select(t => AskLeaderAsync(t.Name, StandbyAction.Reopen, number)));
+            if (step is TreesStep.Begin begin)
+            {
+                decided = SendAsync(TreeName.Root, begin.Command, SwitchTimeout);
+            }
+
+            step = procedure.Next(step switch
+            {
+                TreesStep.Begin => null,
+                TreesStep.AwaitDecision => await decided,
+                TreesStep.Send(var tree, var command) => await SendAsync(tree, command, CallTimeout),
+                TreesStep.SendToLeaders(var trees, var command) => (await AskLeadersAsync(trees, command))
+                    .FirstOrDefault(r => r.Refusal.Length > 0)?.Refusal,
+                TreesStep.CheckCopies(var trees) =>
+                    (await AskLeadersAsync(trees, null)).All(r => r.IsCaughtUp) ? null : "a tree is behind",
+                _ => throw new UnreachableException($"unknown step {step}"),
+            });
         }
 
-        return problem is null ? null : Array.Find(closed, c => c.Refusal.Length > 0)?.Refusal ?? problem;
+        return ((TreesStep.End)step).Failure;
+    }
+
+    private Task<string?> SendAsync(string tree, StandbyCommand command, TimeSpan timeout) =>
+        _trees.Find(tree)?.Replica?.Standby.CommandAsync(command, timeout)
+        ?? Task.FromResult<string?>($"tree '{tree}' does not run on server {_options.Self}");
+
+    /// <summary>Sends a command to the leaders of trees. Without a command it only gets their reports.</summary>
+    private Task<StandbyReport[]> AskLeadersAsync(IEnumerable<string> trees, StandbyCommand? command)
+    {
+        var (action, number) = command switch
+        {
+            null => (StandbyAction.None, 0),
+            StandbyCommand.Close close => (StandbyAction.Close, close.Number),
+            StandbyCommand.Reopen reopen => (StandbyAction.Reopen, reopen.Number),
+            StandbyCommand.ConfirmFailed failed => (StandbyAction.ConfirmFailed, failed.Number),
+            _ => throw new UnreachableException($"{command} is not sent to other servers"),
+        };
+        return Task.WhenAll(trees.Select(tree => AskLeaderAsync(tree, action, number)));
     }
 
     /// <summary>Sends a signed request to the leader of a tree.</summary>
@@ -329,13 +364,11 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     /// <summary>Informs the root tree's leader whether all trees have a complete copy.</summary>
     private async Task ReportCopiesAsync()
     {
-        if (_trees.Find(TreeName.Root)?.Replica is not { } root || root.Leader != _options.Self || _trees.Standby.State.Record is not { IsActive: false } record || record is { IsComplete: true, AwaitsReturn: false })
+        if (_trees.Find(TreeName.Root)?.Replica?.Leader == _options.Self
+            && TreesProcedure.ReportCopies(_trees.Standby.State.Record, _trees.Standby.ListedTrees) is { } procedure)
         {
-            return;
+            await RunAsync(procedure);
         }
-
-        var reports = await Task.WhenAll(_trees.Standby.ListedTrees.Select(t => AskLeaderAsync(t.Name, StandbyAction.None, 0)));
-        await root.Standby.CommandAsync(new StandbyCommand.SetTreesCopied(Array.TrueForAll(reports, r => r.IsCaughtUp)), CallTimeout);
     }
 
     /// <summary>On the leader of a standby: stores the loss bound, so that it is known after a restart of all servers.</summary>
@@ -358,18 +391,12 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     {
         foreach (var tree in _trees.All.Where(t => !t.Context.IsRoot))
         {
-            var name = tree.Context.Tree;
-            if (tree.Replica is not { } replica || replica.Leader != _options.Self
-                || await replica.InspectAsync(core => core.ClosedForSwitch is { } number ? new StrongBox(number) : null) is not { } closed)
+            var closed = tree.Replica is { } replica && replica.Leader == _options.Self
+                ? await replica.InspectAsync(core => core.ClosedForSwitch is { } number ? new StrongBox(number) : null)
+                : null;
+            if (_closed.Check(tree.Context.Tree, closed?.Number, Environment.TickCount64) is { } procedure)
             {
-                _closedSince.Remove(name);
-                continue;
-            }
-
-            if (!_closedSince.TryAdd(name, Environment.TickCount64) && Environment.TickCount64 - _closedSince[name] > ClosedTreeTimeout
-                && (await AskLeaderAsync(TreeName.Root, StandbyAction.ConfirmFailed, closed.Number)).Refusal.Length == 0)
-            {
-                await replica.Standby.CommandAsync(new StandbyCommand.Reopen(closed.Number), CallTimeout);
+                await RunAsync(procedure);
             }
         }
     }

@@ -35,6 +35,9 @@ public sealed class CheckedTransaction(string name, PairSimulation world)
     /// <summary>Whether a database has a prepared branch.</summary>
     public bool IsPrepared => Array.Exists(_preparedAt, at => at is not null);
 
+    /// <summary>Whether a database has committed its branch.</summary>
+    public bool IsCommittedInDatabase => Outcome == Decision.Commit && _isFinished.Contains(true);
+
     /// <summary>Returns since when a database has a prepared branch; null if it has none.</summary>
     public long? PreparedAt(int database) => _preparedAt[database];
 

@@ -60,9 +60,6 @@ public enum Features
 
     /// <summary>Finished roles were kept without their state machines, and forgotten after the retention.</summary>
     PackedRoles = 1 << 24,
-
-    /// <summary>Participants of 3PC have decided without the coordinator, within the protocol's assumption.</summary>
-    Termination = 1 << 25,
 }
 
 /// <summary>Chooses the features of a run.</summary>

@@ -164,7 +164,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         var number = random.Between(1, long.MaxValue - 1);
         world.Trace.Write("op", $"switches from {leader.Name}");
         world.Checker.Hold = new PairHold(leader.Home.Name, leader.Status!.CurrentEpoch, Loop.Now);
-        leader.Command(new StandbyCommand.Switch(number), problem =>
+        var procedure = TreesProcedure.Switch(number, TreesProcedureHost.OtherTrees(leader));
+        new TreesProcedureHost(world, leader, procedure) { Before = Before, Decided = Decided }.Start();
+
+        void Decided(string? problem)
         {
             world.Checker.Hold = null;
             world.Trace.Write("op", $"the switch has ended: {problem ?? "done"}");
@@ -175,27 +178,24 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             {
                 world.ExpectService(problem is null ? leader.Home.Other : leader.Home, problem is null ? "a switch" : "a failed switch");
             }
-        });
-        if (!world.Has(Features.Trees))
-        {
-            leader.Command(new StandbyCommand.SetTreesClosed(number, []), _ => { });
-            return;
         }
 
-        var tree = world.Trees[1][world.IndexOf(leader.Home)];
-        tree.Leader?.Command(new StandbyCommand.Close(number), problem =>
+        void Before(TreesStep step, Action proceed)
         {
-            if (problem is null)
+            if (step is not TreesStep.Send || leader.OtherTree is not { } tree)
             {
-                if (isSlow)
-                {
-                    tree.Leader?.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault")));
-                }
-
-                // The call from one tree's leader to the other may be slow.
-                Loop.After(random.Below(3) == 0 ? random.Between(0, 2 * Second) : 0, () => leader.Command(new StandbyCommand.SetTreesClosed(number, []), _ => { }));
+                proceed();
+                return;
             }
-        });
+
+            if (isSlow)
+            {
+                tree.Home.Leader?.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault")));
+            }
+
+            // The answer of the closed tree's leader may be slow.
+            Loop.After(random.Below(3) == 0 ? random.Between(0, 2 * Second) : 0, proceed);
+        }
     }
 
     /// <summary>

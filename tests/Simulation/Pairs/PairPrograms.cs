@@ -117,6 +117,9 @@ public sealed class PairPrograms : IDisposable
         var id = await coordinator.GetIdAsync();
         var transaction = _transactions[id] = new CheckedTransaction(id, _world);
         coordinator.Enlist(new Connection(1, process, this));
+
+        // The program's statements.
+        await process.DelayAsync(TimeSpan.FromMilliseconds(_random.Chance(0.5) ? _random.Between(0, 2_000) : 0));
         TransactionOutcome outcome;
         do
         {
@@ -195,13 +198,16 @@ public sealed class PairPrograms : IDisposable
         {
             var random = programs._random;
             await process.PauseAsync(TimeSpan.FromMilliseconds(random.Between(0, random.Chance(0.2) ? 500 : 5)), token);
-            if (random.Chance(death))
+            var transaction = programs._transactions[branch.Split('/')[0]];
+
+            // The worst moment: one database has committed, and the standby lacks the decision.
+            var isCritical = programs._world.Network.IsPartitioned && transaction.IsCommittedInDatabase;
+            if (random.Chance(isCritical ? 0.9 : death))
             {
                 process.Die();
                 await new TaskCompletionSource().Task;
             }
 
-            var transaction = programs._transactions[branch.Split('/')[0]];
             programs.CheckSplit(transaction);
             return random.Chance(0.03) ? throw new IOException("the connection broke") : transaction;
         }

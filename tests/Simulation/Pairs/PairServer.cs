@@ -135,6 +135,7 @@ public sealed class PairServer : VirtualServer
     private bool _startsOther;
     private ReplicaStatus? _status;
     private Membership? _membership;
+    private TreesMonitor? _trees;
     private bool _isHeld;
     private bool _lacksTreeList;
 
@@ -309,6 +310,7 @@ public sealed class PairServer : VirtualServer
         }
 
         Acceptor.LearnHorizon();
+        (_trees ??= new TreesMonitor(_world, this)).Poll();
     }
 
     /// <summary>Sets the deviation of its machine's wall clock, in ms.</summary>
@@ -374,6 +376,7 @@ public sealed class PairServer : VirtualServer
             _world.Trace.Write(Name, $"crashes");
             End();
             Acceptor.Resign();
+            _trees = null;
             _world.Network.Ended(this);
             (_suspendedSince, _suspendedUntil, _rootState) = (long.MaxValue, 0, _initial);
             OtherTree?.Crash();

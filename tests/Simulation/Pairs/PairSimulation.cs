@@ -352,7 +352,7 @@ public sealed class PairSimulation
             Loop.After(Random.Between(0, 200 * EventLoop.Millisecond), server.Start);
         }
 
-        UpdateRootTrees();
+        Poll();
         Await("new ensembles serve", () => Trees.All(t => t.All(e => e.IsHealthy)));
         RunUntil(Loop.Now + (EventLoop.Second / 10));
         Disks.CopyForeignDisk();
@@ -439,38 +439,16 @@ public sealed class PairSimulation
         }
     }
 
-    /// <summary>Periodically reports the state of the second tree to the leader of each root tree, as the real servers do.</summary>
-    private void UpdateRootTrees()
+    /// <summary>Makes all servers do their periodic work.</summary>
+    private void Poll()
     {
-        for (var i = 0; i < Ensembles.Count; i++)
+        foreach (var server in Ensembles.SelectMany(e => e.Servers))
         {
-            foreach (var server in Ensembles[i].Servers)
-            {
-                server.Poll();
-            }
-
-            var (root, leader) = (Ensembles[i].Leader, Trees[^1][i].Leader);
-            if (root?.Status!.Standby is { Record: { IsComplete: false } or { AwaitsReturn: true } })
-            {
-                root.Command(new StandbyCommand.SetTreesCopied(leader?.Status!.Standby?.IsCaughtUp == true), _ => { });
-            }
-
-            if (leader?.ClosedForSwitch is { } number)
-            {
-                Reopen(root, leader, number);
-            }
+            server.Poll();
         }
 
-        Loop.After(200 * EventLoop.Millisecond, UpdateRootTrees);
+        Loop.After(200 * EventLoop.Millisecond, Poll);
     }
-
-    private static void Reopen(PairServer? root, PairServer leader, long number) => root?.Command(new StandbyCommand.ConfirmFailed(number), problem =>
-    {
-        if (problem is null)
-        {
-            leader.Command(new StandbyCommand.Reopen(number), _ => { });
-        }
-    });
 
     private void Fail()
     {

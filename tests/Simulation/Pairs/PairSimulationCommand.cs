@@ -78,6 +78,9 @@ public sealed class PairStatistics
     /// <summary>Transactions by 3PC whose agreement was checked until the end of their run.</summary>
     public long ThreePhaseChecked { get; private set; }
 
+    /// <summary>Those of <see cref="ThreePhaseChecked"/> in which a participant replaced the coordinator.</summary>
+    public long Substitutes { get; private set; }
+
     /// <summary>The number of runs.</summary>
     public long Runs { get; private set; }
 
@@ -108,6 +111,7 @@ public sealed class PairStatistics
         Met.Add(run.Used);
         MetMigration.Add(run.MetMigration);
         ThreePhaseChecked += run.Transfers.Delays.Checked;
+        Substitutes += run.Transfers.Substitutes;
         Runs++;
         Acknowledged += run.Acknowledged;
         Commits += run.Transfers.Committed;
@@ -120,6 +124,6 @@ public sealed class PairStatistics
 
     /// <inheritdoc/>
     public override string ToString() => $"{Runs} runs, {Acknowledged} writes, {Commits} commits, {Locks} locks, "
-        + $"{ThreePhaseChecked} transactions within the assumption of 3PC, "
+        + $"{ThreePhaseChecked} transactions within the assumption of 3PC, {Substitutes} with a substitute, "
         + $"{Switches} switches, {Disasters} disasters, {Bounds} known loss bounds, {Lost} writes lost within them";
 }

@@ -64,6 +64,9 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     /// <summary>The number of transactions that were committed.</summary>
     public int Committed => _transfers.Values.Count(t => t.Checked.Outcome == Decision.Commit);
 
+    /// <summary>The number of checked transactions by 3PC in which a participant replaced the coordinator.</summary>
+    public int Substitutes => _transfers.Values.Count(t => t.HasSubstitute && t.Checked.CheckedUntil == long.MaxValue);
+
     /// <summary>Returns the index of a database.</summary>
     public static int DatabaseOf(ParticipantId participant) => Array.IndexOf(_databases, participant);
 
@@ -117,12 +120,10 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
 
         Submit(leader, id, transfer);
         RepeatLater(id, transfer);
-        if (random.Chance(0.2))
-        {
-            // By then the roles may have forgotten the transaction, so the server must not guess its outcome.
-            var delay = random.Between(Retention / 2, 3 * Retention / 2) * EventLoop.Millisecond;
-            world.Loop.After(delay, () => Submit(FindLeader(home), id, transfer));
-        }
+
+        // A promotion may have lost the outcome by then, or the roles may have forgotten it. No server may guess it.
+        var delay = random.Between(0, random.Chance(0.7) ? Retention / 2 : 3 * Retention / 2) * EventLoop.Millisecond;
+        world.Loop.After(delay, () => Submit(FindLeader(home), id, transfer));
     }
 
     /// <summary>Sends a message to the server that hosts its receiver, as far as the sender knows.</summary>
@@ -132,7 +133,7 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         if (delivery.FindTree(LogTreeOf) is { } name)
         {
             var tree = name == "root" ? 0 : process.Replicas.Count - 1;
-            var hosts = world.Trees[tree].SelectMany(e => e.Servers).Select(s => s.Roles.Current);
+            var hosts = world.KnownTrees[tree].SelectMany(e => e.Servers).Select(s => s.Roles.Current);
             var arrived = Delays.Watch(delivery, hosts.OfType<HostIncarnation>());
             if (process.Replicas[tree].KnownLeader is { } leader)
             {
@@ -171,7 +172,7 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         {
             world.AtStep(server);
         }
-        else if (effect is TransactionEffect.ForceLog && isThreePhase && world.MayFail && random.Chance(0.03))
+        else if (effect is TransactionEffect.ForceLog && isThreePhase && world.MayFail && random.Chance(0.05))
         {
             // Only the roles of this tree crash, so those of the other tree must finish without them.
             server.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault")));
@@ -202,8 +203,6 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     /// <param name="nodes">The nodes of each tree.</param>
     public void Judge(IReadOnlyList<Dictionary<string, long>> nodes)
     {
-        var isTerminated = _transfers.Values.Any(t => t.HasSubstitute && t.Checked.CheckedUntil == long.MaxValue);
-        world.Used |= isTerminated ? Features.Termination : Features.None;
         if (world.Operator.Destroyed is not null || world.Operator.AcceptsInconsistency)
         {
             return;

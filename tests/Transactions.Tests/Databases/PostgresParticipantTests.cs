@@ -8,7 +8,6 @@ using GrainKeeper.Core.AtomicCommit.Sql;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Hosting;
-using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Silo.Postgres;
 using GrainKeeper.Transactions.Tests.Hosting;
