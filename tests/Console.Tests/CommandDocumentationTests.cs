@@ -13,6 +13,7 @@ public sealed class CommandDocumentationTests
         ["reconfig"] = "change-servers.md#add-and-remove-servers-at-run-time",
         ["restore"] = "backup.md#undo-a-mistake",
         ["backup"] = "backup.md#back-up-all-trees",
+        ["copy-data"] = "backup.md#copy-a-servers-data",
         ["raise-epoch"] = "backup.md#fencing-tokens",
         ["export"] = "backup.md#export-and-import",
         ["status"] = "monitoring.md#gk-status",

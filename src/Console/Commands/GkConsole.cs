@@ -81,7 +81,7 @@ internal static class GkConsole
     [
         .. NodeCommands.All(context), .. DeletionCommands.All(context), .. ReadCommands.All(context), TreeCommand.Make(context), WatchCommand.Make(context), .. SessionCommands.All(context),
         .. AclCommands.All(context), DigestCommand.Make(context), .. QuotaCommands.All(context), .. ReconfigCommands.All(context), MoveLeaderCommand.Make(context), HistoryCommand.Make(context), RestoreCommand.Make(context), BackupCommand.Make(context), ExportCommand.Make(context), ImportCommand.Make(context),
-        EpochCommand.Make(context),
+        CopyDataCommand.Make(context), EpochCommand.Make(context),
         StatusCommand.Make(context), TopCommand.Make(context), TreesCommand.Make(context), TxCommand.Make(context), LogCommand.Make(context), MigrateCommand.Make(context), CertsCommand.Make(context), StandbyCommands.Make(context), LabCommand.Make(context),
     ];
 

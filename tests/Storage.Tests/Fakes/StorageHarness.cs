@@ -15,6 +15,7 @@ internal sealed class StorageHarness : IDisposable
     public const string Directory = "/data";
 
     private readonly IDisposable _lock;
+    private readonly string _directory;
     private long _token;
 
     private StorageHarness(IFileSystem files, StorageOptions options, FakeState state, CapturingLogger logger, bool spares)
@@ -22,7 +23,8 @@ internal sealed class StorageHarness : IDisposable
         Files = files;
         State = state;
         Logger = logger;
-        _lock = files.Lock(Directory);
+        _directory = options.Directory;
+        _lock = files.Lock(_directory);
         try
         {
             Recovered = StorageRecovery.Run(files, options, state, logger);
@@ -112,7 +114,7 @@ internal sealed class StorageHarness : IDisposable
     /// <summary>Writes a snapshot of the current state.</summary>
     public void Snapshot(Zxid? zxid = null, int perSlice = 10)
     {
-        var snapshot = new PendingSnapshot(Files, Storage.Snapshots, Directory, zxid ?? State.LastApplied);
+        var snapshot = new PendingSnapshot(Files, Storage.Snapshots, _directory, zxid ?? State.LastApplied);
         foreach (var slice in State.Slices(perSlice))
         {
             Assert.True(snapshot.Append(slice));

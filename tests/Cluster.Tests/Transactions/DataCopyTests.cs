@@ -1,0 +1,95 @@
+using GrainKeeper.Client;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Cluster.Tests.Ensembles;
+using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Contracts;
+using GrainKeeper.Core.AtomicCommit;
+
+namespace GrainKeeper.Cluster.Tests.Transactions;
+
+/// <summary>Follows the manual's procedure for a copy of a server's data, while transactions run.</summary>
+public sealed class DataCopyTests
+{
+    private const int Copied = 2;
+    private static readonly string[] Branches = [TreeBankCluster.Left, TreeBankCluster.Right];
+    private int _begun;
+    private int _committed;
+
+    [Fact]
+    public async Task Restored_copy_has_each_transaction_in_all_trees_or_in_none()
+    {
+        using var directory = new TemporaryDirectory();
+        var copy = directory.Below("copy");
+        await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
+        var cluster = bank.Cluster;
+        var data = cluster.ConfigurationOf(Copied).DataDirectory;
+        int before;
+        await using (var client = await cluster.ConnectAsync(cluster.Ids))
+        {
+            using var enough = new CancellationTokenSource();
+            var load = Task.WhenAll(Enum.GetValues<CommitProtocol>().Select(p => CommitAsync(client, p, enough.Token)));
+            await WaitAsync(() => Task.FromResult(Volatile.Read(ref _committed) >= TestDepth.Of(10, 500)));
+
+            // The changes of each loop's last transaction may not be applied yet.
+            before = Volatile.Read(ref _committed) - 3;
+
+            // A busy machine may exceed the pause, and the command then asks to be repeated.
+            await WaitAsync(async () =>
+            {
+                var (code, _, error) = await RunAsPrintedAsync(cluster, data, copy);
+                Assert.Matches(code == 0 ? string.Empty : "could not be paused", error);
+                return code == 0;
+            });
+            await enough.CancelAsync();
+            await load;
+        }
+
+        Assert.Matches("copy exists: remove it", (await RunAsPrintedAsync(cluster, data, copy)).Error);
+        foreach (var id in cluster.Ids)
+        {
+            await cluster.KillAsync(id);
+            Directory.Move(cluster.ConfigurationOf(id).DataDirectory, directory.Below($"old-{id}"));
+        }
+
+        Directory.Move(copy, data);
+        await cluster.StartAsync(Copied);
+        await cluster.StartAsync(1);
+        await cluster.StartAsync(3);
+        await cluster.WaitForLeaderAsync();
+        await WaitAsync(async () =>
+        {
+            var nodes = await Task.WhenAll(Branches.Select(branch => ReadAsync(cluster, branch)));
+            return nodes[0].SetEquals(nodes[1]) && nodes[0].Count >= before;
+        });
+
+        Task WaitAsync(Func<Task<bool>> holds) =>
+            Eventually.Is(holds, () => cluster.Describe(), Ensemble.TimeoutMilliseconds);
+    }
+
+    private static async Task<(int Code, string Output, string Error)> RunAsPrintedAsync(
+        MiniCluster cluster, string data, string copy)
+    {
+        var page = await File.ReadAllLinesAsync(Path.Combine(Repository.Root, "docs/use/backup.md"));
+        var words = page.Single(line => line.Contains(" gk copy-data ", StringComparison.Ordinal))
+            .Split(' ', StringSplitOptions.RemoveEmptyEntries);
+        Assert.Equal(["$", "GK_AUTH=digest:super:PASSWORD", "gk"], words[..^3]);
+        return await Gk.RunAsync(cluster.Address("--auth", "digest:" + TreeBankCluster.Super, words[^3], data, copy));
+    }
+
+    private static async Task<HashSet<string>> ReadAsync(MiniCluster cluster, string tree)
+    {
+        await using var client = await cluster.ConnectAsync(cluster.Ids, tree: tree);
+        return [.. (await client.GetChildrenAsync("/")).Names.Where(name => name != "zookeeper")];
+    }
+
+    private async Task CommitAsync(GrainKeeperClient client, CommitProtocol protocol, CancellationToken enough)
+    {
+        while (!enough.IsCancellationRequested)
+        {
+            var create = new TreeOperation.Create($"/{Interlocked.Increment(ref _begun)}", default);
+            var transaction = await client.Transactions.BeginAsync(new() { Protocol = protocol }, default);
+            var outcome = await transaction.Tree(Branches[0], create).Tree(Branches[1], create).CommitAsync(default);
+            Interlocked.Add(ref _committed, outcome is TransactionOutcome.Committed ? 1 : 0);
+        }
+    }
+}
