@@ -25,6 +25,7 @@ public sealed class InvariantCheckers : IServerListener
         {
             Broadcast.Established += Sequence.Established;
             Broadcast.Proposed += Sequence.Proposed;
+            Sequence.SessionExpired += Clients.SessionExpired;
         }
 
         Broadcast.Committed += committed =>

@@ -143,7 +143,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     /// <summary>The monotonic time in ms at which a <see cref="ReplicaInput.Tick"/> is due, or null.</summary>
     public long? NextDeadline => _isEnded ? null : HasBackgroundWork ? _now.Monotonic : Earliest(
         Earliest(_peer.NextDeadline, _leader?.NextDeadline ?? _clients.Leader?.NextDeadline),
-        Earliest(_connections.NextDeadline, _standby.NextDeadline));
+        Earliest(Earliest(_connections.NextDeadline, _clients.Hold.NextDeadline), _standby.NextDeadline));
 
     /// <summary>The present status of the replica.</summary>
     public ReplicaStatus Status => new(
@@ -180,6 +180,9 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
 
     /// <summary>The size of the pending requests of this server's clients, in bytes. Between steps only.</summary>
     public long WaitingBytes => _connections.WaitingBytes;
+
+    /// <summary>Whether a client of this server waits for a reply. Between steps only.</summary>
+    public bool HasPendingRequests => _connections.HasPendingRequests;
 
     /// <summary>A copy of the atomic commit records in the applied state. Between steps only.</summary>
     public TransactionRecordTable StoredTransactionRecords => _state.TransactionRecordTable.Copy();
@@ -244,7 +247,12 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
 
     IStateReader IZabApplication.OpenWitnessState() => _state.OpenWitnessState();
 
-    IStateWriter IZabApplication.BeginRestore() => _state.BeginRestore();
+    IStateWriter IZabApplication.BeginRestore()
+    {
+        // A snapshot skips transactions. A held client would miss their events, and repeat its own writes.
+        _clients.Hold.CloseAll("this server receives another copy of the tree");
+        return _state.BeginRestore();
+    }
 
     Epoch IZabApplication.ChooseEpoch(Epoch next) => _standby.ChooseEpoch(next);
 
@@ -331,8 +339,8 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     void IZabApplication.Deliver(Txn txn, Now now, List<Effect> effects)
     {
         _prefetcher.BeforeApply(txn.Zxid);
-        var waiting = _clients.FindWaitingClient(txn.Zxid);
         var header = new TxnReader(Membership.ChangeOf(txn)).Header;
+        var waiting = _clients.FindWaitingClient(txn.Zxid, header);
         var request = header.CachesReply && !_state.IsWitness ? header.Type
             : waiting is { Pipeline.Count: > 0, Phase: not ClientPhase.Establishing } ? (waiting.Pipeline[0].HasKeeperWrites ? OpCode.Multi : waiting.Pipeline[0].Type)
             : OpCode.Notification;
@@ -389,7 +397,8 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
 
         if (_isServing)
         {
-            StopServing("this server has lost its leader", now, effects);
+            // The only listed server logs no attaches, so an unlisted one would not learn that a session has moved.
+            StopServing("this server has lost its leader", mayHold: _peer.Configuration.Contains(_self), now, effects);
         }
 
         _standby.OnRoleChanged(phase);
@@ -482,7 +491,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
                 _clients.OnHistoryRead(read.Page);
                 break;
             case ReplicaInput.OutputDrained drained:
-                _clients.OnOutputDrained(drained.Connection);
+                _clients.OnOutputDrained(drained.Connection, _now);
                 break;
             case ReplicaInput.Authenticated authenticated:
                 _clients.OnAuthenticated(authenticated.Connection, authenticated.Answer);
@@ -533,6 +542,12 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
             case ReplicaInput.ContinueSnapshot continued:
                 _snapshots.Continue(effects, continued.IsAbandoned);
                 break;
+            case ReplicaInput.HoldSupportChanged support:
+                _clients.Hold.IsEnabled = support.IsSupported;
+                break;
+            case ReplicaInput.DrainClients:
+                _clients.Drain();
+                break;
             case ReplicaInput.ShutDown:
                 ShutDown(effects);
                 break;
@@ -552,6 +567,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         }
 
         _connections.CloseTimedOut(_now.Monotonic);
+        _clients.Hold.CloseTimedOut(_now.Monotonic);
         _leader?.Tick();
     }
 
@@ -612,7 +628,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
             {
                 // Also return to the election, which closes the channels. Requests and outcomes in transit may be dropped, and learners match them
                 // by order. If service later resumed on the same channels, a learner could match an outcome to the wrong request.
-                StopServing("another ensemble serves clients now; connect to it", _now, effects);
+                StopServing("another ensemble serves clients now; connect to it", mayHold: false, _now, effects);
                 _standby.Leave("another ensemble serves clients now");
             }
             else if (_standby.HasMissedRequests)
@@ -630,6 +646,11 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         if (service.Refusal is { } refusal && _clients.Service.Refusal is null)
         {
             _connections.CloseAll(refusal);
+        }
+
+        if (service.Mode == ServiceMode.ReadOnlyCopy || !_clients.Hold.IsEnabled)
+        {
+            _clients.Hold.CloseAll("this server has lost its leader");
         }
 
         _clients.Service = service;
@@ -696,7 +717,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         effects.Add(new ReplicaEffect.TransactionLogNotification(started));
     }
 
-    private void StopServing(string reason, Now now, List<Effect> effects)
+    private void StopServing(string reason, bool mayHold, Now now, List<Effect> effects)
     {
         _isServing = false;
         if (_leader is not null)
@@ -707,7 +728,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
 
         _leader = null;
         _stoppedAt = now.Monotonic;
-        _clients.Stop(reason, now);
+        _clients.Stop(reason, now, mayHold);
     }
 
     /// <summary>On the leader: handles what learners have sent during ZAB's step, and proposes. On a learner: sends the clients' requests to the leader.</summary>

@@ -167,6 +167,19 @@ public abstract record ReplicaInput
         public bool IsAbandoned { get; init; }
     }
 
+    /// <summary>
+    /// Whether connections may be held while the leader changes. It needs servers that all log attached sessions, which
+    /// version 0.3.0 does not do. False before the first such input.
+    /// </summary>
+    /// <param name="IsSupported">Whether all servers do.</param>
+    public sealed record HoldSupportChanged(bool IsSupported) : ReplicaInput;
+
+    /// <summary>
+    /// Accept no further clients or requests, because a <see cref="ShutDown"/> follows. Accepted requests are answered;
+    /// see <see cref="ReplicaCore.HasPendingRequests"/>.
+    /// </summary>
+    public sealed record DrainClients : ReplicaInput;
+
     /// <summary>Prepare for a shutdown: close all connections and leave the present role.</summary>
     public sealed record ShutDown : ReplicaInput;
 

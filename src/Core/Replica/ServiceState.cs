@@ -7,6 +7,9 @@ namespace GrainKeeper.Core.Replica;
 /// <param name="Refusal">With <see cref="ServiceMode.Refusing"/>: the reason and the remedy.</param>
 internal readonly record struct ServiceState(ServiceMode Mode, string? Refusal = null)
 {
+    /// <summary>The refusal of a server that stops.</summary>
+    public const string ShuttingDown = "this server is shutting down; try another server";
+
     /// <summary>Computes the state from everything on which it depends.</summary>
     /// <param name="role">The role of the ensemble.</param>
     /// <param name="hasLeader">Whether requests reach a leader that may serve clients.</param>
@@ -15,7 +18,7 @@ internal readonly record struct ServiceState(ServiceMode Mode, string? Refusal =
     /// <param name="hasDiverged">Whether this server's data differs from that of a quorum.</param>
     public static ServiceState Of(
         PairRole role, bool hasLeader, bool isWitness, bool isShuttingDown, bool hasDiverged) =>
-        isShuttingDown ? Refuse("this server is shutting down; try another server")
+        isShuttingDown ? Refuse(ShuttingDown)
         : hasDiverged ? Refuse("this server's data differs from that of the majority; try another server")
         : isWitness ? Refuse("this server is a witness, which serves no clients; connect to another server")
         : role == PairRole.Detached ? Refuse("this ensemble is a detached standby; connect to the active ensemble")

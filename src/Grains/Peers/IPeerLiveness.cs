@@ -21,6 +21,12 @@ public interface IPeerLiveness
     /// <summary>The peers that are up and do not know the operations of ClickHouse Keeper, because they run an earlier version.</summary>
     IReadOnlyCollection<ServerId> OutdatedPeers => [];
 
+    /// <summary>
+    /// Whether every server that can have clients has announced that it logs attached sessions. For a server that is
+    /// down, its last announcement counts.
+    /// </summary>
+    bool AllLogAttaches => true;
+
     /// <summary>Whether the peer is up now. Always true for this server itself, false for an unknown server.</summary>
     bool IsUp(ServerId peer);
 

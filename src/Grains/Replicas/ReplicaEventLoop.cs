@@ -661,6 +661,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             case ReplicaEvent.PeersChanged:
                 Step(new ReplicaInput.ServerAddressesChanged(_context.Silos.All.ToDictionary(s => s.Key, s => s.Value.Endpoint.Address)));
                 Step(new ReplicaInput.OutdatedServersChanged(_context.Liveness.OutdatedPeers));
+                Step(new ReplicaInput.HoldSupportChanged(_context.Liveness.AllLogAttaches));
                 break;
             case ReplicaEvent.ShutdownRequested(var done):
                 Step(new ReplicaInput.ShutDown());

@@ -131,7 +131,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
     /// <summary>Deletes the nodes that have expired, if this server leads.</summary>
     public void CollectNodes() => _loop.Post(new ReplicaInput.CollectNodes());
 
-    /// <summary>Transfers the leadership to another server, if this one leads. Clients are interrupted as by an election.</summary>
+    /// <summary>Transfers the leadership to another server, if this one leads.</summary>
     public void TransferLeadership(ServerId successor) => _loop.Post(new ReplicaEvent.LeadershipInput(new QuorumPeerInput.TransferLeadership(successor)));
 
     /// <summary>Pauses clients' writes for at most a second, if this server leads.</summary>
@@ -154,6 +154,19 @@ internal sealed class ReplicaHost : IAsyncDisposable
             {
                 return;
             }
+        }
+    }
+
+    /// <summary>Prepares a shutdown: accepts no further requests, and answers those that it has accepted.</summary>
+    /// <param name="timeout">The maximum duration in milliseconds.</param>
+    public async Task DrainClientsAsync(int timeout)
+    {
+        _loop.Post(new ReplicaInput.DrainClients());
+        var until = Environment.TickCount64 + timeout;
+        while (await InspectAsync(static core => core.HasPendingRequests ? core : null) is not null
+            && Environment.TickCount64 < until)
+        {
+            await Task.Delay(1);
         }
     }
 

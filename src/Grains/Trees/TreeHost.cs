@@ -23,6 +23,9 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     /// <summary>The maximum time for which it then waits for writes to be committed and transactions to be applied, in ms.</summary>
     private const int WriteTimeout = 250;
 
+    /// <summary>The maximum time for which a stop waits for the replies to accepted requests, in ms.</summary>
+    private const int ReplyTimeout = 1_000;
+
     private readonly Lock _gate = new();
     private ReplicaLoadTask? _loading;
     private ReplicaHost? _replica;
@@ -167,7 +170,8 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
     {
         if (handOver > 0 && !cancellationToken.IsCancellationRequested)
         {
-            await DrainAsync().WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+            await PrepareStopAsync().WaitAsync(cancellationToken).ConfigureAwait(
+                ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
         }
 
         var (replica, election, earlierReset) = Take(reset: null);
@@ -228,6 +232,21 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
         {
             await replica.DisposeAsync();
         }
+    }
+
+    /// <summary>Answers this server's clients first, because their writes would wait in a paused leader.</summary>
+    private async Task PrepareStopAsync()
+    {
+        // A replica that is being loaded has no clients, and would not answer until it is loaded.
+        if (Replica is { Storage: not null } replica)
+        {
+            await replica.DrainClientsAsync(ReplyTimeout)
+                .WaitAsync(TimeSpan.FromMilliseconds(ReplyTimeout))
+                .ConfigureAwait(
+                    ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+        }
+
+        await DrainAsync();
     }
 
     private ReplicaLoadTask? TakeLoading()

@@ -67,6 +67,9 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     /// <summary>All servers of the ensemble.</summary>
     protected abstract IEnumerable<VirtualServer> Ensemble { get; }
 
+    /// <summary>Whether its clients stay connected while the leader changes.</summary>
+    protected virtual bool HoldsConnections => true;
+
     /// <summary>The delay of the answer when the server asks the others for the leader.</summary>
     protected virtual long AnswerDelay => EventLoop.Millisecond;
 
@@ -108,6 +111,10 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
 
     /// <summary>Reports that a link to a peer is established.</summary>
     public void PeerConnected(ServerId peer) => Deliver(() => StepElection(new ElectionInput.PeerConnected(peer)));
+
+    /// <summary>Transfers the leadership to another server, if this one leads.</summary>
+    public void TransferLeadership(ServerId successor) =>
+        Deliver(() => CarryOut(Decide(new QuorumPeerInput.TransferLeadership(successor))));
 
     /// <summary>Opens a client's connection. Call this and the following methods within <see cref="Deliver"/>.</summary>
     public void Open(IVirtualClientConnection client)
@@ -338,6 +345,10 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
         var image = _disk.Image;
         NotifyLater(new QuorumPeerInput.Loaded(image.Last, image.CurrentEpoch, Replica.Status.IsHistoryLost));
         Post(new ReplicaInput.Tick());
+        if (HoldsConnections)
+        {
+            Post(new ReplicaInput.HoldSupportChanged(true));
+        }
     }
 
     private void Unload()

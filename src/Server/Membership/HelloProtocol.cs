@@ -26,6 +26,12 @@ internal static class HelloProtocol
     /// <summary>A flag in <see cref="HelloFrameType.Active"/>: the server supports witnesses and the operations of ClickHouse Keeper.</summary>
     public const byte KnowsKeeperOperations = 1;
 
+    /// <summary>A flag in <see cref="HelloFrameType.Active"/>: the server logs each attach of a session.</summary>
+    public const byte LogsAttaches = 2;
+
+    /// <summary>The flags of this version.</summary>
+    public const byte Flags = KnowsKeeperOperations | LogsAttaches;
+
     public const int NonceBytes = 32;
 
     public const int ProofBytes = 32;

@@ -97,14 +97,15 @@ internal sealed class HelloSession
         switch ((HelloFrameType)type)
         {
             case HelloFrameType.Active when body.Span is [>= PeerTransport.Version, .. var rest]:
-                var isUpToDate = rest is [var flags, ..] && (flags & HelloProtocol.KnowsKeeperOperations) != 0;
+                var flags = rest.IsEmpty ? default : rest[0];
+                var isUpToDate = (flags & HelloProtocol.KnowsKeeperOperations) != 0;
                 if (!isUpToDate && _peers.Ensemble.Quorum.Members.Any(m => m.Role == MemberRole.Witness))
                 {
                     throw Refuse(KnowsNoWitness);
                 }
 
                 _socket.Peer.SetActive(_socket, isPeer: true);
-                _peers.SetPeerActive(_connection, knowsKeeperOperations: isUpToDate);
+                _peers.SetPeerActive(_connection, flags);
                 return null;
             case HelloFrameType.Active:
                 throw Refuse(TooOld);
@@ -160,7 +161,7 @@ internal sealed class HelloSession
 
                 if (!isActive && _peers.SelfActive.IsCompleted)
                 {
-                    Send(HelloFrameType.Active, [PeerTransport.Version, HelloProtocol.KnowsKeeperOperations]);
+                    Send(HelloFrameType.Active, [PeerTransport.Version, HelloProtocol.Flags]);
                     _socket.Peer.SetActive(_socket, isPeer: false);
                     isActive = true;
                 }

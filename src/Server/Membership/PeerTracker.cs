@@ -77,6 +77,22 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     }
 
     /// <inheritdoc/>
+    public bool AllLogAttaches
+    {
+        get
+        {
+            var quorum = Ensemble.Quorum;
+            lock (_lock)
+            {
+                // A witness has no clients. A server that is not listed may have some while it is up.
+                return quorum.Members.Select(m => m.Id).Concat(_peers.Keys.Where(id => _peers[id].Period is not null))
+                    .Where(id => id != _self && !quorum.IsWitness(id))
+                    .All(id => _peers.TryGetValue(id, out var peer) && (peer.Flags & HelloProtocol.LogsAttaches) != 0);
+            }
+        }
+    }
+
+    /// <inheritdoc/>
     public bool IsUp(ServerId peer)
     {
         lock (_lock)
@@ -205,7 +221,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     }
 
     /// <summary>Records that the peer's silo is active.</summary>
-    public void SetPeerActive(HelloConnection connection, bool knowsKeeperOperations)
+    public void SetPeerActive(HelloConnection connection, byte flags)
     {
         lock (_lock)
         {
@@ -215,7 +231,8 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
             }
 
             connection.Active = true;
-            connection.KnowsKeeperOperations = knowsKeeperOperations;
+            connection.KnowsKeeperOperations = (flags & HelloProtocol.KnowsKeeperOperations) != 0;
+            _peers[connection.Peer].Flags = flags;
             Evaluate(_peers[connection.Peer], connection.Dialled ? "it has responded" : "it has connected");
         }
     }
@@ -454,6 +471,9 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         public List<SiloAddress> Replaced { get; } = [];
 
         public Period? Period { get; set; }
+
+        /// <summary>The flags that it has announced last. They remain while it is down.</summary>
+        public byte Flags { get; set; }
 
         public int NewestLive => Connections.Where(c => c.Active).Select(c => c.Silo.Generation).DefaultIfEmpty(int.MinValue).Max();
 

@@ -40,6 +40,27 @@ public sealed class HelloSessionTests
     }
 
     [Theory]
+    [InlineData(HelloProtocol.KnowsKeeperOperations, false)]
+    [InlineData(HelloProtocol.Flags, true)]
+    public async Task Connections_may_be_held_only_after_every_server_has_announced_it(byte flags, bool mayHold)
+    {
+        await using var peers = Peers(MemberRole.Witness);
+        var (up, down) = Observe(peers);
+        peers.SetSelfActive();
+        var (session, peer, sent) = StartSession(peers);
+        Assert.False(peers.AllLogAttaches);
+
+        await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version, flags }, CancellationToken.None);
+        await up.Task.WaitAsync(Timeout);
+        Assert.Equal(mayHold, peers.AllLogAttaches);
+
+        await sent.CompleteAsync();
+        await down.Task.WaitAsync(Timeout);
+        Assert.Equal(mayHold, peers.AllLogAttaches);
+        await session.WaitAsync(Timeout);
+    }
+
+    [Theory]
     [InlineData(new byte[] { PeerTransport.Version }, true)]
     [InlineData(new byte[] { PeerTransport.Version, 0 }, true)]
     [InlineData(new byte[] { PeerTransport.Version, HelloProtocol.KnowsKeeperOperations, 7 }, false)]
@@ -50,7 +71,7 @@ public sealed class HelloSessionTests
         peers.SetSelfActive();
         var (session, peer, sent) = StartSession(peers);
         var active = (await peer.ReadAsync(CancellationToken.None))!.Value;
-        Assert.Equal(Convert.ToHexString([PeerTransport.Version, HelloProtocol.KnowsKeeperOperations]), Convert.ToHexString(active.Body));
+        Assert.Equal(Convert.ToHexString([PeerTransport.Version, 3]), Convert.ToHexString(active.Body));
 
         await peer.WriteAsync(HelloFrameType.Active, announcement, CancellationToken.None);
         await up.Task.WaitAsync(Timeout);

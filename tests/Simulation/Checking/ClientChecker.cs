@@ -15,6 +15,7 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
 {
     private readonly Dictionary<ConnectionId, Epoch> _epochs = [];
     private readonly HashSet<long> _askedToClose = [];
+    private readonly Dictionary<long, SimClient> _owners = [];
 
     /// <summary>The number of successful writes.</summary>
     public int AcknowledgedWrites { get; private set; }
@@ -37,6 +38,7 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
     /// <inheritdoc/>
     public void Attached(SimClient client, long session, bool isNew, int timeout)
     {
+        _owners[session] = client;
         if (!model.Sessions.TryGetValue(session, out var known))
         {
             throw new PropertyViolatedException("sessions are committed", $"{client.Name} received session {session:x}, which is not committed");
@@ -79,7 +81,19 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
         registry.Add(request);
     }
 
-    /// <summary>Records the epoch in which a server sends data to a client. A connection never outlives the epoch of its server.</summary>
+    /// <summary>Checks that the client of a session which expires now no longer trusts its locks.</summary>
+    public void SessionExpired(long session)
+    {
+        if (_owners.GetValueOrDefault(session) is { Connected: true } client && client.Session == session
+            && !_askedToClose.Contains(session) && client.Silence < (client.TimeoutsAsked.Min() * 2L / 3) - 100)
+        {
+            throw new PropertyViolatedException(
+                "no client trusts a lock that was given away",
+                $"session {session:x} expires, but {client.Name} has received a frame {client.Silence} ms ago");
+        }
+    }
+
+    /// <summary>Records the epoch in which a server sends data to a client.</summary>
     public void Answers(ConnectionId connection, Epoch epoch) => _epochs[connection] = epoch;
 
     /// <inheritdoc/>
@@ -238,6 +252,11 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
     private void CheckRead(SimClient client, Zxid zxid, ErrorCode error, ClientRequest request)
     {
         Reads++;
+        if (client.KeptResults == 0)
+        {
+            judge.Answered(request);
+        }
+
         if (request.Linearizable)
         {
             LinearizableReads++;

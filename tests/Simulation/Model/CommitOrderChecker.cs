@@ -36,6 +36,13 @@ public sealed class CommitOrderChecker(
     /// <summary>Returns the expected answer to a request, once it is committed.</summary>
     public ModelResult? ResultOf(ClientRequest request) => _results.GetValueOrDefault((request.Session, request.Xid));
 
+    /// <summary>Raised when a session is committed to end although its client has not asked for that.</summary>
+    public event Action<long>? SessionExpired;
+
+    /// <summary>Records an answered read. No earlier write of its session may take effect from now on.</summary>
+    public void Answered(ClientRequest read) =>
+        _lastXid[read.Session] = Math.Max(read.Xid, _lastXid.GetValueOrDefault(read.Session));
+
     /// <summary>Called when a leader is established: the timeouts of all sessions start again.</summary>
     public void Established(Epoch epoch) => _established[epoch] = loop.Now;
 
@@ -224,6 +231,11 @@ public sealed class CommitOrderChecker(
     private void Close(Zxid zxid, TxnHeader header, ClientRequest? request, List<string> closed)
     {
         Expired += request is null ? 1 : 0;
+        if (request is null)
+        {
+            SessionExpired?.Invoke(header.SessionId);
+        }
+
         var owned = model.CloseSession(zxid, header.SessionId);
         closed.Sort(StringComparer.Ordinal);
         if (!owned.SequenceEqual(closed, StringComparer.Ordinal))

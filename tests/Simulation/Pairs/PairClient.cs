@@ -51,6 +51,11 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
     /// <inheritdoc/>
     protected override void Answered(ClientRequest request, ReplyHeader header, ref JuteReader body)
     {
+        if (header.Error == ErrorCode.NodeExists && request.Path.StartsWith("/c", StringComparison.Ordinal))
+        {
+            throw new PropertyViolatedException("a write is applied once", $"{request.Path} was sent once, and exists");
+        }
+
         if (header.Error != ErrorCode.Ok)
         {
             return;

@@ -17,6 +17,9 @@ public sealed class CheckedReplica(ReplicaCore core, ReplicaState state) : Repli
     /// <summary>The leader's report; null on other servers.</summary>
     public LeaderReport? Leader => Core.Report(ReplicaReportParts.None, 0).Leader;
 
+    /// <inheritdoc cref="ReplicaCore.HasPendingRequests"/>
+    public bool HasPendingRequests => Core.HasPendingRequests;
+
     /// <summary>Announces for every third input that more will follow, whether that is true or not: the next inputs may follow immediately or much later.</summary>
     public override void Step(ReplicaInput input, Now now, List<Effect> effects) => Core.Step(input, now, effects, moreFollows: ++_steps % 3 == 0);
 

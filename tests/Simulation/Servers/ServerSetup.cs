@@ -30,6 +30,7 @@ public sealed class ServerSetup
         {
             TickTime = profile.TickTime,
             Secret = _secret,
+            ThrottleAbove = profile.ThrottleAbove,
             SnapshotEvery = profile.SnapshotEvery,
             SnapshotSliceBytes = profile.SnapshotSlice,
             MaxUntakenBytes = profile.SnapshotSlice,

@@ -4,6 +4,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;
@@ -25,7 +26,10 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// <item>A read is answered from this server's tree (<see cref="ReadProcessor"/>), after the same client's earlier requests. A linearizable read also waits for a confirmation of the leader.</item>
 /// <item>A request that needs the log or a SASL mechanism waits for the host. Later frames of its client wait behind it.</item>
 /// </list>
-/// <para>Without a leader no client is served, except by reads in a read-only session. When the leader is lost, the sessions' connections are closed: the outcome of their pending writes is unknown here.</para>
+/// <para>
+/// Without a leader no client is served, except by reads in a read-only session. When the leader is lost, the sessions'
+/// connections wait for the next one (<see cref="ConnectionHold"/>).
+/// </para>
 /// </remarks>
 internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 {
@@ -44,6 +48,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     private readonly WatchResumption _resumption;
     private readonly HistoryRequestHandler _history;
     private readonly ByteBuffer _keeperReply = new();
+    private bool _isDraining;
 
     /// <param name="self">This server.</param>
     /// <param name="options">The limits.</param>
@@ -59,6 +64,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         _state = state;
         _connections = connections;
         _audit = audit;
+        Hold = new ConnectionHold(connections);
         _authenticator = new ClientAuthenticator(options);
         _opener = new SessionOpener(options, state, connections, new SessionIdGenerator(self, firstSession));
         _reads = new ReadProcessor(state, connections, features, options);
@@ -68,6 +74,9 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     /// <summary>The link to the leader; null without a leader.</summary>
     public LeaderLink? Leader { get; private set; }
+
+    /// <summary>The connections that wait for the next leader.</summary>
+    public ConnectionHold Hold { get; }
 
     /// <summary>Which clients are accepted.</summary>
     public ServiceState Service { get; set; }
@@ -86,20 +95,32 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     public void Serve(LeaderLink leader, Now now)
     {
         // Read-only sessions end: their clients reconnect and get a session that can write.
-        Stop("a leader was elected", now);
+        _connections.CloseSessions("a leader was elected", now.Monotonic, static c => c.IsHeld);
         Leader = leader;
+        foreach (var client in Hold.Clients)
+        {
+            // Unlike an attach, a sync cannot take back a session that has moved to another server.
+            leader.Submit(client, new WriteRequest(client.SessionId, 0, OpCode.Sync, client.Credentials, default));
+        }
+
         foreach (var client in _connections.TakeAwaitingLeader())
         {
             OpenSession(client, client.ConnectRequest, now);
         }
     }
 
-    /// <summary>The leader is lost. Closes the connections that have a session; clients that are still opening a session wait for the next leader.</summary>
-    public void Stop(string reason, Now now)
+    /// <summary>Stops serving. Clients that are still opening a session wait for the next leader.</summary>
+    /// <param name="reason">Why connections are closed.</param>
+    /// <param name="now">The time.</param>
+    /// <param name="mayHold">Whether connections with a session may wait too. Otherwise they are closed.</param>
+    public void Stop(string reason, Now now, bool mayHold = false)
     {
         Leader = null;
-        _connections.CloseSessions(reason, now.Monotonic);
+        _connections.CloseSessions(reason, now.Monotonic, c => mayHold && Hold.TryBegin(c, now.Monotonic));
     }
+
+    /// <summary>Ignores all further frames, and refuses new clients. Earlier requests are still answered.</summary>
+    public void Drain() => _isDraining = true;
 
     /// <summary>Processes frames of a connection, in order.</summary>
     public void ProcessFrames(ConnectionId id, IReadOnlyList<ReadOnlyMemory<byte>> frames, Now now)
@@ -110,7 +131,17 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             return;
         }
 
-        Touch(client);
+        Touch(client, now);
+        if (_isDraining)
+        {
+            if (client.Phase == ClientPhase.Connecting)
+            {
+                _connections.Close(client, ServiceState.ShuttingDown, CloseCause.Unavailable);
+            }
+
+            return;
+        }
+
         for (var i = 0; i < frames.Count; i++)
         {
             if (i % NodePrefetcher.BatchSize == 0 && frames.Count - i >= NodePrefetcher.MinBatchSize)
@@ -134,11 +165,11 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     }
 
     /// <summary>A client has received everything that was sent to it.</summary>
-    public void OnOutputDrained(ConnectionId id)
+    public void OnOutputDrained(ConnectionId id, Now now)
     {
         if (_connections.Find(id) is { } client)
         {
-            Touch(client);
+            Touch(client, now);
             _connections.OnOutputDrained(client);
             SendReady(client);
             ProcessEarlyFrames(client);
@@ -226,9 +257,9 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     /// <summary>Finds the client that waits for a transaction, and answers its earlier requests. Call it before the transaction is applied, because those requests must not see the change.</summary>
     /// <returns>The client, or null.</returns>
-    public ConnectedClient? FindWaitingClient(Zxid zxid)
+    public ConnectedClient? FindWaitingClient(Zxid zxid, in TxnHeader header)
     {
-        if (Leader?.FindClientOf(zxid) is not { } client)
+        if ((Leader?.FindClientOf(zxid) ?? Hold.Match(header)) is not { } client)
         {
             return null;
         }
@@ -291,7 +322,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         // The client of an ending session is disconnected before its first node is deleted, unless it awaits the end.
         var isEnding = header.Type == OpCode.CreateSession && _state.Sessions.IsEnding(header.SessionId);
         if ((isEnding || header.Type == OpCode.CloseSession) && _connections.FindSession(header.SessionId) is { } ended
-            && !(isEnding && ended.Phase == ClientPhase.Draining))
+            && !(isEnding && ended.Phase == ClientPhase.Draining) && ended != waiting)
         {
             _connections.Close(ended, "the session has expired", CloseCause.Unavailable);
         }
@@ -301,8 +332,9 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     }
 
     /// <summary>Reports to the leader that the client is active.</summary>
-    private void Touch(ConnectedClient client)
+    private void Touch(ConnectedClient client, Now now)
     {
+        client.LastActive = now.Monotonic;
         if (client.Phase == ClientPhase.Open && !client.IsReadOnly)
         {
             Leader?.Touch(client.SessionId);
@@ -316,8 +348,50 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     private void AwaitEarlierWrites(ConnectedClient client)
     {
         Invariant.That(Leader is not null, "a session was attached without a leader");
+        client.AwaitsEarlierWrites = true;
         _connections.Enqueue(client, new PendingReply(PendingReplyKind.Leader, 0, Barrier), 0);
         Leader.Submit(client, new WriteRequest(client.SessionId, 0, OpCode.Sync, client.Credentials, default));
+    }
+
+    /// <summary>Ends a hold with the result of its sync. The writes that are still pending were not executed.</summary>
+    private void Resume(LeaderLink leader, ConnectedClient client, ErrorCode result)
+    {
+        if (client is { Phase: ClientPhase.Draining, Pipeline.Count: 0 })
+        {
+            client.HeldUntil = null;
+            _connections.Close(client, "the client closed its session", CloseCause.Routine);
+            return;
+        }
+
+        if (result != ErrorCode.Ok || ProgramTransactions.MayBeRolledBack(_state, client.SessionId))
+        {
+            _connections.Close(client, "its session cannot continue here after an election", CloseCause.Unavailable);
+            return;
+        }
+
+        // A local leader may answer within Submit, which changes the pipeline. So the requests are collected first.
+        var again = new List<PendingReply>();
+        for (var i = 0; i < client.Pipeline.Count; i++)
+        {
+            ref var pending = ref client.Pipeline[i];
+            if (pending.Kind == PendingReplyKind.LinearizableRead)
+            {
+                pending = pending with { Ticket = leader.Confirm(client) };
+            }
+            else if (pending.Kind == PendingReplyKind.Leader)
+            {
+                again.Add(pending);
+            }
+        }
+
+        client.HeldUntil = null;
+        foreach (var pending in again)
+        {
+            Submit(leader, client, pending);
+        }
+
+        SendReady(client);
+        ProcessEarlyFrames(client);
     }
 
     private void OpenSession(ConnectedClient client, ReadOnlyMemory<byte> connectRequest, Now now)
@@ -370,7 +444,8 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    private bool MustWait(ConnectedClient client) => client.AwaitsHost || _connections.IsOutputFull(client);
+    private bool MustWait(ConnectedClient client) =>
+        client.AwaitsHost || client.IsHeld || _connections.IsOutputFull(client);
 
     private void ProcessRequest(ConnectedClient client, in ReadOnlyMemory<byte> frame)
     {
@@ -481,20 +556,29 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
 
         Invariant.That(Leader is not null, "a session that can write is open without a leader");
-        var hasKeeperWrites = KeeperReplies.IsNeeded(type, body.Span);
-        var isKept = type == OpCode.Sync || _audit is not null || hasKeeperWrites;
-        _connections.Enqueue(client, new PendingReply(PendingReplyKind.Leader, xid, type, Body: isKept ? body : default, HasKeeperWrites: hasKeeperWrites), body.Length);
+        var pending = new PendingReply(PendingReplyKind.Leader, xid, type, Body: body)
+        {
+            HasKeeperWrites = KeeperReplies.IsNeeded(type, body.Span),
+            Who = client.Credentials,
+        };
+        _connections.Enqueue(client, pending, body.Length);
         if (type == OpCode.CloseSession)
         {
             client.Phase = ClientPhase.Draining;
         }
 
+        Submit(Leader, client, pending);
+    }
+
+    private static void Submit(LeaderLink leader, ConnectedClient client, in PendingReply pending)
+    {
+        var (type, body) = (pending.Type, pending.Type == OpCode.Sync ? default : pending.Body);
         if (WriteRequestFormat.IsKeeperWrite(type))
         {
             (type, body) = (OpCode.Multi, WriteRequestFormat.ToMulti(type, body.Span));
         }
 
-        Leader.Submit(client, new WriteRequest(client.SessionId, xid, type, client.Credentials, type == OpCode.Sync ? default : body));
+        leader.Submit(client, new WriteRequest(client.SessionId, pending.Xid, type, pending.Who!, body));
     }
 
     private static bool IsSync(ReadOnlySpan<byte> body)
@@ -519,7 +603,12 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         Invariant.That(TrySendWriteReply(client, pending, _state.LastApplied, applied.Error, applied.Body.Written), "the results of a transaction are not those of its request");
         if (pending.Type == OpCode.CloseSession)
         {
-            _connections.Close(client, "the client closed its session", CloseCause.Routine);
+            // A held client gets the reply, and is closed, at the end of its hold.
+            if (!client.IsHeld)
+            {
+                _connections.Close(client, "the client closed its session", CloseCause.Routine);
+            }
+
             return;
         }
 
@@ -562,8 +651,13 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             {
                 _connections.Close(client, $"the leader refused the session: {outcome.Error}");
             }
+            else if (client is { IsHeld: true, Phase: not ClientPhase.Closed })
+            {
+                Resume(Leader, client, outcome.Error);
+            }
             else if (client.Phase != ClientPhase.Closed)
             {
+                client.AwaitsEarlierWrites = false;
                 SetOutcome(client, outcome.Error);
                 SendReady(client);
             }
@@ -602,6 +696,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     {
         var answered = 0;
         while (client.Pipeline.Count > 0
+            && !client.IsHeld
             && !_connections.IsOutputFull(client)
             && client.Pipeline[0] is { Kind: not (PendingReplyKind.Leader or PendingReplyKind.Authentication) } first
             && (first.Kind != PendingReplyKind.LinearizableRead || Leader?.LinearizableReads.IsReady(first.Ticket) == true))

@@ -51,6 +51,23 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Whether its last request waits for the host: for the log, or for the evaluation of a SASL token. Later frames wait in <see cref="EarlyFrames"/>.</summary>
     public bool AwaitsHost { get; set; }
 
+    /// <summary>Whether its requests wait behind a sync, for the writes of its session's earlier connections.</summary>
+    public bool AwaitsEarlierWrites { get; set; }
+
+    /// <summary>Whether the log shows that another connection has used the session since this one opened it.</summary>
+    public bool IsSuperseded { get; set; }
+
+    /// <summary>Monotonic ms at which the client was last known to be alive.</summary>
+    public long LastActive { get; set; }
+
+    /// <summary>Monotonic ms at which its <see cref="ConnectionHold"/> times out; null if it is not held.</summary>
+    public long? HeldUntil { get; set; }
+
+    public bool IsHeld => HeldUntil is not null;
+
+    /// <summary>Whether <see cref="Output"/> was begun during a hold, and may be sent only after that hold.</summary>
+    public bool IsOutputHeld { get; set; }
+
     /// <summary>The read of the log for a pending request to resume watches; null until that read is requested.</summary>
     public PendingLogRead? PendingLogRead { get; set; }
 
@@ -158,4 +175,9 @@ internal enum PendingReplyKind
 /// <param name="Ticket">The ticket of a <see cref="PendingReplyKind.LinearizableRead"/> in <see cref="LinearizableReads"/>.</param>
 /// <param name="HasKeeperWrites">Whether <see cref="KeeperReplies"/> derives the reply to a write from <paramref name="Body"/>.</param>
 internal readonly record struct PendingReply(
-    PendingReplyKind Kind, int Xid, OpCode Type, ErrorCode Error = ErrorCode.Ok, ReadOnlyMemory<byte> Body = default, int Bytes = 0, long Ticket = 0, bool HasKeeperWrites = false);
+    PendingReplyKind Kind, int Xid, OpCode Type, ErrorCode Error = ErrorCode.Ok, ReadOnlyMemory<byte> Body = default,
+    int Bytes = 0, long Ticket = 0, bool HasKeeperWrites = false)
+{
+    /// <summary>For a request to the leader: the client's identities when it sent the request.</summary>
+    public Credentials? Who { get; init; }
+}

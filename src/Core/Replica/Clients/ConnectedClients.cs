@@ -75,6 +75,10 @@ internal sealed class ConnectedClients : IWatchSink
     /// <summary>Connections that are not read because all clients together have too much pending.</summary>
     public int PausedCount => CanResume ? 0 : _paused.Count;
 
+    /// <summary>Whether any client waits for a reply.</summary>
+    public bool HasPendingRequests =>
+        _clients.Values.Any(static c => c.IsHeld || c.Pipeline.Count > 0 || c.EarlyFrames.Count > 0);
+
     /// <summary>Monotonic ms at which <see cref="CloseTimedOut"/> is due, or null.</summary>
     public long? NextDeadline
     {
@@ -162,6 +166,7 @@ internal sealed class ConnectedClients : IWatchSink
             }
 
             client.Output = spare ?? new ByteBuffer();
+            client.IsOutputHeld = client.IsHeld;
             _withOutput.Add(client);
         }
 
@@ -301,7 +306,10 @@ internal sealed class ConnectedClients : IWatchSink
     /// <summary>
     /// Closes the connections that have a session, in the order of their ids. Clients that are still creating a session wait for the next leader.
     /// </summary>
-    public void CloseSessions(string reason, long now)
+    /// <param name="reason">For the log.</param>
+    /// <param name="now">Monotonic ms.</param>
+    /// <param name="staysOpen">Selects connections that are not closed.</param>
+    public void CloseSessions(string reason, long now, Predicate<ConnectedClient> staysOpen)
     {
         foreach (var client in SortedById())
         {
@@ -309,7 +317,7 @@ internal sealed class ConnectedClients : IWatchSink
             {
                 AwaitLeader(client, now);
             }
-            else if (client.Phase is ClientPhase.Open or ClientPhase.Draining)
+            else if (client.Phase is ClientPhase.Open or ClientPhase.Draining && !staysOpen(client))
             {
                 Close(client, reason, CloseCause.Routine);
             }
@@ -418,9 +426,22 @@ internal sealed class ConnectedClients : IWatchSink
     /// <summary>Appends the effects of this step: frames, a refused read, then pauses, then closed connections.</summary>
     public void Flush(List<Effect> effects)
     {
-        foreach (var client in _withOutput)
+        var held = 0;
+        for (var i = 0; i < _withOutput.Count; i++)
         {
+            var client = _withOutput[i];
             var output = client.Output!;
+            if (client is { IsOutputHeld: true, IsHeld: true })
+            {
+                if (KeepsHeldOutput(client))
+                {
+                    _withOutput[held++] = client;
+                    continue;
+                }
+
+                output.Clear();
+            }
+
             var mustDrain = !client.AwaitsDrain && IsOutputFull(client);
             client.UndrainedBytes += output.Length;
             client.Output = null;
@@ -447,7 +468,7 @@ internal sealed class ConnectedClients : IWatchSink
         }
 
         _eventBytes = 0;
-        _withOutput.Clear();
+        _withOutput.RemoveRange(held, _withOutput.Count - held);
         _pauses.Clear();
         _closing.Clear();
     }
@@ -483,6 +504,19 @@ internal sealed class ConnectedClients : IWatchSink
 
         EndFrame(output, start);
         _eventBytes += output.Length - start;
+    }
+
+    /// <summary>Closes a held client whose output exceeds its share of <see cref="EventBytesLimit"/>.</summary>
+    /// <returns>False if the connection is closed. Its held output must be discarded then.</returns>
+    private bool KeepsHeldOutput(ConnectedClient client)
+    {
+        var limit = Math.Max(EventBytesLimit / _withOutput.Count, MinEventBytesOfClient);
+        if (client.Output!.Length > limit)
+        {
+            Close(client, $"its replies and events during an election exceed {limit} bytes", CloseCause.Unavailable);
+        }
+
+        return client.Phase != ClientPhase.Closed;
     }
 
     private List<ConnectedClient> SortedById()

@@ -108,7 +108,7 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
     /// <param name="connection">The connection.</param>
     /// <param name="sessionId">The session.</param>
     /// <param name="timeout">Its timeout in ms; 0 when the session has expired.</param>
-    /// <param name="renewing">The leader, if it can change the timeout; else null.</param>
+    /// <param name="renewing">The leader, if it can log a renewal; else null.</param>
     /// <returns>The client when its session is open now; else null.</returns>
     public ConnectedClient? OnAttached(ConnectionId connection, long sessionId, int timeout, LeaderLink? renewing)
     {
@@ -131,8 +131,9 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
             return null;
         }
 
-        if (client.Timeout != timeout && renewing is not null)
+        if (renewing is not null && (client.Timeout != timeout || !renewing.IsAlone))
         {
+            // The renewal shows all servers that the session's other connections are abandoned (see ConnectionHold).
             // The log must have the new timeout before the client relies on it: the next leader uses the timeout in the log.
             SubmitTimeout(client, renewing, WriteRequest.Renewal);
             return null;

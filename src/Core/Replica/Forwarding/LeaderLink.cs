@@ -57,6 +57,9 @@ internal sealed class LeaderLink
     /// <summary>Whether this server is the leader.</summary>
     public bool IsLocal => _local is not null;
 
+    /// <summary>Whether this server leads, and no other server can hold a connection.</summary>
+    public bool IsAlone => IsLocal && _peer.Configuration.Members.Count == 1 && _peer.Learners.Count == 0;
+
     /// <summary>The clients' linearizable reads.</summary>
     public LinearizableReads LinearizableReads { get; } = new();
 

@@ -1,0 +1,168 @@
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Core.Replica.Clients;
+
+/// <summary>
+/// Decides which connections stay open while this server changes its leader, and which of their pending writes the
+/// next leader's history contains. In every doubtful case it closes the connection.
+/// </summary>
+/// <remarks>
+/// <para>
+/// A held client receives nothing, because any frame would make it trust its session for longer. Its frames wait, its
+/// watches stay registered, and its replies and events collect in its output.
+/// </para>
+/// <para>
+/// The old leader's outcomes are lost, so transactions are matched with pending writes by session and cxid. This needs
+/// a log that shows which connection has the session: each attach is logged as a renewal.
+/// </para>
+/// <para>
+/// <see cref="ClientRequestProcessor"/> ends the hold after a sync at the next leader. By then each pending write is
+/// applied, or can no longer take effect and is submitted again.
+/// </para>
+/// </remarks>
+internal sealed class ConnectionHold(ConnectedClients connections)
+{
+    /// <summary>The longest hold in ms. An election needs a fraction of this time.</summary>
+    public const int MaxTime = 2_000;
+
+    private readonly PriorityQueue<ConnectedClient, (long Until, ConnectionId Id)> _ends = new();
+    private readonly HashSet<int> _xids = [];
+
+    /// <summary>Whether all servers log attaches. Otherwise no connection is held.</summary>
+    public bool IsEnabled { get; set; }
+
+    /// <summary>Monotonic ms at which <see cref="CloseTimedOut"/> is due, or null.</summary>
+    public long? NextDeadline => _ends.TryPeek(out _, out var end) ? end.Until : null;
+
+    /// <summary>The held clients, by connection id.</summary>
+    public List<ConnectedClient> Clients =>
+        [.. _ends.UnorderedItems.Where(e => IsCurrent(e.Element, e.Priority.Until)).Select(e => e.Element)
+            .Distinct().OrderBy(static c => c.Id)];
+
+    /// <summary>Holds a client whose leader is lost. A hold in progress continues, and is not extended.</summary>
+    /// <returns>False if the connection must be closed.</returns>
+    public bool TryBegin(ConnectedClient client, long now)
+    {
+        if (client.IsHeld)
+        {
+            return true;
+        }
+
+        // The sync at the end of a hold counts as activity. It must not keep the session of a dead client alive.
+        var isSilent = now - client.LastActive > 2L * client.Timeout / 3;
+        if (!IsEnabled || client.IsReadOnly || client.IsSuperseded || client.AwaitsEarlierWrites || isSilent
+            || !CanMatch(client))
+        {
+            return false;
+        }
+
+        // A leader waits for two thirds of the timeout after this server has stopped serving. If the hold fails, the
+        // client needs the rest of that time to reach another server.
+        client.HeldUntil = now + Math.Min(MaxTime, client.Timeout / 4);
+        _ends.Enqueue(client, (client.HeldUntil.Value, client.Id));
+        return true;
+    }
+
+    /// <summary>Handles a transaction for which the present leader has reported no client of this server.</summary>
+    /// <returns>The held client whose first pending write it is, or null.</returns>
+    public ConnectedClient? Match(in TxnHeader header)
+    {
+        if (connections.FindSession(header.SessionId) is not { } client)
+        {
+            return null;
+        }
+
+        if (!client.IsHeld)
+        {
+            // Writes of the session's earlier connections are expected until the client's first sync is complete.
+            client.IsSuperseded |= header.Type == OpCode.CreateSession || !client.AwaitsEarlierWrites;
+            return null;
+        }
+
+        var at = FindFirstWrite(client);
+        if (at < 0 || !IsResultOf(header, client.Pipeline[at]))
+        {
+            // The session has moved or ends, or the leader has refused an earlier write without a transaction. That
+            // write must not be submitted again, because it would take effect after this one.
+            connections.Close(client, "its session has changed during an election", CloseCause.Unavailable);
+            return null;
+        }
+
+        for (var i = 0; i < at; i++)
+        {
+            // The leader has handled these syncs before the write.
+            ref var pending = ref client.Pipeline[i];
+            if (pending.Kind == PendingReplyKind.Leader)
+            {
+                pending = pending with { Kind = PendingReplyKind.OutcomeKnown };
+            }
+        }
+
+        return client;
+    }
+
+    /// <summary>Closes the connections that have been held for too long.</summary>
+    public void CloseTimedOut(long now)
+    {
+        while (_ends.TryPeek(out var client, out var end) && end.Until <= now)
+        {
+            _ends.Dequeue();
+            if (IsCurrent(client, end.Until))
+            {
+                connections.Close(client, "this server has lost its leader", CloseCause.Routine);
+            }
+        }
+    }
+
+    /// <summary>Closes all held connections.</summary>
+    public void CloseAll(string reason)
+    {
+        if (_ends.Count > 0)
+        {
+            Clients.ForEach(client => connections.Close(client, reason, CloseCause.Routine));
+            _ends.Clear();
+        }
+    }
+
+    private static bool IsCurrent(ConnectedClient client, long until) =>
+        client.HeldUntil == until && client.Phase != ClientPhase.Closed;
+
+    private static bool IsPendingWrite(in PendingReply pending) =>
+        pending.Kind == PendingReplyKind.Leader && pending.Type != OpCode.Sync;
+
+    private static bool IsResultOf(in TxnHeader header, in PendingReply write) =>
+        header.Cxid == write.Xid && header.Type != OpCode.CreateSession
+        && (header.Type == OpCode.CloseSession) == (write.Type == OpCode.CloseSession);
+
+    private static int FindFirstWrite(ConnectedClient client)
+    {
+        for (var i = 0; i < client.Pipeline.Count; i++)
+        {
+            if (IsPendingWrite(client.Pipeline[i]))
+            {
+                return i;
+            }
+        }
+
+        return -1;
+    }
+
+    /// <summary>Whether its cxid identifies each pending write. The leader's own transactions have cxid 0.</summary>
+    private bool CanMatch(ConnectedClient client)
+    {
+        _xids.Clear();
+        for (var i = 0; i < client.Pipeline.Count; i++)
+        {
+            ref var pending = ref client.Pipeline[i];
+            if (IsPendingWrite(pending)
+                && (pending.Xid == 0 || (WriteRequestFormat.IsWrite(pending.Type) && !_xids.Add(pending.Xid))))
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+}
