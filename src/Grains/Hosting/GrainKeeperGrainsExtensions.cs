@@ -86,7 +86,8 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton(s =>
         {
             var standby = s.GetRequiredService<TreeHosts>().Standby;
-            return new TransactionTicketSigner(options.Replica.Secret, options.ClusterId, () => standby.State);
+            return new TransactionTicketSigner(
+                options.Replica.Secret, options.ClusterId, () => standby.State, ensemble.ReadOrigin);
         });
         services.AddSingleton<SubmissionValidator>();
         services.AddSingleton<TransactionAudit>();

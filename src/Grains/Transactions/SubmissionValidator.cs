@@ -6,6 +6,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions.Participants;
@@ -91,23 +92,72 @@ internal sealed class SubmissionValidator(ParticipantRegistry kinds, EnsembleDir
 /// <param name="secret">The ensemble's secret.</param>
 /// <param name="clusterId">The ensemble's name.</param>
 /// <param name="ensemble">Returns the pair and the lineage of the ensemble.</param>
+/// <param name="readOrigin">Returns the identity of the root tree's history, if this server knows it.</param>
+/// <remarks>
+/// The seal names the history if that is <see cref="HistoryId.IsOriginal"/> and has never belonged to a pair. So a new
+/// ensemble neither accepts nor issues the tickets of an earlier one with the same configuration. An upgraded ensemble
+/// keeps the seals of version 0.3.0, which stay valid through a downgrade.
+/// </remarks>
 internal sealed class TransactionTicketSigner(
-    ReadOnlyMemory<byte> secret, string clusterId, Func<RootStandbyState>? ensemble = null)
+    ReadOnlyMemory<byte> secret,
+    string clusterId,
+    Func<RootStandbyState>? ensemble = null,
+    Func<HistoryId>? readOrigin = null)
 {
     // The prefix is unique to this use of the secret.
     private const string Purpose = "GrainKeeper transaction id 1";
 
+    // The time in ms after which the identity is read again. A migration replaces the history of a running server.
+    private const int OriginLifetime = 1_000;
+
+    private volatile Names? _names;
+    private volatile bool _hasSealedWithoutHistory;
+
+    /// <summary>The name with the identity of an original history; null for any other history.</summary>
+    private string? NameOfHistory
+    {
+        get
+        {
+            var (names, now) = (_names, Environment.TickCount64);
+            if (names is null || now >= names.Until)
+            {
+                var id = readOrigin?.Invoke() ?? HistoryId.None;
+                var name = id.IsOriginal ? $"{clusterId}\0{id}" : null;
+                _names = names = id == HistoryId.None ? null : new Names(name, now + OriginLifetime);
+            }
+
+            return names?.OfHistory;
+        }
+    }
+
+    private bool WasPaired => ensemble?.Invoke() is { Record: not null } or { Lineage.Id: not 0 };
+
     /// <summary>Creates the seal of an id.</summary>
     /// <param name="transaction">The id.</param>
     /// <param name="until">The deadline for submitting it, in milliseconds since the Unix epoch.</param>
-    public byte[] Seal(string transaction, long until) => Seal(clusterId, transaction, until);
+    public byte[] Seal(string transaction, long until)
+    {
+        var name = WasPaired ? null : NameOfHistory;
+        if (name is null)
+        {
+            // This server may learn the identity before the transaction is submitted.
+            _hasSealedWithoutHistory = true;
+        }
+
+        return Seal(name ?? clusterId, transaction, until);
+    }
 
     /// <summary>Whether this ensemble, or the other one of its pair, has sealed the id and its deadline.</summary>
-    public bool IsSealed(string? transaction, long until, byte[]? seal) =>
-        transaction is not null && seal is { Length: HMACSHA256.HashSizeInBytes }
-        && (CryptographicOperations.FixedTimeEquals(Seal(transaction, until), seal)
-            || (ensemble?.Invoke().Record?.Remote.ClusterId is { } other
-                && CryptographicOperations.FixedTimeEquals(Seal(other, transaction, until), seal)));
+    public bool IsSealed(string? transaction, long until, byte[]? seal)
+    {
+        var history = NameOfHistory;
+        return transaction is not null && seal is { Length: HMACSHA256.HashSizeInBytes }
+            && (IsOf(history) || ((history is null || _hasSealedWithoutHistory || WasPaired) && IsOf(clusterId))
+                || IsOf(ensemble?.Invoke().Record?.Remote.ClusterId));
+
+        bool IsOf(string? name) =>
+            name is not null && CryptographicOperations.FixedTimeEquals(Seal(name, transaction, until), seal);
+    }
 
     private byte[] Seal(string name, string transaction, long until)
     {
@@ -116,4 +166,6 @@ internal sealed class TransactionTicketSigner(
         var text = string.Create(CultureInfo.InvariantCulture, $"{Purpose}\0{name}\0{transaction}\0{until}{copy}");
         return HMACSHA256.HashData(secret.Span, Encoding.UTF8.GetBytes(text));
     }
+
+    private sealed record Names(string? OfHistory, long Until);
 }

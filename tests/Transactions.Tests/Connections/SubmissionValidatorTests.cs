@@ -9,6 +9,7 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
@@ -126,6 +127,20 @@ public sealed class SubmissionValidatorTests
             name,
             () => new RootStandbyState(record, 2, 0) { Lineage = default(Lineage).With(record) })
             .IsSealed("root:7:1", 1_000, seal);
+    }
+
+    [Fact]
+    public void Ticket_is_valid_only_in_its_history_and_an_upgrade_keeps_the_seals_of_the_last_release()
+    {
+        HistoryId[] histories =
+            [HistoryId.None, new(1), new HistoryId(2).WithOriginal(true), new HistoryId(3).WithOriginal(true)];
+
+        var accepted = histories.Select(issuer => Create(issuer).Seal("root:7:1", 1_000))
+            .Select(seal => string.Concat(histories.Select(h => Create(h).IsSealed("root:7:1", 1_000, seal) ? 1 : 0)));
+
+        Assert.Equal(["1100", "1100", "0010", "0001"], accepted);
+
+        static TransactionTicketSigner Create(HistoryId id) => new("secret"u8.ToArray(), "one", readOrigin: () => id);
     }
 
     [Fact]
