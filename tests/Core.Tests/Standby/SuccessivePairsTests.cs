@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
@@ -46,6 +47,21 @@ public class SuccessivePairsTests
         var (ofRoot, ofTree) = (root.Core.Status.Standby!, tree.Core.Status.Standby!);
         Assert.StartsWith("tree 'shop' has already copied the data of us", ofTree.Inconsistency);
         Assert.Equal((3, 5), (ofRoot.NextGeneration, ofRoot.FindNextGeneration([ofTree, null])));
+    }
+
+    [Fact]
+    public void Promoted_ensemble_moves_above_the_epochs_of_a_failed_promotion_in_the_replaced_one()
+    {
+        var server = new TestEnsemble(1).Leader;
+        var record = server.CreateRecord() with { IsSecond = true };
+        server.Command(new StandbyCommand.SetRecord(record));
+        server.Command(new StandbyCommand.GiveTicket(9));
+        server.Command(new StandbyCommand.Promote(9, 2, IsStated: true));
+        var last = Zxid.Of(record.ActiveEpoch(3), 1);
+
+        server.Fetch(last);
+
+        Assert.Equal((true, true), (server.Peer.CurrentEpoch > last.Epoch, server.Core.Status.Serving));
     }
 
     /// <summary>Forms and ends a pair. Returns a request that its standby has not answered.</summary>

@@ -217,6 +217,14 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
 
         if (question.After.Epoch > peer.CurrentEpoch)
         {
+            if (state.Standby is { AwaitsReturn: true, IsActive: true } record
+                && record.GenerationOf(question.After.Epoch) > record.GenerationOf(peer.CurrentEpoch))
+            {
+                // The replaced ensemble has written in the epochs of a failed promotion. A copy must be newer.
+                peer.NoteAcceptedEpoch(question.After.Epoch);
+                NeedsNewEpoch = true;
+            }
+
             // The standby has copied from a later leader, so its history has not diverged.
             Answer(ticket, new StandbyAnswer.Refused(0, null, $"the standby has transaction {question.After}, but this leader is in epoch {peer.CurrentEpoch}"));
             return true;
