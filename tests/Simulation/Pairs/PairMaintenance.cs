@@ -46,6 +46,11 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
     {
         Action<PairEnsemble>[] exercises = [PromotePartly, LoseQuorumAfterPromotion, Replace, Abandon, Replace];
         exercises[(ulong)seed % (ulong)exercises.Length](AwaitPair());
+        if (world.Has(Features.RestoredDisk))
+        {
+            Restore(AwaitPair());
+        }
+
         var standby = AwaitPair().Other;
         world.SplitUntil = long.MaxValue;
         Repeat(standby, () => new DetachProcedure(staysClosed: false), () => RoleOf(standby) == PairRole.Alone);
@@ -141,12 +146,56 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
     /// <summary>The active ensemble leaves the pair while the operator cannot reach the standby.</summary>
     private void Abandon(PairEnsemble active)
     {
+        if (world.Lease > 0 && random.Chance(0.5))
+        {
+            LeaveAsEarlierVersion(active);
+            active = IsAlone(active) ? active : AwaitPair();
+        }
+
         Run(active, new DetachProcedure(staysClosed: false), reachesOther: false);
         Await("a standby learns that the pair has ended", () => active.Other.Leader?.Status!.Standby!.Problem
             .Contains("does not know this pair", StringComparison.Ordinal) == true);
         PromoteByLease(active.Other);
         Repeat(active.Other, () => new DetachProcedure(staysClosed: true), () => false);
         FollowAgain(active.Other);
+    }
+
+    /// <summary>Sends the request of <c>gk</c> 0.3.0, which states nothing. The line fails soon after it.</summary>
+    private void LeaveAsEarlierVersion(PairEnsemble active)
+    {
+        active.Leader!.Command(new StandbyCommand.SetRecord(null), _ => { });
+        world.RunUntil(world.Loop.Now + random.Between(0, Second / 2));
+
+        // A promotion may lose the leader's last transaction, and so end the sessions that have seen it.
+        (world.Network.IsPartitioned, world.PromotedAt) = (true, long.MaxValue);
+        PromoteByLease(active.Other);
+        (world.Network.IsPartitioned, world.PromotedAt) = (false, world.Loop.Now);
+        Await("an ensemble serves after an interrupted detach", () => Active is not null);
+    }
+
+    /// <summary>Only one disk of the active ensemble remains. The standby has nothing newer.</summary>
+    private void Restore(PairEnsemble active)
+    {
+        if (active.Servers.Count == 1 || world.Trees.Any(t => t.SelectMany(e => e.Servers)
+            .Any(s => s.Status!.LastLogged != t[0].Servers[0].Status!.LastLogged)))
+        {
+            return;
+        }
+
+        var epoch = TreesOf(active).Max(t => t.Leader!.Status!.CurrentEpoch.Value);
+        PairOperator.StopAll(active);
+        active.Servers.Skip(1).ToList().ForEach(s => s.Empty());
+        active.Servers[0].Start();
+        active.Servers[1].Start();
+        Await("a restored server waits for the others", () => active.Servers[0].Status!.LeadershipObstacle is not null);
+        PairOperator.StartAll(active);
+        Await("a restored active ensemble serves", () => Active == active);
+        var lineage = LineageOf(active);
+        if (!lineage.MayHaveLost(epoch)
+            || TreesOf(active).Any(t => lineage.MayHaveLost(t.Leader!.Status!.CurrentEpoch.Value)))
+        {
+            throw new PropertyViolatedException("a restored active ensemble knows of its loss", $"{lineage}");
+        }
     }
 
     /// <summary>Tries a promotion without a statement. The checker reports it if both ensembles serve then.</summary>

@@ -6,7 +6,7 @@ namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
 /// The network of a pair: the links within each ensemble, and the long-distance link (the line) between the two ensembles. The line
-/// loses some requests and answers.
+/// delays and repeats some answers, and loses some requests until the faults end.
 /// </summary>
 public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation world) : VirtualNetwork(loop)
 {
@@ -83,7 +83,7 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
 
         Loop.After(LineDelay(), () =>
         {
-            if (!IsPartitioned && !random.Chance(0.01))
+            if (!IsPartitioned && !(world.IsFaulty && random.Chance(0.01)))
             {
                 var isPosition = StandbyQuestion.Decode(question.Question.Span) is StandbyQuestion.Position;
                 _questions.Add(++_last, (from, question.Ticket, to, isPosition ? to.Home.History.Acknowledged : null));
