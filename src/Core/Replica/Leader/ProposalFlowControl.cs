@@ -22,6 +22,7 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// least <see cref="MinGroupSize"/> writes, the next round waits for all these clients. Otherwise the clients split into ever smaller groups, and each group costs a
 /// round of its own. The leader does not wait for clients that pause between their writes (<see cref="ThinkTimeEstimator"/>).
 /// A round with a record of atomic commit does not wait for clients either, because their writes may need its locks.
+/// A round of only such records has rules of its own (<see cref="RecordGathering"/>).
 /// </para>
 /// </remarks>
 internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
@@ -74,12 +75,13 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     private const int CatchUpTime = 20;
 
     private readonly ThinkTimeEstimator _thinkTime = new();
-    private readonly Deque<(Zxid Last, int Count, bool WasQueueEmpty)> _rounds = new();
+    private readonly RecordGathering _records = new();
+    private readonly Deque<(Zxid Last, int Count, bool WasQueueEmpty, int Blocking)> _rounds = new();
     private readonly Deque<(Zxid Zxid, long Work)> _large = new();
     private long _outstandingWork;
     private bool _moreFollows;
     private bool _isCatchUpPeriod;
-    private bool _hasRecord;
+    private bool _isUrgent;
     private long _gatheringSince;
     private long _groupWaitSince;
     private int _groupSize;
@@ -157,7 +159,8 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         waiting += Gathered;
         while (_rounds.Count > 0 && _rounds[0].Last <= peer.LastCommitted)
         {
-            var (last, count, wasQueueEmpty) = _rounds.RemoveFirst();
+            var (last, count, wasQueueEmpty, blocking) = _rounds.RemoveFirst();
+            _records.EndRound(blocking);
             _thinkTime.RoundEnded(last, Now.Monotonic);
             var group = count + waiting;
             _groupSize = Math.Min(group, FullBatchSize);
@@ -172,13 +175,18 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     void ITxnProposer.Propose(ReadOnlyMemory<byte> payload)
     {
         Propose(payload);
-        _hasRecord = true;
+        _isUrgent = true;
+    }
+
+    public void ProposeRecord(ReadOnlyMemory<byte> payload, RecordUrgency urgency)
+    {
+        Propose(payload);
+        _records.Add(urgency, Now.Monotonic);
     }
 
     public void ProposeChange(ReadOnlyMemory<byte> payload)
     {
-        Propose(payload);
-        _hasRecord = true;
+        ProposeRecord(payload, RecordUrgency.Completing);
         Pause.OnChange(LastProposed);
     }
 
@@ -225,13 +233,13 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         }
 
         _countBefore = Count;
-        _hasRecord = false;
+        _isUrgent = false;
         if (_awaited > 0)
         {
             AdaptShare(count, hasTimedOut: Now.Monotonic - _groupWaitSince >= MaxGroupWait);
         }
 
-        _rounds.Add((LastProposed, count, WasQueueEmpty: waiting == 0));
+        _rounds.Add((LastProposed, count, WasQueueEmpty: waiting == 0, _records.BeginRound()));
         _thinkTime.RoundBegan(LastProposed);
         _awaited = 0;
         return true;
@@ -243,8 +251,13 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         : IsWaitingForSlowest ? ((Now.Monotonic / CatchUpTime) + 1) * CatchUpTime
         : !IsGathering ? long.MaxValue
         : _moreFollows ? Now.Monotonic
-        : _rounds.Count >= MaxRounds ? _gatheringSince + MaxRoundWait
+        : _rounds.Count >= MaxRounds ? Math.Max(_gatheringSince + MaxRoundWait, RecordsDue)
+        : HasOnlyRecords ? RecordsDue
         : _groupWaitSince + MaxGroupWait;
+
+    private bool HasOnlyRecords => _records.Count == Gathered;
+
+    private long RecordsDue => HasOnlyRecords ? _records.Due : 0;
 
     private bool MustGather(int count)
     {
@@ -264,9 +277,15 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
             return false;
         }
 
+        if (Now.Monotonic < RecordsDue)
+        {
+            return true;
+        }
+
         return _rounds.Count >= MaxRounds
             ? Now.Monotonic - _gatheringSince < MaxRoundWait
-            : !_hasRecord && count < _awaited && Now.Monotonic - _groupWaitSince < MaxGroupWait;
+            : !HasOnlyRecords && !_isUrgent && !_records.IsUrgent
+                && count < _awaited && Now.Monotonic - _groupWaitSince < MaxGroupWait;
     }
 
     /// <summary>

@@ -53,7 +53,8 @@ public abstract record TransactionLogRequest(Epoch Epoch, long Ticket)
 
     /// <summary>
     /// Finish the tree's own participant: apply the prepared operations in one transaction, or release their locks. May be repeated. The operations can be
-    /// applied only after the record of the commit decision is committed in the log.
+    /// applied only after the record of the commit decision in the log. Usually the leader has proposed them together
+    /// with that record, and this request only waits for them.
     /// </summary>
     /// <param name="Epoch">The leadership.</param>
     /// <param name="Ticket">Identifies the answer.</param>

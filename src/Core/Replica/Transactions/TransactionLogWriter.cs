@@ -48,7 +48,7 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
         if (_behindBarrier.Count > 0 && leader.CanPropose)
         {
             Begin(OpCode.CommitBarrier).CommitBarrier();
-            Propose();
+            leader.Propose(EndPayload());
             foreach (var read in _behindBarrier)
             {
                 _inFlight.Add(new PendingOperation(leader.LastProposed, read.Ticket, read.Key, 0));
@@ -134,7 +134,7 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
                 _entry.Clear();
                 TransactionRecordCodec.EncodeKey(_entry, forget.Key);
                 Begin(OpCode.CommitForget).CommitForget(_entry.Written);
-                Propose();
+                leader.ProposeRecord(EndPayload(), RecordUrgency.Background);
                 _inFlight.Add(new PendingOperation(leader.LastProposed, request.Ticket, null, 0));
                 break;
             case TransactionLogRequest.Read { Barrier: true } read:
@@ -161,7 +161,7 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
         }
 
         Begin(OpCode.CommitRecord).CommitRecord(_entry.Written);
-        Propose();
+        leader.ProposeRecord(EndPayload(), UrgencyOf(write.Entry, isOwn));
         if (isOwn && write.Entry.Record is TransactionRecord.Prepared prepared)
         {
             part.OnPrepareProposed(write.Entry.Id, prepared);
@@ -170,12 +170,37 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
         var cost = TransactionRecordTable.Cost(_entry.Length);
         _bytesInFlight += cost;
         _inFlight.Add(new PendingOperation(leader.LastProposed, write.Ticket, null, cost));
+
+        // The operations follow the decision in the log, so no server applies them without it. They need no round of
+        // their own, and the next transaction on these paths can share this one.
+        if (isOwn && write.Entry.Record is TransactionRecord.Decided { Decision: Decision.Commit } && leader.CanPropose)
+        {
+            _entry.Clear();
+            TransactionRecordCodec.EncodeKey(_entry, known);
+            leader.ProposeChange(part.Commit(known.Id, _entry.Written, leader.NextZxid));
+        }
     }
+
+    private static RecordUrgency UrgencyOf(KeyedTransactionRecord entry, bool isOwn) => entry.Record switch
+    {
+        TransactionRecord.End => RecordUrgency.Background,
+        TransactionRecord.Decided { Decision: Decision.Commit, Descriptor: null }
+            when !isOwn && entry.Role.Kind == TransactionRoleKind.Participant => RecordUrgency.Background,
+        TransactionRecord.Decided when entry.Role.Kind == TransactionRoleKind.Participant => RecordUrgency.Completing,
+        _ => RecordUrgency.Blocking,
+    };
 
     private void Finish(TransactionLogRequest.Finish finish)
     {
+        var key = new TransactionRoleKey(finish.Id, part.Self);
+        if (finish.Commit && state.TransactionRecordTable.Find(key) is { IsFinished: true })
+        {
+            Answer(finish.Ticket, TransactionLogResult.Done, string.Empty);
+            return;
+        }
+
         _entry.Clear();
-        TransactionRecordCodec.EncodeKey(_entry, new TransactionRoleKey(finish.Id, part.Self));
+        TransactionRecordCodec.EncodeKey(_entry, key);
         if (part.Finish(finish.Id, finish.Commit, _entry.Written, leader.NextZxid, out var payload) is { } problem)
         {
             Answer(finish.Ticket, TransactionLogResult.Refused, problem);
@@ -224,10 +249,10 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
         return writer;
     }
 
-    private void Propose()
+    private byte[] EndPayload()
     {
         new TxnWriter(_payload).End();
-        leader.Propose(_payload.Written.ToArray());
+        return _payload.Written.ToArray();
     }
 
     private void Answer(long ticket, TransactionLogResult answer, string reason)
@@ -239,6 +264,19 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
     }
 
     private readonly record struct PendingOperation(Zxid Zxid, long Ticket, TransactionRoleKey? Read, int Bytes);
+}
+
+/// <summary>What waits for a record of atomic commit.</summary>
+internal enum RecordUrgency
+{
+    /// <summary>The outcome of the transaction, and so its caller.</summary>
+    Blocking,
+
+    /// <summary>The changes of a decided transaction, and its locks.</summary>
+    Completing,
+
+    /// <summary>Only the removal of the transaction's records.</summary>
+    Background,
 }
 
 /// <summary>Proposes the transactions of atomic commit, while this server leads.</summary>
@@ -260,8 +298,11 @@ internal interface ITxnProposer
     /// <summary>Whether clients' writes are paused. Then no transaction gets locks.</summary>
     bool IsPaused { get; }
 
-    /// <summary>Proposes a transaction that changes records only.</summary>
+    /// <summary>Proposes a transaction that changes no node, and waits for no group.</summary>
     void Propose(ReadOnlyMemory<byte> payload);
+
+    /// <summary>Proposes a transaction that changes records only.</summary>
+    void ProposeRecord(ReadOnlyMemory<byte> payload, RecordUrgency urgency);
 
     /// <summary>Proposes a transaction that may change nodes.</summary>
     void ProposeChange(ReadOnlyMemory<byte> payload);

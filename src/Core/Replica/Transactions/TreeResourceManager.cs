@@ -192,6 +192,13 @@ internal sealed class TreeResourceManager
     {
         payload = default;
         var stored = _state.TransactionRecordTable.Find(new TransactionRoleKey(id, Self));
+        var committed = stored is not null
+            && stored.Records().Any(r => r is TransactionRecord.Decided { Decision: Decision.Commit });
+        if (committed && !commit)
+        {
+            return $"{id} is committed: it cannot be aborted";
+        }
+
         if (!_parts.TryGetValue(id, out var preparedOperations))
         {
             return commit && (stored is null || PreparedOf(stored) is null) ? $"{id} is not prepared here" : GiveUpWaiting(id);
@@ -208,15 +215,29 @@ internal sealed class TreeResourceManager
             return null;
         }
 
-        var committed = stored is not null && stored.Records().Any(r => r is TransactionRecord.Decided { Decision: Decision.Commit });
-        if (commit != committed && (commit || committed))
+        if (commit && !committed)
         {
-            return commit ? $"the decision to commit {id} is not in the log" : $"{id} is committed: it cannot be aborted";
+            return $"the decision to commit {id} is not in the log";
         }
 
         payload = _replayingPreparer.FinishPrepared(key, commit ? preparedOperations.Operations.ToRequest() : null, zxid, _leader.Now.Wall);
         Free(id, preparedOperations);
         return null;
+    }
+
+    /// <summary>
+    /// Applies a transaction whose commit decision was just proposed, and releases its locks.
+    /// </summary>
+    /// <param name="id">The transaction, for which <see cref="FindRecordProblem"/> has accepted the decision.</param>
+    /// <param name="key">The encoded key of the tree's own participant.</param>
+    /// <param name="zxid">The next zxid.</param>
+    /// <returns>The transaction to propose.</returns>
+    public ReadOnlyMemory<byte> Commit(TransactionId id, ReadOnlySpan<byte> key, Zxid zxid)
+    {
+        var prepared = _parts[id];
+        var payload = _replayingPreparer.FinishPrepared(key, prepared.Operations.ToRequest(), zxid, _leader.Now.Wall);
+        Free(id, prepared);
+        return payload;
     }
 
     /// <summary>A pause of writes has ended: waiting transactions may continue.</summary>

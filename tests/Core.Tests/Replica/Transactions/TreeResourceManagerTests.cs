@@ -73,10 +73,9 @@ public class TreeResourceManagerTests
     public void Repeated_finish_requests_succeed_and_are_applied_once(bool commit)
     {
         Leader.MustPrepare(1, (OpCode.Create, Frames.Create("/n")));
-        Leader.WriteDecision(1, commit ? Decision.Commit : Decision.Abort);
-        _ensemble.Run();
         _ensemble.Servers.ForEach(s => s.ConfirmsWrites = false);
-        var logged = Leader.Log.Count;
+        var logged = Leader.Log.Count + 1;
+        Leader.WriteDecision(1, commit ? Decision.Commit : Decision.Abort);
         var first = Leader.Finish(1, commit);
         var second = Leader.Finish(1, commit);
         _ensemble.Run();

@@ -1,0 +1,65 @@
+using GrainKeeper.Core.Replica.Transactions;
+
+namespace GrainKeeper.Core.Replica.Leader;
+
+/// <summary>
+/// Decides how long records of atomic commit wait for each other before they begin a round. It affects only the time
+/// at which proposals are sent, never their order.
+/// </summary>
+/// <remarks>
+/// A transaction needs several rounds in several trees. If each record began a round, concurrent transactions would
+/// split into ever smaller groups, and the servers would spend their time on the fixed cost of rounds. So after a round
+/// with a group of transactions, the next round waits for as many. Few concurrent transactions never wait.
+/// </remarks>
+internal sealed class RecordGathering
+{
+    /// <summary>The minimum number of blocking records in a round, and behind it, that form a group.</summary>
+    public const int MinGroupSize = 6;
+
+    /// <summary>
+    /// The maximum time in ms for which an urgent record waits for its group. Measured: with 3 ms, 16 clients
+    /// are a third slower.
+    /// </summary>
+    public const int MaxGroupWait = 6;
+
+    private long _due;
+    private int _blocking;
+    private int _awaited;
+
+    /// <summary>The number of records that wait for the next round.</summary>
+    public int Count { get; private set; }
+
+    /// <summary>Whether any of them delays a caller or holds locks.</summary>
+    public bool IsUrgent { get; private set; }
+
+    /// <summary>Monotonic ms until which a round of only these records waits.</summary>
+    public long Due => _blocking >= _awaited ? 0 : _due;
+
+    /// <summary>Counts a proposed record.</summary>
+    public void Add(RecordUrgency urgency, long now)
+    {
+        // The wait of a group begins with its own first record, not with the remains of the last group.
+        var isUrgent = urgency != RecordUrgency.Background;
+        _due = Count++ == 0 || (isUrgent && !IsUrgent) ? now + MaxGroupWait : _due;
+        _blocking += urgency == RecordUrgency.Blocking ? 1 : 0;
+        IsUrgent |= isUrgent;
+    }
+
+    /// <summary>Starts a round with the waiting records.</summary>
+    /// <returns>The value for <see cref="EndRound"/>.</returns>
+    public int BeginRound()
+    {
+        var blocking = _blocking;
+        (Count, _blocking, IsUrgent) = (0, 0, false);
+        return blocking;
+    }
+
+    /// <summary>Sets the size of the next group, because a round is committed.</summary>
+    /// <param name="blocking">The result of <see cref="BeginRound"/>.</param>
+    public void EndRound(int blocking)
+    {
+        // A group may skip a round, but one that has ended must not delay later transactions.
+        var group = Math.Max(blocking + _blocking, _awaited * 7 / 8);
+        _awaited = group >= MinGroupSize ? group : 0;
+    }
+}

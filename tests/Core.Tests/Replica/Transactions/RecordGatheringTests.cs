@@ -1,0 +1,112 @@
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.Leader;
+
+namespace GrainKeeper.Core.Tests.Replica.Transactions;
+
+/// <summary>Tests how the records of atomic commit share rounds.</summary>
+public class RecordGatheringTests
+{
+    private readonly TestEnsemble _ensemble = new(3);
+    private readonly TestClient _client;
+    private long _number = 100;
+
+    public RecordGatheringTests()
+    {
+        _client = new TestClient(Leader).Connect();
+        _client.Create("/a");
+    }
+
+    private TestServer Leader => _ensemble.Leader;
+
+    [Fact]
+    public void Record_after_a_small_group_is_proposed_immediately()
+    {
+        RunGroup(RecordGathering.MinGroupSize - 1);
+        Assert.Equal(1, CountProposed(Decide));
+    }
+
+    [Fact]
+    public void Round_after_a_group_begins_when_as_many_records_have_arrived()
+    {
+        RunGroup(RecordGathering.MinGroupSize);
+        int[] proposed = [.. Enumerable.Range(0, RecordGathering.MinGroupSize).Select(_ => CountProposed(Decide))];
+        Assert.Equal([.. new int[RecordGathering.MinGroupSize - 1], RecordGathering.MinGroupSize], proposed);
+    }
+
+    [Fact]
+    public void Record_waits_for_a_group_that_has_ended_only_for_a_limited_time_and_only_once()
+    {
+        RunGroup(RecordGathering.MinGroupSize);
+        Assert.Equal(0, CountProposed(Decide));
+        Assert.Equal(0, CountProposed(() => _ensemble.Advance(RecordGathering.MaxGroupWait - 1)));
+        Assert.Equal(1, CountProposed(() => _ensemble.Advance(1)));
+        Assert.Equal(1, CountProposed(Decide));
+    }
+
+    [Fact]
+    public void Write_of_a_client_does_not_wait_for_a_group_of_records()
+    {
+        RunGroup(RecordGathering.MinGroupSize);
+        Decide();
+        Assert.Equal(2, CountProposed(() => _client.Send(OpCode.SetData, Frames.SetData("/a", "x"))));
+    }
+
+    [Fact]
+    public void End_records_wait_for_the_next_group_but_do_not_count_towards_it()
+    {
+        RunGroup(RecordGathering.MinGroupSize);
+        for (var i = 0; i < RecordGathering.MinGroupSize; i++)
+        {
+            Assert.Equal(0, CountProposed(() => Write(_number - i, new TransactionRecord.End())));
+        }
+
+        var proposed = CountProposed(() => _ensemble.Advance(RecordGathering.MaxGroupWait));
+        Assert.Equal(RecordGathering.MinGroupSize, proposed);
+    }
+
+    [Fact]
+    public void Commit_of_the_tree_is_applied_in_the_round_of_its_decision()
+    {
+        Leader.MustPrepare(1, (OpCode.SetData, Frames.SetData("/a", "1")));
+        var appends = Leader.Appends;
+        Assert.Equal(2, CountProposed(() => Leader.WriteDecision(1)));
+        Assert.Equal((appends + 1, "1"), (Leader.Appends, _client.Get("/a").Data));
+        Assert.Equal("Done", Leader.AnswerTo(Leader.Finish(1, commit: true)));
+    }
+
+    [Fact]
+    public void Next_transaction_is_checked_against_a_commit_that_is_only_proposed()
+    {
+        Leader.MustPrepare(1, (OpCode.Create, Frames.Create("/n")));
+        var next = Leader.Prepare(2, TransactionLogProbe.Operations((OpCode.Create, Frames.Create("/n"))));
+        _ensemble.Servers.ForEach(s => s.ConfirmsWrites = false);
+        Leader.WriteDecision(1);
+        Assert.Equal("No (operation 1 on /n: NodeExists)", Leader.VoteOf(next));
+        Assert.Equal(ErrorCode.NoNode, _client.Exists("/n").Error);
+    }
+
+    private int CountProposed(Action action)
+    {
+        var before = Leader.Log.Count;
+        action();
+        _ensemble.Run();
+        return Leader.Log.Count - before;
+    }
+
+    private void RunGroup(int size)
+    {
+        for (var i = 1; i <= size; i++)
+        {
+            Leader.HasMoreInputs = i < size;
+            Decide();
+        }
+
+        _ensemble.Run();
+    }
+
+    private void Decide() => Write(++_number, new TransactionRecord.Decided(Decision.Commit, null, string.Empty));
+
+    private void Write(long number, TransactionRecord record) =>
+        Leader.Write(new KeyedTransactionRecord(TransactionLogProbe.Id(number), TransactionRole.Coordinator, record));
+}
