@@ -6,11 +6,16 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>A PostgreSQL connection in a transaction.</summary>
 internal sealed class NpgsqlResource : ITransactionResource
 {
+    private static readonly string _beforePrepare =
+        $"SELECT pg_current_xact_id()::text, {PreparedTransactionCommands.TransactionStart}, "
+        + $"{PreparedTransactionCommands.HasStandby}, {PreparedTransactionCommands.DurableSettings(isLocal: true)}";
+
     private readonly NpgsqlConnection _connection;
     private readonly NpgsqlTransaction _transaction;
     private readonly int _session;
     private readonly string _begun;
     private string? _xid;
+    private bool _hasStandby = true;
     private bool _mayBePrepared;
     private bool _wasClosed;
 
@@ -35,8 +40,10 @@ internal sealed class NpgsqlResource : ITransactionResource
     /// <summary>Creates the resource. Queries the values that identify the database, its server and the connection's current transaction.</summary>
     public static async Task<NpgsqlResource> BeginAsync(NpgsqlConnection connection, NpgsqlTransaction transaction, CancellationToken cancellationToken)
     {
-        var row = (await PreparedTransactionCommands.QueryAsync(connection, [$"SELECT {PreparedTransactionCommands.DatabaseId}, {PreparedTransactionCommands.Server}, {PreparedTransactionCommands.TransactionStart}"], cancellationToken).ConfigureAwait(false))[0][0];
-        return new NpgsqlResource(connection, transaction, (string)row[0], (string)row[1], (string)row[2]);
+        var (databaseId, server, begun) = await PreparedTransactionCommands
+            .IdentifyAsync(connection, PreparedTransactionCommands.TransactionStart, cancellationToken)
+            .ConfigureAwait(false);
+        return new NpgsqlResource(connection, transaction, databaseId, server, begun);
     }
 
     /// <summary>Allows the program to open the connection again.</summary>
@@ -59,9 +66,9 @@ internal sealed class NpgsqlResource : ITransactionResource
         {
             var row = (await PreparedTransactionCommands.QueryAsync(
                 _connection,
-                [$"SELECT pg_current_xact_id()::text, {PreparedTransactionCommands.TransactionStart}, {PreparedTransactionCommands.DurableSettings(isLocal: true)}", $"PREPARE TRANSACTION '{branch}'"],
+                [_beforePrepare, $"PREPARE TRANSACTION '{branch}'"],
                 cancellationToken).ConfigureAwait(false))[0][0];
-            (_xid, begun) = ((string)row[0], (string)row[1]);
+            (_xid, begun, _hasStandby) = ((string)row[0], (string)row[1], (bool)row[2]);
         }
         catch (NpgsqlException e)
         {
@@ -82,7 +89,11 @@ internal sealed class NpgsqlResource : ITransactionResource
 
         try
         {
-            await PreparedTransactionCommands.CommitAsync(_connection, branch, cancellationToken).ConfigureAwait(false);
+            // PostgreSQL always flushes this commit. The session's settings affect only the wait for a standby.
+            await (_hasStandby
+                ? PreparedTransactionCommands.CommitAsync(_connection, branch, cancellationToken)
+                : PreparedTransactionCommands.FinishAsync(
+                    _connection, branch, [$"COMMIT PREPARED '{branch}'"], cancellationToken)).ConfigureAwait(false);
         }
         catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
         {

@@ -312,6 +312,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     private readonly SeparateConnections _observers;
     private readonly IReadOnlySet<(string Server, string Database)> _named;
     private IReadOnlyList<string> _xids = [];
+    private bool _hasStandby = true;
 
     private NpgsqlScopeResource(
         SeparateConnections observers,
@@ -345,14 +346,15 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         return await observers.UseAsync(
             async observer =>
             {
-                var row = (await PreparedTransactionCommands.QueryAsync(observer, [$"SELECT {PreparedTransactionCommands.DatabaseId}, {PreparedTransactionCommands.Server}, current_database()::text"], cancellationToken).ConfigureAwait(false))[0][0];
+                var (databaseId, server, database) = await PreparedTransactionCommands
+                    .IdentifyAsync(observer, "current_database()::text", cancellationToken).ConfigureAwait(false);
                 lock (named)
                 {
-                    named.Add(((string)row[1], (string)row[2]));
+                    named.Add((server, database));
                 }
 
                 var name = PreparedTransactionCommands.NameOf(observer);
-                return new NpgsqlScopeResource(observers, named, name, (string)row[0], (string)row[1]);
+                return new NpgsqlScopeResource(observers, named, name, databaseId, server);
             },
             cancellationToken).ConfigureAwait(false);
     }
@@ -374,7 +376,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
                     throw new InvalidOperationException($"the scope has also used the database '{other}', which was not named: pass all connections to EnlistScopeAsync");
                 }
 
-                await PreparedTransactionCommands.ConfirmAsync(observer, cancellationToken).ConfigureAwait(false);
+                await ConfirmAsync(observer, cancellationToken).ConfigureAwait(false);
                 _xids = [.. prepared.Values];
                 return sessions.All(prepared.ContainsKey)
                     ? sessions.Select(s => prepared[s]).FirstOrDefault()
@@ -387,11 +389,13 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
 
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)
     {
+        // Npgsql commits only after the decision is reported, so an immediate query would be wasted.
+        await Task.Delay(Pause, cancellationToken).ConfigureAwait(false);
         await FinishAsync(branch, PreparedTransactionCommands.CommitAsync, cancellationToken).ConfigureAwait(false);
         await _observers.UseAsync(
             async observer =>
             {
-                await PreparedTransactionCommands.ConfirmAsync(observer, cancellationToken).ConfigureAwait(false);
+                await ConfirmAsync(observer, cancellationToken).ConfigureAwait(false);
                 return await PreparedTransactionCommands.FindUncommittedAsync(observer, _xids, cancellationToken).ConfigureAwait(false) is { } contradiction ? throw new InvalidOperationException(contradiction) : true;
             },
             cancellationToken).ConfigureAwait(false);
@@ -400,6 +404,9 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => branch is null
         ? Task.CompletedTask
         : FinishAsync(branch, PreparedTransactionCommands.RollbackAsync, cancellationToken);
+
+    private Task ConfirmAsync(NpgsqlConnection observer, CancellationToken cancellationToken) =>
+        _hasStandby ? PreparedTransactionCommands.ConfirmAsync(observer, cancellationToken) : Task.CompletedTask;
 
     private static string PrefixOf(string branch) => branch[..(branch.IndexOf('/', StringComparison.Ordinal) + 1)];
 
@@ -448,13 +455,14 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     /// keyed by the backend process id of the connection. <c>Others</c> has the names of the server's other databases
     /// in which the scope is prepared. Databases on other servers are not visible here.
     /// </summary>
-    private static async Task<(Dictionary<int, string> Own, List<string> Others)> ListAsync(NpgsqlConnection observer, string branch, CancellationToken cancellationToken)
+    private async Task<(Dictionary<int, string> Own, List<string> Others)> ListAsync(
+        NpgsqlConnection observer, string branch, CancellationToken cancellationToken)
     {
         var id = PrefixOf(branch);
         var results = await PreparedTransactionCommands.QueryAsync(
             observer,
             [
-                "SELECT pg_is_in_recovery()",
+                $"SELECT pg_is_in_recovery(), {PreparedTransactionCommands.HasStandby}",
 
                 // pg_prepared_xacts has only the lower 32 bits of each transaction id. The query restores the full id,
                 // which is possible because every id differs from the latest one by less than 2^31.
@@ -463,9 +471,12 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
                     + $"WHERE starts_with(gid, '{id}')",
             ],
             cancellationToken).ConfigureAwait(false);
+        _hasStandby = (bool)results[0][0][1];
 
         // A standby lists no prepared transactions, although it has them.
-        return results[0][0] is [false] ? (results[1].Where(r => (bool)r[3]).ToDictionary(r => (int)r[0], r => (string)r[1]), [.. results[1].Where(r => !(bool)r[3]).Select(r => (string)r[2])])
+        return results[0][0] is [false, _]
+            ? (results[1].Where(r => (bool)r[3]).ToDictionary(r => (int)r[0], r => (string)r[1]),
+                [.. results[1].Where(r => !(bool)r[3]).Select(r => (string)r[2])])
             : throw new InvalidOperationException("the server is a standby: add Target Session Attributes=primary to the connection string");
     }
 }

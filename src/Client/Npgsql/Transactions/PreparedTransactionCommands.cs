@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Runtime.CompilerServices;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;
@@ -18,6 +19,36 @@ internal static class PreparedTransactionCommands
 
     /// <summary>Identifies the transaction of a connection.</summary>
     public const string TransactionStart = "extract(epoch FROM transaction_timestamp())::text";
+
+    /// <summary>Whether commits may have to wait for a standby. Sessions cannot change this.</summary>
+    public const string HasStandby = "current_setting('synchronous_standby_names') <> ''";
+
+    // The key is an object that Npgsql keeps for each physical connection.
+    private static readonly ConditionalWeakTable<object, Identity> _identities = [];
+
+    /// <summary>
+    /// Returns <see cref="DatabaseId"/>, <see cref="Server"/> and the value of a text expression, in one round trip.
+    /// The first two take longer than most statements, so they are queried once for each session with the server.
+    /// </summary>
+    public static async Task<(string DatabaseId, string Server, string Value)> IdentifyAsync(
+        NpgsqlConnection connection, string expression, CancellationToken cancellationToken)
+    {
+        var session = connection.PostgresParameters;
+        _identities.TryGetValue(session, out var known);
+        var columns = known is null ? $"{expression}, {DatabaseId}, {Server}, pg_backend_pid()" : expression;
+        var row = (await QueryAsync(connection, [$"SELECT {columns}"], cancellationToken).ConfigureAwait(false))[0][0];
+        if (known is null)
+        {
+            // A pooler reports process ids of its own, and may pass the next transaction to another server.
+            known = new Identity((string)row[1], (string)row[2]);
+            if ((int)row[3] == connection.ProcessID)
+            {
+                _identities.TryAdd(session, known);
+            }
+        }
+
+        return (known.DatabaseId, known.Server, (string)row[0]);
+    }
 
     /// <summary>Returns the expressions that make commits wait for the synchronous standby if there is one, and report an interruption of that wait, whatever the settings of the role are.</summary>
     public static string DurableSettings(bool isLocal) => string.Create(
@@ -175,6 +206,8 @@ internal static class PreparedTransactionCommands
         { InnerException: TimeoutException } => "PREPARE TRANSACTION was not answered within the connection's CommandTimeout",
         _ => error.InnerException is { } inner ? $"{error.Message}: {inner.Message}" : error.Message,
     };
+
+    private sealed record Identity(string DatabaseId, string Server);
 }
 
 /// <summary>
