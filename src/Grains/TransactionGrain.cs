@@ -3,6 +3,7 @@ using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Clients;
+using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
@@ -30,6 +31,9 @@ internal sealed class TransactionGrain(
     ParticipantCallSigner signer)
     : Grain, ITransactionGrain
 {
+    /// <summary>The key of the number of <see cref="TransactionAnswer.SpareIds"/> in the request context.</summary>
+    internal const string SpareIdsKey = "gk.spareIds";
+
     private ServerGrainKey _key;
 
     private TransactionHost? Host => servers.HostOf(_key.Tree);
@@ -48,14 +52,19 @@ internal sealed class TransactionGrain(
     /// <inheritdoc/>
     public async Task<TransactionAnswer> AllotTransaction()
     {
-        var answer = Named(Host is { } host ? await host.Submissions.AllocateIdAsync() : Away());
+        var spare = RequestContext.Get(SpareIdsKey) as int? ?? 0;
+        var answer = Named(Host is { } host ? await host.Submissions.AllocateIdAsync(spare) : Away());
         if (answer.Status != TransactionStatus.Allotted)
         {
             return answer;
         }
 
         var until = servers.Time + answer.AskWithin;
-        answer = answer with { DefaultAcceptors = servers.CountDefaultAcceptors() };
+        answer = answer with
+        {
+            DefaultAcceptors = servers.CountDefaultAcceptors(),
+            SpareSeals = Array.ConvertAll(answer.SpareIds, id => tickets.Seal(id, until)),
+        };
         return answer with { Sites = servers.SelectAcceptors(), Until = until, Seal = tickets.Seal(answer.Transaction!, until) };
     }
 
@@ -89,9 +98,18 @@ internal sealed class TransactionGrain(
         }
 
         var onDecided = audit.Watch(caller, id, request.Descriptor);
-        return Named(Host is { } host
-            ? await host.Submissions.SubmitAsync(id, request, waitMilliseconds, submission.Until, onDecided)
-            : Away());
+        var answer = Host is { } host
+            ? await host.Submissions.SubmitAsync(
+                id, request, waitMilliseconds, submission.Until, onDecided, submission.TraceParent)
+            : Away();
+
+        // The answer during a transfer of the leadership has the same status, but names no transaction.
+        if (answer is { Status: TransactionStatus.Overloaded, Transaction: not null })
+        {
+            GrainKeeperMetrics.TransactionOverloaded();
+        }
+
+        return Named(answer);
     }
 
     /// <inheritdoc/>

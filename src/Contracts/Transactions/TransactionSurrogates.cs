@@ -102,6 +102,8 @@ internal struct TransactionAnswerSurrogate
     [Id(8)] public byte[]? Seal;
     [Id(9)] public bool IsLeaderZero;
     [Id(10)] public int DefaultAcceptors;
+    [Id(11)] public string[]? SpareIds;
+    [Id(12)] public byte[][]? SpareSeals;
 }
 
 [RegisterConverter]
@@ -114,6 +116,8 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         Seal = surrogate.Seal ?? [],
         IsLeaderZero = surrogate.IsLeaderZero,
         DefaultAcceptors = surrogate.DefaultAcceptors,
+        SpareIds = surrogate.SpareIds ?? [],
+        SpareSeals = surrogate.SpareSeals ?? [],
     };
 
     public TransactionAnswerSurrogate ConvertToSurrogate(in TransactionAnswer value) => new()
@@ -129,6 +133,8 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         Seal = value.Seal,
         IsLeaderZero = value.IsLeaderZero,
         DefaultAcceptors = value.DefaultAcceptors,
+        SpareIds = value.SpareIds,
+        SpareSeals = value.SpareSeals,
     };
 }
 
@@ -234,6 +240,7 @@ internal struct TransactionSubmissionSurrogate
     [Id(7)] public byte[]? Seal;
     [Id(8)] public int LockWait;
     [Id(9)] public int VoteTimeout;
+    [Id(10)] public string? TraceParent;
 }
 
 [RegisterConverter]
@@ -246,6 +253,7 @@ internal sealed class TransactionSubmissionConverter : IConverter<TransactionSub
         Seal = surrogate.Seal ?? [],
         LockWait = surrogate.LockWait,
         VoteTimeout = surrogate.VoteTimeout,
+        TraceParent = surrogate.TraceParent,
     };
 
     public TransactionSubmissionSurrogate ConvertToSurrogate(in TransactionSubmission value) => new()
@@ -260,6 +268,7 @@ internal sealed class TransactionSubmissionConverter : IConverter<TransactionSub
         Seal = value.Seal,
         LockWait = value.LockWait,
         VoteTimeout = value.VoteTimeout,
+        TraceParent = value.TraceParent,
     };
 }
 

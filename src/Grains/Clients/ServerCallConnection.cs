@@ -13,7 +13,10 @@ namespace GrainKeeper.Grains.Clients;
 internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionSink sink, CallingClient client)
     : IReplicaConnection
 {
-    private const int MaxInFlight = 64;
+    /// <summary>The limit of the weights of all calls in progress: 64 calls, or 512 small submissions.</summary>
+    private const int MaxInFlight = 512;
+    private const int FullWeight = 8;
+    private const int SmallCall = 4 * 1024;
     private const int MaxReasonLength = 500;
 
     /// <summary>The timeout of a call. It is longer than the longest wait for the outcome of a transaction.</summary>
@@ -22,6 +25,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
     private readonly Lock _gate = new();
     private TaskCompletionSource? _capacity;
     private int _inFlight;
+    private bool _isFlushQueued;
     private bool _ended;
 
     /// <inheritdoc/>
@@ -30,14 +34,15 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
     /// <inheritdoc/>
     public bool TryPost(IReadOnlyList<ReadOnlyMemory<byte>> frames)
     {
+        var weight = frames.Sum(WeightOf);
         lock (_gate)
         {
-            if (_ended || (_inFlight > 0 && _inFlight + frames.Count > MaxInFlight))
+            if (_ended || (_inFlight > 0 && _inFlight + weight > MaxInFlight))
             {
                 return false;
             }
 
-            _inFlight += frames.Count;
+            _inFlight += weight;
         }
 
         foreach (var frame in frames)
@@ -79,7 +84,7 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
 
     private async Task AnswerAsync(ReadOnlyMemory<byte> frame)
     {
-        var xid = 0;
+        var (xid, weight) = (0, WeightOf(frame));
         var (error, answer) = (ErrorCode.Ok, default(CallWriter));
         try
         {
@@ -102,10 +107,10 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
             (error, answer) = (e is JuteFormatException ? ErrorCode.MarshallingError : ErrorCode.SystemError, Reason(e.Message));
         }
 
-        Send(xid, error, answer.Written.Span);
+        Send(xid, weight, error, answer.Written.Span);
     }
 
-    private void Send(int xid, ErrorCode error, ReadOnlySpan<byte> answer)
+    private void Send(int xid, int weight, ErrorCode error, ReadOnlySpan<byte> answer)
     {
         var frame = new ArrayBufferWriter<byte>(sizeof(int) + ReplyHeader.Size + answer.Length);
         var writer = new JuteWriter(frame);
@@ -115,12 +120,12 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
         TaskCompletionSource? drained;
         lock (_gate)
         {
-            _inFlight--;
+            _inFlight -= weight;
             drained = _capacity;
             _capacity = null;
             if (!_ended && sink.TryWrite(frame.WrittenSpan))
             {
-                sink.Flush();
+                ScheduleFlush();
             }
             else if (!_ended)
             {
@@ -131,6 +136,39 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
 
         drained?.TrySetResult();
     }
+
+    // Calls that have completed together are still queued in the thread pool, so their answers share one send.
+    private void ScheduleFlush()
+    {
+        if (_inFlight == 0)
+        {
+            sink.Flush();
+        }
+        else if (!_isFlushQueued)
+        {
+            _isFlushQueued = true;
+            ThreadPool.UnsafeQueueUserWorkItem(static self => self.Flush(), this, preferLocal: false);
+        }
+    }
+
+    private void Flush()
+    {
+        lock (_gate)
+        {
+            _isFlushQueued = false;
+            if (!_ended)
+            {
+                sink.Flush();
+            }
+        }
+    }
+
+    // Such calls and their answers take little memory, and more concurrent transactions share more rounds.
+    private static int WeightOf(ReadOnlyMemory<byte> frame) =>
+        frame.Length is >= RequestHeader.Size and <= SmallCall
+        && Header(frame.Span).Type is OpCode.AllotTransaction or OpCode.SubmitTransaction
+            ? 1
+            : FullWeight;
 
     private static (int Xid, OpCode Type) Header(ReadOnlySpan<byte> frame)
     {

@@ -54,7 +54,7 @@ public sealed class ServerCallHandler(IGrainFactory grains)
                 answer.Record(await Tree(body).GetStatus(), ServerCallCodec.Write);
                 break;
             case OpCode.AllotTransaction or OpCode.SubmitTransaction or OpCode.AskTransaction or OpCode.ResolveTransaction:
-                answer.Record(await CallTransactionEndpointAsync(type, body), TransactionCallCodec.Write);
+                answer.Record(await CallTransactionEndpointAsync(type, body, client), TransactionCallCodec.Write);
                 break;
             case OpCode.ListTransactions or OpCode.ListLoggedTransactions or OpCode.ListDatabases:
                 await ListAsync(type, body, client, answer);
@@ -121,6 +121,16 @@ public sealed class ServerCallHandler(IGrainFactory grains)
         }
     }
 
+    private static async Task<TransactionAnswer> AllotAsync(ITransactionGrain grain, int spare)
+    {
+        if (spare > 0)
+        {
+            RequestContext.Set(TransactionGrain.SpareIdsKey, spare);
+        }
+
+        return await grain.AllotTransaction();
+    }
+
     private Task<TransactionAnswer> SubmitAsync(ITransactionGrain grain, TransactionSubmission submission, int wait) =>
         Admits(submission.Proofs) ? grain.SubmitTransaction(submission, wait) : Task.FromResult(Callers.Refuse());
 
@@ -129,13 +139,14 @@ public sealed class ServerCallHandler(IGrainFactory grains)
             ? await grain.AskTransaction(query, wait)
             : Callers.Refuse(await grain.AskTransaction(query, 0));
 
-    private Task<TransactionAnswer> CallTransactionEndpointAsync(OpCode type, ReadOnlyMemory<byte> body)
+    private Task<TransactionAnswer> CallTransactionEndpointAsync(
+        OpCode type, ReadOnlyMemory<byte> body, CallingClient client)
     {
         var reader = new CallReader(body.Span);
-        var transactionGrain = grains.GetGrain<ITransactionGrain>(Key(ref reader));
+        var transactionGrain = client.GetTransactionGrain(grains, Key(ref reader));
         return type switch
         {
-            OpCode.AllotTransaction => transactionGrain.AllotTransaction(),
+            OpCode.AllotTransaction => AllotAsync(transactionGrain, spare: reader.Int()),
             OpCode.SubmitTransaction =>
                 SubmitAsync(transactionGrain, reader.Record(TransactionCallCodec.ReadSubmission), reader.Int()),
             OpCode.AskTransaction =>
@@ -211,8 +222,15 @@ internal sealed class CallingClient(Credentials? identities)
 
     private readonly TaskCompletionSource _received = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile TransactionProof[] _proofs = [];
+    private volatile Tuple<string, ITransactionGrain>? _last;
 
     public Credentials? Identities => identities;
+
+    /// <summary>Returns a grain reference. It keeps the last one, because Orleans creates them by reflection.</summary>
+    public ITransactionGrain GetTransactionGrain(IGrainFactory grains, string key) =>
+        _last is { } last && last.Item1 == key
+            ? last.Item2
+            : (_last = new(key, grains.GetGrain<ITransactionGrain>(key))).Item2;
 
     /// <summary>Keeps the proofs of a <see cref="OpCode.ListLoggedTransactions"/>, if their size is valid.</summary>
     public void RememberProofs(TransactionProof[] proofs)

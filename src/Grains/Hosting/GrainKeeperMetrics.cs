@@ -24,6 +24,9 @@ public static class GrainKeeperMetrics
     private static readonly TaggedCounter _unknownSenders = new(_meter, "grainkeeper.peers.strangers", "{refusal}", "Connections and batches rejected because they have no valid proof that a server sent them", []);
     private static readonly TaggedCounter _decisions = new(_meter, "grainkeeper.transactions.decisions", "{decision}", "Decisions of parties of transactions", ["party", "protocol", "decision"]);
     private static readonly TaggedCounter _contradictions = new(_meter, "grainkeeper.transactions.contradictions", "{message}", "Decisions received by a party that has decided otherwise: participants disagree", []);
+    private static readonly TaggedCounter _overloads = new(
+        _meter, "grainkeeper.transactions.overloads", "{submission}", "Submissions that must wait for a limit", []);
+
     private static readonly TaggedCounter _prepared = new(_meter, "grainkeeper.transactions.prepared", "{transaction}", "Transactions that a tree led by this server has prepared and not finished", _byTree, falls: true);
     private static readonly TaggedCounter _lockedPaths = new(_meter, "grainkeeper.transactions.locked_paths", "{path}", "Paths that transactions have locked in a tree led by this server", _byTree, falls: true);
     private static readonly TaggedCounter _syncs = new(_meter, "grainkeeper.syncs", "{sync}", "Synchronizations with a leader", ["tree", "kind"]);
@@ -40,6 +43,7 @@ public static class GrainKeeperMetrics
 
         // Initialized to 0, so that the first contradiction shows as an increase.
         _contradictions.Add(0);
+        _overloads.Add(0);
         _unknownSenders.Add(0);
         _linksBroken.Add(0);
     }
@@ -122,6 +126,8 @@ public static class GrainKeeperMetrics
     internal static void TransactionDecided(TransactionStateMachine machine, CommitProtocol protocol, Decision decision) => _decisions.Add(1, machine.Self.Kind.ToString(), protocol.ToString(), decision.ToString());
 
     internal static void TransactionContradicted() => _contradictions.Add(1);
+
+    internal static void TransactionOverloaded() => _overloads.Add(1);
 
     internal static void TransactionsHeld(string tree, int prepared, int lockedPaths)
     {

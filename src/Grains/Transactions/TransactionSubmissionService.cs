@@ -11,13 +11,27 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
 {
     private const int DrainPause = 5;
 
+    /// <summary>The time in ms after the allocation of spare ids within which clients submit those they use.</summary>
+    private const int SpareIdUse = 2 * TransactionAnswer.SpareIdLifetime;
+
+    /// <summary>The limit of spare ids within that time. Each allocated id displaces an older one.</summary>
+    private const int MaxSpareIdsOfPeriod = 1_024;
+
+    private long _spareUntil;
+    private long _periodEnds;
+    private int _spareIdsOfPeriod;
+    private int _drains;
+
     private CoordinatorAdmission? Admission => host.Incarnation?.Admission;
 
     /// <summary>Allocates an id.</summary>
-    public Task<TransactionAnswer> AllocateIdAsync() => host.InvokeAsync(() => Admission?.AllocateId() is { } id
+    /// <param name="spare">The number of <see cref="TransactionAnswer.SpareIds"/> that the caller requests.</param>
+    public Task<TransactionAnswer> AllocateIdAsync(int spare = 0) => host.InvokeAsync(() =>
+        Admission?.AllocateId() is { } id
         ? TransactionAnswer.Of(TransactionStatus.Allotted, id.ToString()) with
         {
             AskWithin = host.Context.Options.Commit.Retention / 2,
+            SpareIds = spare > 0 && _drains == 0 ? AllocateSpareIds(spare) : [],
         }
         : Admission is null ? TransactionAnswerFactory.NotLeader() : TransactionAnswerFactory.LeadershipEnding());
 
@@ -27,14 +41,19 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     /// <param name="wait">The maximum wait, in milliseconds.</param>
     /// <param name="until">The deadline for submitting the id, by the wall clock of the server that allocated it.</param>
     /// <param name="onDecided">See <see cref="HostedTransactionRole.OnDecided"/>.</param>
+    /// <param name="traceParent">See <see cref="TransactionSubmission.TraceParent"/>.</param>
     public async Task<TransactionAnswer> SubmitAsync(
         TransactionId id,
         TransactionRequest request,
         int wait,
         long until = long.MaxValue,
-        Action<Decision>? onDecided = null)
+        Action<Decision>? onDecided = null,
+        string? traceParent = null)
     {
-        var caller = new Caller(onDecided, Activity.Current?.Context ?? default);
+        var parent = ActivityContext.TryParse(traceParent, null, isRemote: true, out var remote)
+            ? remote
+            : Activity.Current?.Context ?? default;
+        var caller = new Caller(onDecided, parent);
         return await host.InvokeAsync(() => Submit(id, request, until, caller)) ?? await WaitAsync(id, caller, wait);
     }
 
@@ -74,10 +93,29 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
     public async Task DrainAsync(int timeout)
     {
         var until = Environment.TickCount64 + timeout;
-        while (await host.InvokeAsync(() => Admission?.Drain() == true) && Environment.TickCount64 < until)
+        await host.InvokeAsync(() => ++_drains);
+
+        // Clients would begin transactions with their spare ids although they are refused, and these would abort.
+        while (await host.InvokeAsync(() => Environment.TickCount64 < _spareUntil || Admission?.Drain() == true)
+            && Environment.TickCount64 < until)
         {
             await Task.Delay(DrainPause);
         }
+
+        await host.InvokeAsync(() => --_drains);
+    }
+
+    private string[] AllocateSpareIds(int count)
+    {
+        _spareUntil = Environment.TickCount64 + SpareIdUse;
+        if (Environment.TickCount64 >= _periodEnds)
+        {
+            (_periodEnds, _spareIdsOfPeriod) = (_spareUntil, 0);
+        }
+
+        count = Math.Min(count, Math.Min(TransactionAnswer.MaxSpareIds, MaxSpareIdsOfPeriod - _spareIdsOfPeriod));
+        _spareIdsOfPeriod += count;
+        return [.. Enumerable.Range(0, count).Select(_ => Admission?.AllocateId()?.ToString()).OfType<string>()];
     }
 
     /// <returns>Null if the caller must wait.</returns>

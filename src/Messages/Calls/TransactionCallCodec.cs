@@ -19,6 +19,8 @@ public static class TransactionCallCodec
         writer.Bytes(answer.Seal);
         writer.Bool(answer.IsLeaderZero);
         writer.Int(answer.DefaultAcceptors);
+        writer.Texts(answer.SpareIds);
+        writer.ManyBytes(answer.SpareSeals);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -30,6 +32,8 @@ public static class TransactionCallCodec
             Seal = reader.Bytes(),
             IsLeaderZero = reader.Bool(),
             DefaultAcceptors = reader.Int(),
+            SpareIds = reader.Texts(),
+            SpareSeals = reader.ManyBytes(),
         };
 
     /// <summary>Writes the fields.</summary>
@@ -45,6 +49,7 @@ public static class TransactionCallCodec
         writer.Bytes(submission.Seal);
         writer.Int(submission.LockWait);
         writer.Int(submission.VoteTimeout);
+        writer.Text(submission.TraceParent);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -56,6 +61,7 @@ public static class TransactionCallCodec
             Seal = reader.Bytes(),
             LockWait = reader.Int(),
             VoteTimeout = reader.Int(),
+            TraceParent = reader.OptionalText(),
         };
 
     /// <summary>Writes the fields.</summary>

@@ -13,16 +13,22 @@ namespace GrainKeeper.Contracts.Network;
 /// </summary>
 internal sealed class CallConnection : IAsyncDisposable
 {
+    /// <summary>Small calls are sent together, up to this many bytes.</summary>
+    private const int MaxBatchBytes = 64 * 1024;
+
     /// <summary>The connect timeout of each address but the last.</summary>
     private static readonly TimeSpan AddressTimeout = TimeSpan.FromSeconds(2);
 
     private readonly ConcurrentDictionary<int, TaskCompletionSource<byte[]>> _inFlight = [];
-    private readonly SemaphoreSlim _sending = new(1);
+    private readonly Lock _gate = new();
+    private readonly Queue<(ReadOnlyMemory<byte> Frame, TaskCompletionSource<byte[]> Answered)> _unsent = new();
     private readonly CancellationTokenSource _stop = new();
     private readonly Func<ReadOnlyMemory<byte>, CancellationToken, ValueTask> _send;
     private readonly Task _reading;
     private volatile Exception? _lost;
     private int _last;
+    private int _calls;
+    private bool _isSending;
 
     /// <summary>Begins to receive answers.</summary>
     /// <param name="send">Sends a frame with its length prefix.</param>
@@ -77,14 +83,16 @@ internal sealed class CallConnection : IAsyncDisposable
         new RequestHeader(xid, type).Write(writer);
         writer.WriteRaw(body.Span);
         var answered = _inFlight[xid] = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        var isAlone = Interlocked.Increment(ref _calls) == 1;
         try
         {
-            await SendAsync(frame.WrittenMemory).ConfigureAwait(false);
+            Enqueue(frame.WrittenMemory, answered, isAlone);
             return await answered.Task.ConfigureAwait(false);
         }
         finally
         {
             _inFlight.TryRemove(xid, out _);
+            Interlocked.Decrement(ref _calls);
         }
     }
 
@@ -95,26 +103,73 @@ internal sealed class CallConnection : IAsyncDisposable
         await _reading.ConfigureAwait(false);
     }
 
-    private async Task SendAsync(ReadOnlyMemory<byte> frame)
+    private void Enqueue(ReadOnlyMemory<byte> frame, TaskCompletionSource<byte[]> answered, bool isAlone)
     {
-        await _sending.WaitAsync().ConfigureAwait(false);
-        try
+        lock (_gate)
         {
-            if (_lost is { } lost)
+            _unsent.Enqueue((frame, answered));
+            if (_isSending)
             {
-                throw new IOException(lost.Message, lost);
+                return;
             }
 
-            await _send(frame, _stop.Token).ConfigureAwait(false);
+            _isSending = true;
         }
-        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+
+        if (isAlone)
         {
-            throw new IOException("the connection was closed locally", e);
+            _ = SendAsync();
         }
-        finally
+        else
         {
-            _sending.Release();
+            // Callers that have received their answers together are still queued, and add their next calls first.
+            ThreadPool.UnsafeQueueUserWorkItem(static self => _ = self.SendAsync(), this, preferLocal: false);
         }
+    }
+
+    private async Task SendAsync()
+    {
+        var batch = new List<(ReadOnlyMemory<byte> Frame, TaskCompletionSource<byte[]> Answered)>();
+        while (TakeBatch(batch) is > 0 and var length)
+        {
+            try
+            {
+                if (_lost is { } lost)
+                {
+                    throw new IOException(lost.Message, lost);
+                }
+
+                var frames = batch.Count == 1 ? null : new ArrayBufferWriter<byte>(length);
+                batch.ForEach(call => frames?.Write(call.Frame.Span));
+                await _send(frames?.WrittenMemory ?? batch[0].Frame, _stop.Token).ConfigureAwait(false);
+            }
+            catch (Exception e)
+            {
+                batch.ForEach(call => call.Answered.TrySetException(
+                    e is OperationCanceledException or ObjectDisposedException
+                        ? new IOException("the connection was closed locally", e)
+                        : e));
+            }
+        }
+    }
+
+    /// <returns>The bytes of the batch. After 0 the next call starts another sender.</returns>
+    private int TakeBatch(List<(ReadOnlyMemory<byte> Frame, TaskCompletionSource<byte[]> Answered)> batch)
+    {
+        batch.Clear();
+        var length = 0;
+        lock (_gate)
+        {
+            while (_unsent.TryPeek(out var next) && (length == 0 || length + next.Frame.Length <= MaxBatchBytes))
+            {
+                batch.Add(_unsent.Dequeue());
+                length += next.Frame.Length;
+            }
+
+            _isSending = length > 0;
+        }
+
+        return length;
     }
 
     private async Task ReadAsync(Func<CancellationToken, ValueTask<byte[]>> receive)

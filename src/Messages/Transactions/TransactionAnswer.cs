@@ -17,6 +17,12 @@ public sealed record TransactionAnswer(
     int Leader,
     int AskWithin = 0)
 {
+    /// <summary>The maximum number of <see cref="SpareIds"/>.</summary>
+    public const int MaxSpareIds = 64;
+
+    /// <summary>The time in ms from a request for <see cref="SpareIds"/> within which transactions get them.</summary>
+    public const int SpareIdLifetime = 50;
+
     /// <summary>With <see cref="TransactionStatus.Allotted"/>: servers that can host acceptors of Paxos Commit, the best first.</summary>
     public int[] Sites { get; init; } = [];
 
@@ -31,6 +37,15 @@ public sealed record TransactionAnswer(
 
     /// <summary>With <see cref="TransactionStatus.Allotted"/>: proves that a server issued the id and <see cref="Until"/>. Every submission contains it; any client that has it can submit in the owner's place.</summary>
     public byte[] Seal { get; init; } = [];
+
+    /// <summary>
+    /// With <see cref="TransactionStatus.Allotted"/>: further ids with the same deadline and sites, if the caller has
+    /// requested any. Servers up to 0.3.0 return none.
+    /// </summary>
+    public string[] SpareIds { get; init; } = [];
+
+    /// <summary>The seal of each of the <see cref="SpareIds"/>.</summary>
+    public byte[][] SpareSeals { get; init; } = [];
 
     /// <summary>Whether <see cref="Leader"/> means server 0.</summary>
     public bool IsLeaderZero { get; init; }

@@ -21,6 +21,7 @@ internal static class AdminExtensions
         services.AddSingleton<ZooKeeperMeter>();
         services.AddSingleton<MetricsExport>();
         services.AddHostedService(s => s.GetRequiredService<MetricsExport>());
+        services.AddHostedService<TraceExport>();
         services.AddSingleton<IAdminRoutes, MetricsRoutes>();
         services.AddSingleton<DiskSpaceMonitor>();
         services.AddHostedService(s => s.GetRequiredService<DiskSpaceMonitor>());

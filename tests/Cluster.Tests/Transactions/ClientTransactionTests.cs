@@ -1,13 +1,18 @@
+using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using System.Text.Json;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Silo.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -37,6 +42,42 @@ public sealed class ClientTransactionTests : IAsyncLifetime
         await ShowTheDocumentsFlowAsync(client, committed);
         await RefuseStrangersAsync(client, committed);
         await ResolveByHandAsync(client);
+    }
+
+    [Fact]
+    public async Task Spare_id_from_a_follower_commits_and_its_phases_are_in_the_trace_of_the_caller()
+    {
+        var leader = await _bankCluster.Cluster.WaitForLeaderAsync();
+        var configuration = _bankCluster.Cluster.ConfigurationOf(_bankCluster.Cluster.Ids.First(id => id != leader));
+        var options = new GrainKeeperClientOptions
+        {
+            Servers = ConnectString.Parse($"127.0.0.1:{configuration.SelfEntry.GatewayPort}"),
+            ClusterId = configuration.ClusterId,
+        };
+        var pool = new RpcClientPool(options.Servers, new ServerDialer(options));
+        await using var client = new TransactionClient(options, pool, () => []);
+        await using var calls = new LeaderRpcClient(pool, new(), "root", Environment.TickCount64 + 60_000);
+        var answer = (await calls.CallAsync((grain, _) => grain.AllocateTransactionIds(2), TimeSpan.Zero, default))!;
+        var ticket = new TransactionTicket(answer.SpareIds[1], [], answer.Until, answer.SpareSeals[1]);
+        using var caller = new Activity("caller").Start();
+        var spans = new ConcurrentQueue<Activity>();
+        using var listener = new ActivityListener
+        {
+            ShouldListenTo = source => source.Name is ClientTelemetry.Name or GrainKeeperMetrics.MeterName,
+            Sample = (ref sampled) => sampled.Parent.TraceId == caller.TraceId
+                ? ActivitySamplingResult.AllDataAndRecorded
+                : ActivitySamplingResult.None,
+            ActivityStopped = spans.Enqueue,
+        };
+        ActivitySource.AddActivityListener(listener);
+
+        var outcome = await Transfer(client.Continue(ticket, Patient), ("alice", -1), ("bob", 1)).CommitAsync();
+
+        Assert.Equal(new TransactionOutcome.Committed(ticket.Id), outcome);
+        await Eventually.Is(() => spans.Count == 5, () => $"{spans.Count} spans", Ensemble.TimeoutMilliseconds);
+        var children = spans.ToLookup(s => s.ParentSpanId);
+        string Describe(Activity s) => $"{s.OperationName}({string.Join(' ', children[s.SpanId].Select(Describe))})";
+        Assert.Equal("caller(Transaction(Transaction(Prepare() Decide() Commit())))", Describe(caller));
     }
 
     private async Task<TransactionBuilder> RunTwiceUnderOneTicketAsync(GrainKeeperClient client)

@@ -172,6 +172,9 @@ internal sealed class TcpTransactionProxy(TcpRpcClient link, int server, string 
 {
     public Task<TransactionAnswer> AllocateTransactionId() => AskAsync(OpCode.AllotTransaction, static _ => { });
 
+    public Task<TransactionAnswer> AllocateTransactionIds(int spare) =>
+        AskAsync(OpCode.AllotTransaction, w => w.Int(spare));
+
     public Task<TransactionAnswer> SubmitTransaction(TransactionSubmission submission, int waitMilliseconds) => AskAsync(OpCode.SubmitTransaction, w =>
     {
         w.Record(submission, TransactionCallCodec.Write);

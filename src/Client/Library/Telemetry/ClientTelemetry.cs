@@ -16,7 +16,6 @@ public static class ClientTelemetry
     /// <summary>The name of the meter and of the activity source.</summary>
     public const string Name = "GrainKeeper.Client";
 
-    private static readonly ActivitySource Activities = new(Name);
     private static readonly Meter Meter = new(Name);
     private static readonly Histogram<double> Durations =
         Meter.CreateHistogram<double>("grainkeeper.client.operation.duration", "s", "Time from the call to its answer; tags operation and outcome (ok or the error's name)");
@@ -38,6 +37,8 @@ public static class ClientTelemetry
         Meter.CreateObservableGauge(
             "grainkeeper.client.transactions.age", () => ByDatabase(u => Math.Max(0, (DateTimeOffset.UtcNow - u.Since).TotalSeconds)), "s", "The age of the oldest unfinished transaction; tag database");
     }
+
+    internal static ActivitySource Activities { get; } = new(Name);
 
     /// <summary>Whether any listener observes operations.</summary>
     internal static bool IsEnabled => Durations.Enabled || Active.Enabled || Activities.HasListeners();

@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Quorum;
 using Microsoft.Extensions.Logging;
@@ -30,6 +31,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private Task _writing = Task.CompletedTask;
     private Task<TransactionOutcome>? _committing;
     private EnlistedTransactionRecord _record = new();
+    private TransactionTrace? _trace;
     private TransactionNo? _refusal;
     private string _reason = string.Empty;
     private long _decidedAt;
@@ -76,6 +78,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         };
         if (_creating is null)
         {
+            _trace = TransactionTrace.Start("Execute");
             _creating = _store.CreateAsync(_record);
         }
         else
@@ -159,6 +162,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
     private async Task<TransactionOutcome> PrepareAndDecideAsync(IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
     {
+        _trace?.Enter("Prepare");
         string id;
         try
         {
@@ -194,7 +198,14 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         };
         _decidedAt = _time.GetTimestamp();
         _decidedIn = new Zxid(client.Client.LastZxid).Epoch;
-        return await DecideAsync(id, operations, submit, isRepeated: false).ConfigureAwait(false);
+        _trace?.Enter("Decide");
+        var outcome = await DecideAsync(id, operations, submit, isRepeated: false).ConfigureAwait(false);
+        if (outcome is TransactionOutcome.InDoubt)
+        {
+            EndTrace(nameof(TransactionOutcome.InDoubt));
+        }
+
+        return outcome;
     }
 
     private async Task<(string? Xid, TransactionNo? No)> PrepareAsync(ITransactionResource resource, string branch, CancellationToken cancellationToken)
@@ -282,6 +293,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     /// <summary>Commits the databases.</summary>
     private async Task<TransactionOutcome> FinishAsync(string id)
     {
+        _trace?.Enter("Commit");
         await UnlessScopeAsync(FinishAllAsync).ConfigureAwait(false);
         return new TransactionOutcome.Committed(Id);
 
@@ -293,6 +305,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             {
                 _ = transaction is null ? DeleteLaterAsync(id) : client.TransactionCleaner.RunAsync(id, DeleteAsync);
             }
+
+            EndTrace(nameof(TransactionOutcome.Committed));
         }
     }
 
@@ -300,6 +314,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private async Task<TransactionOutcome> AbortAsync(IReadOnlyList<TransactionNo> votes, bool isPrepared)
     {
         var id = _creating is { IsCompletedSuccessfully: true } ? _creating.Result : null;
+        _trace?.Enter("Rollback");
         await UnlessScopeAsync(AbortAllAsync).ConfigureAwait(false);
         return new TransactionOutcome.Aborted(
             Id, votes, votes.Count > 0 ? string.Join("; ", votes.Select(v => $"{v.Participant}: {v.Reason}")) : "the transaction was disposed of");
@@ -310,6 +325,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             client.CancelAfter(limit, timeout);
             var isLeft = 0;
             var isFinished = await AllAsync(RollbackAsync, "rolled back").ConfigureAwait(false);
+            EndTrace(nameof(TransactionOutcome.Aborted));
             if (isFinished && _creating is not null)
             {
                 _ = CleanAsync(_creating, (store, ended, token) => store.RemoveAsync(ended, token));
@@ -334,6 +350,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             }
         }
     }
+
+    private void EndTrace(string outcome) => _trace?.End(Id, _resources.Count, outcome);
 
     private Task UnlessScopeAsync(Func<Task> finish)
     {

@@ -159,10 +159,10 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         {
             // Many calls may wait for a long time, for example for locks, so the interval grows.
             var pause = Math.Clamp((Environment.TickCount64 - begun) / 4, MinLeaderPollInterval, MaxLeaderPollInterval);
-            using var answered = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-            if (await Task.WhenAny(called, Task.Delay(TimeSpan.FromMilliseconds(pause), answered.Token)).ConfigureAwait(false) == called)
+            await called.WaitAsync(TimeSpan.FromMilliseconds(pause), cancellationToken)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (called.IsCompleted)
             {
-                await answered.CancelAsync().ConfigureAwait(false);
                 return false;
             }
 

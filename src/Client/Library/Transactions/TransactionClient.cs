@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 
@@ -14,6 +15,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     private static readonly TimeSpan MaxAskTimeout = TimeSpan.FromDays(1);
     private static readonly TimeSpan ServerTimeout = TimeSpan.FromSeconds(3);
     private readonly ConcurrentDictionary<string, int> _leaders = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, TicketSupply> _supplies = new(StringComparer.Ordinal);
     private readonly GrainKeeperClientOptions _options;
     private readonly IRpcClientPool _servers;
     private readonly Func<TransactionProof[]> _proofs;
@@ -42,10 +44,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     {
         settings ??= new TransactionSettings();
         settings.Validate();
-        var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, Environment.TickCount64 + (long)settings.BeginTimeout.TotalMilliseconds);
-        await using var callsEnd = calls.ConfigureAwait(false);
-        var answer = await calls.CallAsync((grain, _) => grain.AllocateTransactionId(), TimeSpan.Zero, cancellationToken).ConfigureAwait(false)
-            ?? throw NotReached(settings.Home, settings.BeginTimeout, calls);
+        var answer = await AllocateAsync(settings, cancellationToken).ConfigureAwait(false);
         if (answer is not { Status: TransactionStatus.Allotted, Transaction: { } id })
         {
             throw new TransactionRefusedException($"no transaction can start in tree '{settings.Home}': {answer.Reason}");
@@ -182,6 +181,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <param name="cancellationToken">Cancels the wait.</param>
     internal async Task<TransactionOutcome> CommitAsync(TransactionTicket ticket, TransactionSettings settings, string[] participants, byte[][] operations, bool mayRun, CancellationToken cancellationToken)
     {
+        var trace = TransactionTrace.Start();
         var submission = new TransactionSubmission(ticket.Id, (int)settings.Protocol, participants, operations, [.. ticket.Sites])
         {
             Proofs = _proofs(),
@@ -189,7 +189,29 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             Seal = ticket.Seal,
             LockWait = TransactionSettings.Milliseconds(settings.LockWait),
             VoteTimeout = TransactionSettings.Milliseconds(settings.VoteTimeout),
+            TraceParent = trace?.Parent,
         };
+        try
+        {
+            var outcome = await SubmitAsync(ticket, settings, submission, mayRun, cancellationToken)
+                .ConfigureAwait(false);
+            trace?.End(ticket.Id, participants.Length, outcome.GetType().Name);
+            return outcome;
+        }
+        catch (Exception e) when (trace is not null)
+        {
+            trace.End(ticket.Id, participants.Length, e.GetType().Name);
+            throw;
+        }
+    }
+
+    private async Task<TransactionOutcome> SubmitAsync(
+        TransactionTicket ticket,
+        TransactionSettings settings,
+        TransactionSubmission submission,
+        bool mayRun,
+        CancellationToken cancellationToken)
+    {
         var reason = "";
         var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, Environment.TickCount64 + (long)settings.Timeout.TotalMilliseconds);
         await using var callsEnd = calls.ConfigureAwait(false);
@@ -215,6 +237,31 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         }
 
         return new TransactionOutcome.InDoubt(ticket.Id, reason.Length > 0 ? reason : $"no outcome within {settings.Timeout.TotalSeconds:0.###} s ({calls.LastError}): commit it again with the same ticket, or query it by its id");
+    }
+
+    private async Task<TransactionAnswer> AllocateAsync(TransactionSettings settings, CancellationToken token)
+    {
+        token.ThrowIfCancellationRequested();
+        var supply = _supplies.GetOrAdd(settings.Home, static _ => new TicketSupply(TimeProvider.System));
+        if (supply.Take(out var spare) is { } known)
+        {
+            return known;
+        }
+
+        var until = Environment.TickCount64 + (long)settings.BeginTimeout.TotalMilliseconds;
+        var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, until);
+        await using var callsEnd = calls.ConfigureAwait(false);
+        var (askedAt, answer) = (TimeProvider.System.GetTimestamp(), default(TransactionAnswer));
+        try
+        {
+            answer = await calls.CallAsync((grain, _) => grain.AllocateTransactionIds(spare), TimeSpan.Zero, token)
+                .ConfigureAwait(false);
+            return answer ?? throw NotReached(settings.Home, settings.BeginTimeout, calls);
+        }
+        finally
+        {
+            supply.EndCall(answer, askedAt, spare);
+        }
     }
 
     private static TransactionOutcome? OutcomeOf(string id, TransactionAnswer answer) => answer.Status switch
@@ -336,6 +383,9 @@ internal interface ITransactionCoordinator
 {
     /// <summary>Allocates an id.</summary>
     Task<TransactionAnswer> AllocateTransactionId();
+
+    /// <summary>Allocates an id, and up to a number of spare ones.</summary>
+    Task<TransactionAnswer> AllocateTransactionIds(int spare) => AllocateTransactionId();
 
     /// <summary>Runs a transaction and waits for its outcome.</summary>
     Task<TransactionAnswer> SubmitTransaction(TransactionSubmission submission, int waitMilliseconds);

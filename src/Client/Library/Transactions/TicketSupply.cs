@@ -1,0 +1,72 @@
+using GrainKeeper.Contracts.Transactions;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// Keeps spare ids of one coordinator tree for a client that begins many transactions concurrently, so that most of
+/// them need no call. An id of a former leader aborts its transaction, so spare ids expire quickly. Thread-safe.
+/// </summary>
+internal sealed class TicketSupply(TimeProvider time)
+{
+    /// <summary>A client that begins fewer transactions within <see cref="Lifetime"/> requests no spare ids.</summary>
+    public const int MinDemand = 12;
+
+    private static readonly TimeSpan Lifetime = TimeSpan.FromMilliseconds(TransactionAnswer.SpareIdLifetime);
+    private readonly Lock _lock = new();
+    private readonly Queue<(TransactionAnswer Answer, long At)> _spare = new();
+    private long _periodStart;
+    private int _demand;
+    private int _lastDemand;
+    private int _calls;
+    private bool _isBusy;
+    private bool _isRefilling;
+
+    /// <summary>Returns a spare id, or null if the caller must allocate one and call <see cref="EndCall"/>.</summary>
+    /// <param name="wanted">The number of spare ids to request.</param>
+    public TransactionAnswer? Take(out int wanted)
+    {
+        lock (_lock)
+        {
+            var now = time.GetTimestamp();
+            if (time.GetElapsedTime(_periodStart, now) is var age && age >= Lifetime)
+            {
+                (_lastDemand, _demand, _periodStart) = (age < Lifetime * 2 ? _demand : 0, 0, now);
+            }
+
+            _demand++;
+            while (_spare.TryPeek(out var oldest) && time.GetElapsedTime(oldest.At, now) >= Lifetime)
+            {
+                _spare.Dequeue();
+            }
+
+            var batch = Math.Min(_lastDemand / 2, TransactionAnswer.MaxSpareIds);
+            _isBusy = _lastDemand >= MinDemand && (_isBusy || _calls > 0);
+            wanted = _isBusy && !_isRefilling && _spare.Count <= batch / 2 ? batch : 0;
+            if (wanted == 0 && _spare.TryDequeue(out var next))
+            {
+                return next.Answer;
+            }
+
+            _isRefilling |= wanted > 0;
+            _calls++;
+            return null;
+        }
+    }
+
+    /// <summary>Stores the spare ids of an answer.</summary>
+    /// <param name="answer">The answer; null if the call has failed.</param>
+    /// <param name="askedAt">The timestamp at which the call began.</param>
+    /// <param name="wanted">The number that <see cref="Take"/> has returned.</param>
+    public void EndCall(TransactionAnswer? answer, long askedAt, int wanted)
+    {
+        lock (_lock)
+        {
+            _calls--;
+            _isRefilling &= wanted == 0;
+            foreach (var (id, seal) in answer?.SpareIds.Zip(answer.SpareSeals).Take(wanted) ?? [])
+            {
+                _spare.Enqueue((answer! with { Transaction = id, Seal = seal }, askedAt));
+            }
+        }
+    }
+}
