@@ -1,6 +1,7 @@
 using BenchmarkDotNet.Running;
 using GrainKeeper.Benchmarks.Clients;
 using GrainKeeper.Benchmarks.Databases;
+using GrainKeeper.Benchmarks.Ratios;
 using GrainKeeper.Benchmarks.Restart;
 using GrainKeeper.Benchmarks.Transactions;
 using GrainKeeper.Benchmarks.Trees;
@@ -10,7 +11,8 @@ namespace GrainKeeper.Benchmarks;
 /// <summary>
 /// <c>restart</c> measures the restart of a server. <c>trees</c> generates load on several trees of an ensemble, and <c>client</c> on any ensemble with the .NET client. <c>tx</c> compares the commit protocols, and
 /// <c>databases</c> the ways to commit in two databases; both need servers that were started with <c>serve</c>. All other arguments are passed to BenchmarkDotNet, which lists the benchmarks of hot paths,
-/// except <c>lock</c>, which holds a lock while a script disturbs the servers.
+/// except <c>lock</c>, which holds a lock while a script disturbs the servers, and <c>ratios</c>, which
+/// generates the loads of the transaction rows of <c>bench/run</c>.
 /// </summary>
 internal static class Program
 {
@@ -44,6 +46,11 @@ internal static class Program
         if (args is ["databases", .. var databases])
         {
             return await DatabasesCommand.Create().Parse(databases).InvokeAsync();
+        }
+
+        if (args is ["ratios", .. var ratios])
+        {
+            return await RatiosCommand.Create().Parse(ratios).InvokeAsync();
         }
 
         if (args is ["serve", .. var server])

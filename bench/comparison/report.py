@@ -4,6 +4,7 @@ import re
 import sys
 
 from .plot import draw, short
+from .ratios import RATIOS
 from .rows import CURVES, ETCD, FLOOR, METRICS, NAMES, OPERATIONS, OURS, ROWS, ZOOKEEPER
 from .summary import TAKES, figure, is_met, median, shape
 
@@ -20,7 +21,8 @@ class Notes:
         return f'[{text}]({self._page}#{re.sub(r"[^a-z0-9_ -]", "", heading.lower()).replace(" ", "-")})' if heading in self._headings else text
 
     def unused(self):
-        return self._headings - {row.note for row in (*OPERATIONS.values(), *ROWS.values())} - set(CURVES)
+        rows = (*OPERATIONS.values(), *ROWS.values(), *RATIOS.values())
+        return self._headings - {row.note for row in rows} - set(CURVES)
 
 
 def table(heads, lines):
@@ -62,6 +64,17 @@ def latency_table(runs):
         figures = [[runs.values(operation.name, side, metric) for metric in ('p50_us', 'p99_us', 'server_cpu_us_per_op')] for side in NAMES]
         lines.append([operation.title, *('; '.join(f'{median(v):,.0f}' if median(v) >= 10 else f'{median(v):.1f}' for v in of_side) if all(of_side) else '–' for of_side in figures)])
     return table(['', *NAMES.values()], lines)
+
+
+def ratios_table(runs, names, notes=None):
+    lines = []
+    for row in (r for r in RATIOS.values() if r.name in names and runs.values(r.name, OURS, 'ratio')):
+        ratios = runs.values(row.name, OURS, 'ratio')
+        text = spread(ratios, '{:.2f}'.format)
+        medians = (median(runs.values(row.name, OURS, m)) for m in ('ops_s', 'base_ops_s', 'server_cpu_us_per_op'))
+        lines.append([notes.link(row.title, row.note) if notes else row.title, *(f'{m:,.0f}' for m in medians),
+                      text if median(ratios) >= row.goal else f'**{text}**', f'{row.goal:g}'])
+    return table(['', 'per second', 'compared with', "servers' CPU, µs", 'ratio', 'goal'], lines)
 
 
 def goals_table(runs, notes):
@@ -160,6 +173,10 @@ def write_report(runs, out, notes_path):
             'Bold: the goal, a share of the floor, is missed.\n',
             operations_table(runs, OPERATIONS, notes),
             'p50, p99, and processor time of all servers per request, in µs:\n', latency_table(runs)]
+    if any(name in runs for name in RATIOS):
+        parts += ['## Transactions on three servers\n\n'
+                  'Medians of alternating rounds of the .NET client, with the range of the ratios. Bold: missed.\n',
+                  ratios_table(runs, RATIOS, notes)]
     if any(name in runs for name in ROWS):
         parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper. Bold: missed.\n', goals_table(runs, notes)]
     if any(name in runs for name in CURVES):

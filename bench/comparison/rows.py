@@ -28,6 +28,9 @@ METRICS = {
     'back_ms': Metric('time until all are connected again', 1e-3, 's'),
     'expired': Metric('expired sessions', 1, ''),
     'slower_percent': Metric('fewer writes than without', 1, '%'),
+    'peak_mib': Metric('largest RSS', 1, 'MiB'),
+    'growth_percent': Metric('growth of RSS from the third to the last quarter', 1, '%'),
+    'refused': Metric('submissions refused for overload', 1, ''),
     'longer_max_ms': Metric('longest write, longer than without by', 1, 'ms'),
 }
 
@@ -103,6 +106,8 @@ ROWS = {row.name: row for row in (
         (Goal('sessions_s', 3, ZOOKEEPER), Goal('bytes_per_session', 8_000), Goal('back_ms', 1, ZOOKEEPER), Goal('expired', 0, take='sum')), 'Sessions'),
     Row('leader-hang', 'SIGSTOP of the leader, 3 servers', (Goal('longest_gap_ms', 1_200, take='max'), Goal('lost_acked', 0, take='sum')), 'Failures of the leader'),
     Row('steady', 'at least 10 minutes of full load, 3 servers', (Goal('elections', 0, take='sum'),), 'Failures of the leader', (OURS,)),
+    Row('steady-transactions', 'at least 10 minutes of 2PC at full speed, 3 servers of 1 GiB',
+        (Goal('peak_mib', 1_024), Goal('growth_percent', 10), Goal('refused', 0)), 'Memory of transactions', (OURS,)),
 )}
 
 

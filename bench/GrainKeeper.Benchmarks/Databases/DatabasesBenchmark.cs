@@ -124,7 +124,7 @@ internal sealed class DatabasesBenchmark : IAsyncDisposable
         await command.ExecuteNonQueryAsync(cancellationToken);
     }
 
-    private static void RequireCommitted(TransactionOutcome outcome)
+    public static void RequireCommitted(TransactionOutcome outcome)
     {
         if (outcome is not TransactionOutcome.Committed)
         {
@@ -145,7 +145,29 @@ internal sealed class DatabasesBenchmark : IAsyncDisposable
         await other.CommitAsync(cancellationToken);
     }
 
-    private async Task CommitOwnAsync(long row, CancellationToken cancellationToken)
+    // The least that any coordinator needs: no decision is stored, and nothing is checked.
+    public async Task CommitPreparedAsync(long row, CancellationToken cancellationToken)
+    {
+        await using var first = await _sources[0].OpenConnectionAsync(cancellationToken);
+        await using var second = await _sources[1].OpenConnectionAsync(cancellationToken);
+        await using var one = await first.BeginTransactionAsync(cancellationToken);
+        await using var other = await second.BeginTransactionAsync(cancellationToken);
+        await ChangeAsync(first, row, cancellationToken);
+        await ChangeAsync(second, row, cancellationToken);
+        var id = Guid.NewGuid();
+        foreach (var verb in new[] { "PREPARE TRANSACTION", "COMMIT PREPARED" })
+        {
+            await Task.WhenAll(RunAsync(first, $"{verb} '{id}-1'"), RunAsync(second, $"{verb} '{id}-2'"));
+        }
+
+        async Task RunAsync(NpgsqlConnection connection, string statement)
+        {
+            await using var command = new NpgsqlCommand(statement, connection);
+            await command.ExecuteNonQueryAsync(cancellationToken);
+        }
+    }
+
+    public async Task CommitOwnAsync(long row, CancellationToken cancellationToken)
     {
         await using var first = await _sources[0].OpenConnectionAsync(cancellationToken);
         await using var second = await _sources[1].OpenConnectionAsync(cancellationToken);
@@ -157,7 +179,7 @@ internal sealed class DatabasesBenchmark : IAsyncDisposable
         RequireCommitted(await transaction.CommitAsync(cancellationToken));
     }
 
-    private async Task CommitScopeAsync(long row, CancellationToken cancellationToken)
+    public async Task CommitScopeAsync(long row, CancellationToken cancellationToken)
     {
         using var scope = new TransactionScope(TransactionScopeOption.Required, new TransactionOptions { IsolationLevel = IsolationLevel.ReadCommitted }, TransactionScopeAsyncFlowOption.Enabled);
         await using var first = _sources[0].CreateConnection();

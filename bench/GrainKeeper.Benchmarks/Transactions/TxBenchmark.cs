@@ -46,7 +46,7 @@ internal static class TxBenchmark
         return 0;
     }
 
-    private static async Task PrepareAsync(TxOptions options, List<string> names, CancellationToken cancellationToken)
+    public static async Task PrepareAsync(TxOptions options, List<string> names, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(OperationTimeout);
@@ -128,7 +128,7 @@ internal static class TxBenchmark
             Math.Round(servers.TotalMicroseconds / latencies.Count, 1));
     }
 
-    private static TimeSpan ProcessorTime(IReadOnlyList<int> processes) => processes
+    public static TimeSpan ProcessorTime(IReadOnlyList<int> processes) => processes
         .Select(p => Process.GetProcessById(p).TotalProcessorTime)
         .Aggregate(TimeSpan.Zero, (sum, time) => sum + time);
 }

@@ -1,13 +1,22 @@
 using System.CommandLine;
+using GrainKeeper.Benchmarks.Ratios;
 using GrainKeeper.Grains.Transactions.Participants;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
+using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using Npgsql;
+using Orleans.Providers;
+using Orleans.Runtime.Hosting;
+using Orleans.Serialization;
 
 namespace GrainKeeper.Benchmarks.Transactions;
 
-/// <summary>The product's server with an additional slow participant. It accepts the command line that start.sh uses.</summary>
+/// <summary>
+/// The product's server with a slow participant, and with accounts if the variable GK_BENCH_STORAGE has the connection
+/// string of their database. It accepts the command line that start.sh uses.
+/// </summary>
 internal static class TxServer
 {
     public static RootCommand Create()
@@ -23,10 +32,23 @@ internal static class TxServer
             {
                 LogToConsole = true,
                 LogLevel = parse.GetValue(level),
-                ConfigureSilo = silo => silo.AddTransactionParticipant<ISlowGrain>(SlowGrain.Kind, allow: "world:anyone"),
+                ConfigureSilo = AddParticipants,
             });
             await host.RunAsync(cancellationToken);
         });
         return command;
+    }
+
+    private static void AddParticipants(ISiloBuilder silo)
+    {
+        silo.AddTransactionParticipant<ISlowGrain>(SlowGrain.Kind, allow: "world:anyone");
+        if (Environment.GetEnvironmentVariable("GK_BENCH_STORAGE") is { Length: > 0 } storage)
+        {
+            silo.AddTransactionParticipant<IAccountGrain>(AccountGrain.Name, allow: "world:anyone").UseTransactions();
+            silo.Services.AddGrainStorage(
+                ProviderConstants.DEFAULT_STORAGE_PROVIDER_NAME,
+                (services, _) => new PostgresGrainStorage(
+                    NpgsqlDataSource.Create(storage), services.GetRequiredService<Serializer>()));
+        }
     }
 }

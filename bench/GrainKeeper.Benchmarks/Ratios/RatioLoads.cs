@@ -1,0 +1,118 @@
+using GrainKeeper.Benchmarks.Databases;
+using GrainKeeper.Benchmarks.Transactions;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Jute;
+using Operation = System.Func<int, System.Threading.CancellationToken, System.Threading.Tasks.Task>;
+
+namespace GrainKeeper.Benchmarks.Ratios;
+
+/// <summary>
+/// Creates the loads of <see cref="RatiosCommand"/>, and owns their connections. An operation receives the number of
+/// its client. Each client has its own data, and an operation throws unless it has committed.
+/// </summary>
+/// <param name="servers">The gateways.</param>
+/// <param name="postgres">The connection string of a superuser; null if no load needs it.</param>
+internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsyncDisposable
+{
+    public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope; "
+        + "on servers that were started with 'serve' new-grains, old-grains, orleans";
+
+    private const int BlockedThreads = 64;
+    private static readonly TimeSpan HandOverTime = TimeSpan.FromSeconds(1);
+    private readonly byte[] _value = new byte[128];
+    private readonly List<GrainKeeperClient> _sessions = [];
+    private readonly TransactionClient _transactions = new(new GrainKeeperClientOptions { Servers = servers });
+    private readonly Transfers _transfers = new(servers);
+    private DatabasesBenchmark? _databases;
+    private bool _isBalanced;
+
+    public async Task<Operation> CreateAsync(string kind, int clients, CancellationToken token) => kind switch
+    {
+        "set" => await SetAsync(clients, token),
+        "2pc" => await CommitAsync(CommitProtocol.TwoPhase, clients, token),
+        "3pc" => await CommitAsync(CommitProtocol.ThreePhase, clients, token),
+        "paxos" => await CommitAsync(CommitProtocol.PaxosCommit, clients, token),
+        "bare" => Of((await DatabasesAsync(token)).CommitPreparedAsync),
+        "own" => Of((await DatabasesAsync(token)).CommitOwnAsync),
+        "scope" => Of((await DatabasesAsync(token)).CommitScopeAsync),
+        "new-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.NewPrefix, clients),
+        "old-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.OldPrefix, clients),
+        "orleans" => await _transfers.ByOrleansAsync(clients, token),
+        _ => throw new ArgumentException($"there is no load '{kind}': choose from {Kinds}", nameof(kind)),
+    };
+
+    public async ValueTask DisposeAsync()
+    {
+        await Task.WhenAll(_sessions.Select(s => s.DisposeAsync().AsTask()));
+        await _transactions.DisposeAsync();
+        await _transfers.DisposeAsync();
+        await (_databases?.DisposeAsync() ?? ValueTask.CompletedTask);
+    }
+
+    private static Operation Of(Func<long, CancellationToken, Task> change) => (client, token) => change(client, token);
+
+    private async Task<Operation> SetAsync(int clients, CancellationToken token)
+    {
+        var paths = new string[clients];
+        for (var i = 0; i < clients; i++)
+        {
+            if (i == _sessions.Count)
+            {
+                var options = new GrainKeeperClientOptions { Servers = servers };
+                _sessions.Add(await GrainKeeperClient.ConnectAsync(options, token));
+            }
+
+            const CreateMode Mode = CreateMode.EphemeralSequential;
+            paths[i] = (await _sessions[i].CreateAsync("/set-", _value, Mode, cancellationToken: token)).Path;
+        }
+
+        return (i, stop) => _sessions[i].SetDataAsync(paths[i], _value, cancellationToken: stop);
+    }
+
+    private async Task<Operation> CommitAsync(CommitProtocol protocol, int clients, CancellationToken token)
+    {
+        List<string> trees = ["bench-tx-1", "bench-tx-2"];
+        var options = new TxOptions(
+            servers, [], TxEnsemble.Credentials, [], [], [clients], [], _value.Length, default, default);
+        await TxBenchmark.PrepareAsync(options, trees, token);
+
+        // The servers would spread the leaders in the middle of the measurement.
+        foreach (var tree in _isBalanced ? [] : trees)
+        {
+            var administrator = new GrainKeeperClientOptions
+            {
+                Servers = servers, Credentials = [ClientCredentials.Parse("digest:" + TxEnsemble.Credentials)],
+            };
+            await using var client = await GrainKeeperClient.ConnectAsync(administrator, token);
+            await client.Administration.HandOverAsync(tree, cancellationToken: token);
+            await Task.Delay(HandOverTime, token);
+            await TxBenchmark.PrepareAsync(options, trees, token);
+        }
+
+        _isBalanced = true;
+        var settings = new TransactionSettings { Protocol = protocol };
+        return async (client, stop) =>
+        {
+            var change = new TreeOperation.SetData(TxBenchmark.PathOf(client), _value);
+            var transaction = await _transactions.BeginAsync(settings, stop);
+            transaction.Tree(trees[0], change).Tree(trees[1], change);
+            DatabasesBenchmark.RequireCommitted(await transaction.CommitAsync(stop));
+        };
+    }
+
+    private async Task<DatabasesBenchmark> DatabasesAsync(CancellationToken token)
+    {
+        if (_databases is null)
+        {
+            // The end of a scope blocks its thread.
+            ThreadPool.SetMinThreads(BlockedThreads, BlockedThreads);
+            _databases = await DatabasesBenchmark.CreateAsync(
+                postgres ?? throw new InvalidOperationException("this load needs --postgres"), token);
+            await _databases.ConnectAsync(servers, token);
+        }
+
+        return _databases;
+    }
+}

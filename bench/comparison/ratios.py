@@ -1,0 +1,28 @@
+"""The rows of transactions with their goals: the throughput of a load divided by that of another one."""
+from dataclasses import dataclass
+
+TREES, DATABASES, GRAINS = 'Transactions over trees', 'Transactions over own connections', 'Transactions over grains'
+
+
+@dataclass(frozen=True)
+class Ratio:
+    """`load` and `base` are loads of `bench ratios`. Rows with the same `note` in notes.md share their servers."""
+    name: str
+    title: str
+    load: str
+    base: str
+    goal: float
+    note: str
+
+
+RATIOS = {ratio.name: ratio for ratio in (
+    Ratio('tx-2pc-16', '2PC over two trees ÷ plain writes, 16 clients', '2pc-16', 'set-16', 0.2, TREES),
+    Ratio('tx-3pc', '3PC ÷ 2PC, 16 clients', '3pc-16', '2pc-16', 0.6, TREES),
+    Ratio('tx-paxos', 'Paxos Commit ÷ 2PC, 16 clients', 'paxos-16', '2pc-16', 0.6, TREES),
+    Ratio('tx-2pc-128', '2PC over two trees ÷ plain writes, 128 clients', '2pc-128', 'set-128', 0.2, TREES),
+    Ratio('tx-own', 'own connections ÷ bare prepared transactions, 16 clients', 'own-16', 'bare-16', 0.7, DATABASES),
+    Ratio('tx-scope', 'the same with `TransactionScope`', 'scope-16', 'bare-16', 0.5, DATABASES),
+    Ratio('tx-grains', "transfers between new grains ÷ Orleans' transactions, 16 clients",
+          'new-grains-16', 'orleans-16', 2, GRAINS),
+    Ratio('tx-old-grains', 'the same after 1,000 transactions of each grain', 'old-grains-16', 'orleans-16', 2, GRAINS),
+)}

@@ -1,0 +1,143 @@
+"""Measures the rows of transactions."""
+import contextlib
+import json
+import threading
+import time
+import urllib.request
+
+from .block import Block, Recorder
+from .ensemble import Ensemble
+from .postgres import Postgres
+from .process import StepFailed, run
+from .ratios import DATABASES, GRAINS, RATIOS, TREES
+from .rows import OURS, ROWS
+from .summary import is_met, median
+
+ADMINISTRATOR = {'SUPER_DIGEST': 'super:cL126Z+IU/oqNpdKfBqjqSGtCms='}
+
+# The server's runtime configuration, for the benchmark program when it is a server with grains.
+SERVER_RUNTIME = {'DOTNET_gcServer': '1', 'DOTNET_ThreadPool_UnfairSemaphoreSpinLimit': '0',
+                  'DOTNET_HillClimbing_Disable': '1', 'DOTNET_TC_CallCountThreshold': 'c8'}
+
+
+def run_loads(setting, ensemble, loads, rounds, seconds, warmup, postgres=None):
+    """Runs loads in turn. Returns their figures by load and round, and the command."""
+    gateways = ','.join(f'127.0.0.1:{ensemble.base + 200 + i}' for i in range(1, ensemble.servers + 1))
+    options = ['--loads', ','.join(loads), '--rounds', rounds, '--seconds', seconds, '--warmup', warmup]
+    places = ['--servers', gateways, '--pids', ensemble.pid_list()]
+    places += ['--postgres', postgres.connection] if postgres else []
+    timeout = 120 + len(loads) * (warmup + rounds * (seconds + 2))
+    lines = map(json.loads, run(['dotnet', setting.benchmarks, 'ratios', *options, *places], timeout).splitlines())
+    command = f'bench ratios {" ".join(map(str, options))}'
+    return {(line.pop('load'), line.pop('round')): line for line in lines}, command
+
+
+@contextlib.contextmanager
+def servers_of(setting, group):
+    """Starts the ensemble of a group of rows, and PostgreSQL if they need it."""
+    with contextlib.nullcontext() if group == TREES else Postgres(setting) as postgres:
+        env = ADMINISTRATOR
+        if group == GRAINS:
+            postgres.execute('create table states (key text primary key, version bigint, data bytea); '
+                             'alter table states alter data set storage external')
+            env = {**env, **SERVER_RUNTIME, 'GK_PROGRAM': setting.benchmarks.removesuffix('.dll'),
+                   'GK_BENCH_STORAGE': f'{postgres.connection};Max Auto Prepare=4;Maximum Pool Size=32'}
+        with Ensemble(setting, OURS, 3, env=env) as ensemble:
+            yield ensemble, postgres
+
+
+class RatiosBlock(Block):
+    """Each round measures all loads of a group, so that a ratio compares figures that are seconds apart."""
+    rows = tuple(RATIOS)
+
+    def measure(self, setting, results, wanted):
+        recorders = [Recorder(results, setting, OURS, number, wanted) for number in range(setting.rounds_of(5))]
+        for group in (TREES, DATABASES, GRAINS):
+            ratios = [r for r in RATIOS.values() if r.note == group and recorders[-1].needs(r.name)]
+            try:
+                if ratios:
+                    self._measure(setting, group, ratios, recorders)
+            except StepFailed as problem:
+                for ratio in ratios:
+                    recorders[-1].fail(ratio.name, problem)
+
+    @staticmethod
+    def _measure(setting, group, ratios, recorders):
+        loads = list(dict.fromkeys(load for ratio in ratios for load in (ratio.base, ratio.load)))
+
+        # Servers and clients compile their code for about as long, however many loads share it.
+        warmup, seconds = round(setting.scale(36, 6) / len(loads), 1), setting.scale(2.5, 1)
+        with servers_of(setting, group) as (ensemble, postgres):
+            found, command = run_loads(setting, ensemble, loads, len(recorders), seconds, warmup, postgres)
+        for number, recorder in enumerate(recorders):
+            recorder.version = ensemble.version
+            for ratio in ratios:
+                own, base = found[ratio.load, number], found[ratio.base, number]['ops_s']
+                if not base:
+                    raise StepFailed(f'the load {ratio.base} has completed nothing in a round')
+                figures = {'ratio': own['ops_s'] / base, 'base_ops_s': base, **own}
+                recorder.measure(ratio.name, lambda figures=figures: (figures, command))
+
+
+def metric_sum(ensemble, name):
+    """The sum of a metric over all servers."""
+    total = 0
+    for server in range(1, ensemble.servers + 1):
+        address = f'http://127.0.0.1:{int(ensemble.env["ADMINBASE"]) + server}/metrics'
+        try:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(address, timeout=30) as answer:
+                lines = [line for line in answer.read().decode().splitlines() if line.startswith(name)]
+        except OSError as problem:
+            raise StepFailed(f'server {server} does not report its metrics: {problem}') from None
+        if not lines:
+            raise StepFailed(f'server {server} has no metric {name}')
+        total += sum(float(line.split()[1]) for line in lines)
+    return total
+
+
+class SteadyTransactionsBlock(Block):
+    """2PC at full speed, with the heap of a container of 1 GiB. A transaction that does not commit fails the row."""
+    rows = ('steady-transactions',)
+    sides = (OURS,)
+    PARTS = 40
+
+    def rounds(self, setting):
+        return 1
+
+    def run(self, setting, recorder):
+        seconds = setting.scale(60 * setting.steady_minutes, 40)
+
+        # Memory grows until the first transactions are forgotten, which must happen in the first half.
+        lines = [f'transactions.retention={min(600, seconds // 2) * 1000}']
+        env = {**ADMINISTRATOR, 'DOTNET_GCHeapHardLimit': hex(768 << 20)}
+        with Ensemble(setting, OURS, 3, lines=lines, env=env) as ensemble:
+            recorder.version = ensemble.version
+            recorder.measure(self.rows[0], lambda: self._measure(setting, ensemble, seconds))
+
+    def _measure(self, setting, ensemble, seconds):
+        samples, done = [], threading.Event()
+
+        def sample():
+            began = time.monotonic()
+            while not done.wait(seconds / self.PARTS):
+                samples.append([kb / 1024 for kb in ensemble.rss_kb()])
+                print(f'{time.monotonic() - began:5.0f} s, resident MiB:', *map(round, samples[-1]), flush=True)
+
+        sampler = threading.Thread(target=sample)
+        sampler.start()
+        try:
+            found, command = run_loads(setting, ensemble, ['2pc-128'], 4, seconds / 4, 0)
+        finally:
+            done.set()
+            sampler.join()
+        quarter = len(samples) // 4
+        third, last = samples[-2 * quarter:-quarter], samples[-quarter:]
+        growth = max(median(s[i] for s in last) / median(s[i] for s in third) for i in range(ensemble.servers))
+        figures = {
+            'peak_mib': max(map(max, samples)), 'growth_percent': 100 * (growth - 1),
+            'refused': metric_sum(ensemble, 'grainkeeper_transactions_overloads'),
+            'ops_s_by_quarter': [line['ops_s'] for line in found.values()],
+            'longest_ms': max(line['max_us'] for line in found.values()) / 1000}
+        missed = [goal.metric for goal in ROWS[self.rows[0]].goals if not is_met(goal, figures[goal.metric])]
+        print(f'missed: {", ".join(missed)}' if missed else 'met: the memory is flat, and nothing was refused')
+        return figures, f'{command}, with {ensemble.lines[0]}'
