@@ -84,6 +84,44 @@ public sealed class CertificateExpiryTests : IDisposable
         }
     }
 
+    [Fact]
+    public void Check_reports_that_the_own_certificate_is_revoked()
+    {
+        using var authority = new CertificateAuthority("CN=authority");
+        File.WriteAllText(Own, authority.IssuePem("CN=own"));
+        using var own = X509Certificate2.CreateFromPem(File.ReadAllText(Own));
+        File.WriteAllText(Trust, authority.Pem + authority.Revoke(DateTimeOffset.UtcNow.AddMinutes(-1), own));
+
+        using var errors = new StringWriter();
+        var sources = new ConfigurationSources { File = _file.File, Settings = PeerTls };
+        CheckCommand.Run(ServerConfigurationLoader.Examine(sources), TextWriter.Null, errors);
+        Assert.Contains($"the certificate CN=own in {Own} is revoked", errors.ToString(), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Expired_revocation_list_does_not_replace_a_current_one_or_delay_a_new_authority()
+    {
+        var clock = new Clock();
+        File.WriteAllText(Own, Pem("CN=own", -9, 9));
+        using var root = Certificate("CN=authority", -900, 400);
+        File.WriteAllText(Trust, root.ExportCertificatePem() + "\n" + List(root, 9));
+        var options = _file.Load(PeerTls).PeerTls!;
+        var files = new CertificateReloader<PeerCertificates>(
+            () => PeerCertificates.Load(options), [Own, Trust], clock, NullLogger.Instance)
+        {
+            KeepValidParts = PeerCertificates.KeepValidParts,
+        };
+
+        File.WriteAllText(Trust, root.ExportCertificatePem() + "\n" + List(root, -5) + Pem("CN=B", -9, 9));
+        clock.Minutes++;
+        var used = files.Current;
+        using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
+        using var peer = new CertificateRequest("CN=peer", key, HashAlgorithmName.SHA256)
+            .Create(root, Today.AddDays(-9), Today.AddDays(9), [1]);
+        Assert.Equal((2, null), (used.Authorities.Count, used.Trust.Validate(peer, null)));
+        Assert.Contains("the revocation list of CN=authority has expired", files.Problem, StringComparison.Ordinal);
+    }
+
     private static X509Certificate2 Certificate(string subject, int from, int until)
     {
         using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);

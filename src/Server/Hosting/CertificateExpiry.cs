@@ -26,6 +26,9 @@ internal sealed record CertificateExpiry(
     /// <summary>The most problems that are described. A bundle of authorities may contain many old ones.</summary>
     private const int MaxProblems = 5;
 
+    /// <summary>Whether a list in the trust store has ended its validity.</summary>
+    public bool IsRevoked { get; private init; }
+
     /// <summary>The TLS files of all ports of a server.</summary>
     public static IEnumerable<TlsFiles> FilesOf(ServerConfiguration configuration) => new[]
     {
@@ -50,12 +53,21 @@ internal sealed record CertificateExpiry(
         var above = own.Intermediates.Where(c => c.Subject != own.Certificate.Subject);
         return
         [
-            Of(files.Certificate, "certificate", own.Certificate),
-            .. Newest(above).Select(c => Of(files.Certificate, "authority", c)),
+            OfOwn("certificate", own.Certificate),
+            .. Newest(above).Select(c => OfOwn("authority", c)),
             .. Newest(trust.Authorities).Select(c => Of(files.Trust!, "authority", c)),
             .. trust.Lists.GroupBy(list => list.Series)
                 .Select(series => Of(files.Trust!, series.MaxBy(list => list.ExpiresAt ?? DateTime.MaxValue)!)),
         ];
+
+        CertificateExpiry OfOwn(string kind, X509Certificate2 certificate)
+        {
+            var issuers = own.Intermediates.Concat(trust.Authorities).Where(a => a.Subject == certificate.Issuer);
+            var expiry = Of(files.Certificate, kind, certificate);
+            return trust.Lists.FirstOrDefault(l => l.Contains(certificate) && issuers.Any(l.IsSignedBy)) is { } list
+                ? expiry with { Until = list.IssuedAt, IsRevoked = true }
+                : expiry;
+        }
     }
 
     public static CertificateExpiry OfList(string source, string issuer, DateTime until, TimeSpan notice) =>
@@ -103,8 +115,9 @@ internal sealed record CertificateExpiry(
 
     private static string Text(DateTime time) => time.ToString("yyyy-MM-dd HH:mm 'UTC'", CultureInfo.InvariantCulture);
 
-    private string Describe(DateTime now) => $"the {Kind} {Name} in {Source} " + (From > now
-        ? $"is not valid before {Text(From)}: check the clock, or use the previous file until then"
+    private string Describe(DateTime now) => $"the {Kind} {Name} in {Source} " + (IsRevoked
+        ? "is revoked, and new connections that need it fail: replace it"
+        : From > now ? $"is not valid before {Text(From)}: check the clock, or use the previous file until then"
         : $"{(Until < now ? "expired" : "expires")} on {Text(Until)}, and new connections that need it fail from "
             + "then on: replace it");
 }

@@ -25,6 +25,9 @@ internal sealed class TrustStore
         _lists = file is not null && restrictions.ChecksRevocation ? RevocationList.ReadPem(file) : null;
     }
 
+    private TrustStore(TrustStore loaded, IReadOnlyList<RevocationList> lists) =>
+        (Authorities, Downloads, _lists) = (loaded.Authorities, loaded.Downloads, lists);
+
     public X509Certificate2Collection Authorities { get; }
 
     /// <summary>The revocation lists in the file, if revocation is checked.</summary>
@@ -36,6 +39,9 @@ internal sealed class TrustStore
     public string? Validate(X509Certificate2 certificate, X509Chain? sent) =>
         CertificateValidator.ValidateWithRevocation(
             certificate, sent, Authorities, _lists is null ? null : FindRevocation);
+
+    /// <summary>Returns a store that also has some other lists.</summary>
+    public TrustStore With(IEnumerable<RevocationList> lists) => new(this, [.. Lists, .. lists]);
 
     private string? FindRevocation(X509Certificate2 certificate, X509Certificate2 issuer)
     {
