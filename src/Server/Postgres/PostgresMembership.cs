@@ -48,6 +48,7 @@ internal sealed class PostgresSchemaInitializer(string connectionString) : ILife
 
             if (await ExistsAsync(connection, cancellationToken))
             {
+                await UpgradeAsync(connection, cancellationToken);
                 return;
             }
 
@@ -66,6 +67,19 @@ internal sealed class PostgresSchemaInitializer(string connectionString) : ILife
         catch (NpgsqlException e)
         {
             throw new ServerStartException(ExitCodes.CannotStart, $"PostgreSQL, which stores the membership, does not respond: {e.Message.TrimEnd('.')}; check clustering.connectionString and the database", e);
+        }
+    }
+
+    /// <summary>Corrects the queries of earlier versions, if the role may change them.</summary>
+    private static async Task UpgradeAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
+    {
+        const string MayUpdate = "SELECT has_table_privilege('orleansquery', 'UPDATE')";
+        if (await PostgresCommands.QueryScalarAsync<bool>(connection, MayUpdate, cancellationToken))
+        {
+            var script = ReadScript();
+            await using var update = new NpgsqlCommand(
+                script[script.LastIndexOf("UPDATE OrleansQuery", StringComparison.Ordinal)..], connection);
+            await update.ExecuteNonQueryAsync(cancellationToken);
         }
     }
 

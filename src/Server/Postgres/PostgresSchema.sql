@@ -90,3 +90,7 @@ $$),
 DELETE FROM OrleansMembershipTable WHERE DeploymentId = @DeploymentId AND IAmAliveTime < @IAmAliveTime AND Status = 6
 $$)
 ON CONFLICT (QueryKey) DO NOTHING;
+
+-- Versions up to 0.3.0 also deleted the rows of silos that were not dead. Each start runs this last statement.
+UPDATE OrleansQuery SET QueryText = replace(QueryText, 'AND Status <> 3', 'AND Status = 6')
+WHERE QueryKey = 'CleanupDefunctSiloEntriesKey' AND QueryText LIKE '%AND Status <> 3%';

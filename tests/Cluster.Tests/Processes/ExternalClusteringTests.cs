@@ -22,6 +22,18 @@ public sealed class ExternalClusteringTests
         await using var count = database.CreateCommand("SELECT count(*) FROM OrleansMembershipTable WHERE Status = 3");
         await clear.ExecuteNonQueryAsync();
         await Eventually.Is(async () => await count.ExecuteScalarAsync() is 3L, servers.Describe, Ensemble.TimeoutMilliseconds);
+
+        // A start replaces the cleanup query of 0.3.0.
+        const string Cleanup = "QueryKey = 'CleanupDefunctSiloEntriesKey'";
+        await using var downgrade = database.CreateCommand(
+            $"UPDATE OrleansQuery SET QueryText = replace(QueryText, 'Status = 6', 'Status <> 3') WHERE {Cleanup}");
+        await using var isCurrent = database.CreateCommand(
+            $"SELECT QueryText LIKE '%Status = 6%' FROM OrleansQuery WHERE {Cleanup}");
+        await downgrade.ExecuteNonQueryAsync();
+        await servers.KillAsync(1);
+        servers.Start(1);
+        await Eventually.Is(
+            async () => await isCurrent.ExecuteScalarAsync() is true, servers.Describe, Ensemble.TimeoutMilliseconds);
     }
 
     [Fact]
