@@ -58,6 +58,9 @@ public static class ServerHost
             builder.Logging.AddFilter("Orleans", LogLevel.Error);
             builder.Logging.AddFilter("Orleans.Runtime.GrainDirectory.ClientDirectory", LogLevel.None);
             builder.Logging.AddFilter("Orleans.Runtime.GrainCallCancellationManager", LogLevel.None);
+
+            // It logs a stack trace when 'gk status' calls a server that is down. The caller gets the failure.
+            builder.Logging.AddFilter("Orleans.Messaging", LogLevel.Critical);
             builder.Logging.AddFilter("Microsoft", LogLevel.Warning);
 
             // Orleans' retries log each attempt with its stack trace. The caller receives the failure anyway.

@@ -2,8 +2,11 @@ using System.Text;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Peers;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
@@ -61,6 +64,17 @@ public sealed class PinningTests
             await using var client = await cluster.ConnectAsync([id], timeout: 25_000);
             await client.CreateAsync($"/by-{id}");
         }
+    }
+
+    [Fact]
+    public async Task Call_to_a_server_that_is_down_logs_no_error()
+    {
+        await using var silo = await TestSilo.StartNewAsync();
+        using var log = new RecordingLoggerProvider();
+        silo.Services.GetRequiredService<ILoggerFactory>().AddProvider(log);
+        var replica = silo.Services.GetRequiredService<IGrainFactory>().GetGrain<IZNodeTreeGrain>("root/9");
+        await Assert.ThrowsAsync<ServerUnavailableException>(() => replica.GetStatus());
+        Assert.False(log.Contains("Error: "), log.ToString());
     }
 
     [Fact]
