@@ -81,6 +81,7 @@ public sealed class UnresponsiveNetworkTests
     });
 
     [Fact]
+    [Trait("Needs", "Linux")]
     public async Task Large_reply_arrives_over_a_path_that_drops_large_packets()
     {
         await using var silo = await TestSilo.StartNewAsync(withClientPort: true);

@@ -197,6 +197,25 @@ public sealed class ShellTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAs
     }
 
     [Fact]
+    public async Task Watch_on_other_systems_ends_at_the_first_event_after_its_reader_has_exited()
+    {
+        const string Script = """
+            GK_TEST_PORTABLE=1 dotnet "$0" --server "$1" --cluster "$2" --timeout 60 watch / | true
+            echo "exit ${PIPESTATUS[0]}"
+            """;
+        var watching = ChildProcess.RunAsync(
+            "bash", ["-c", Script, TerminalShell.Built, _servers, TestSilo.Cluster], TimeSpan.FromSeconds(90));
+        string[] change = ["--server", _servers, "--cluster", TestSilo.Cluster, "set", "/", "x"];
+        while (await Task.WhenAny(watching, Task.Delay(200)) != watching)
+        {
+            await Gk.RunAsync(change);
+        }
+
+        Assert.EndsWith("exit 0", (await watching).TrimEnd(), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    [Trait("Needs", "Linux")]
     public async Task Watch_ends_when_the_reader_of_its_pipe_has_exited()
     {
         var output = await ChildProcess.RunAsync(

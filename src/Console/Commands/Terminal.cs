@@ -19,7 +19,11 @@ internal sealed record Terminal(Func<Stream> In, Stream Out, TextWriter Error, b
     /// <summary>Wide enough that tables for scripts never wrap.</summary>
     private const int WidthForScripts = 400;
 
-    internal static Terminal Standard => new(System.Console.OpenStandardInput, System.Console.OpenStandardOutput(), System.Console.Error, !System.Console.IsOutputRedirected)
+    internal static Terminal Standard => new(
+        System.Console.OpenStandardInput,
+        PipeOutput.Standard ?? System.Console.OpenStandardOutput(),
+        System.Console.Error,
+        !System.Console.IsOutputRedirected)
     {
         IsOutputClosed = StandardOutput.IsClosed,
         HasKeyboard = !System.Console.IsInputRedirected,
@@ -178,10 +182,12 @@ internal static class StandardOutput
     private const int Descriptor = 1;
     private const short ErrorOrHangUp = 0x8 | 0x10;
 
-    /// <summary>Returns whether its reader has closed it. Always false on systems other than Linux.</summary>
+    /// <summary>Returns whether its reader has closed it. Other systems than Linux learn that by a write.</summary>
     internal static bool IsClosed()
     {
         var request = new Libc.PollRequest { Descriptor = Descriptor };
-        return Platform.IsLinux && Libc.Poll(ref request, 1, 0) == 1 && (request.Returned & ErrorOrHangUp) != 0;
+        return Platform.IsLinux
+            ? Libc.Poll(ref request, 1, 0) == 1 && (request.Returned & ErrorOrHangUp) != 0
+            : PipeOutput.Standard is { IsClosed: true };
     }
 }

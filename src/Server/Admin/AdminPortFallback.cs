@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
+using System.Text;
 using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Admin;
@@ -8,8 +9,8 @@ namespace GrainKeeper.Silo.Admin;
 /// <summary>
 /// Releases the administration port to another server of this machine that starts later and needs the port for its clients or peers. The
 /// administration port is usually a default that was not chosen explicitly, and earlier versions did not use it. The servers communicate
-/// over a Unix socket in Linux' abstract namespace, which exists per network namespace, like ports. Other systems have no such sockets:
-/// there the port stays with the server that opened it first.
+/// over a Unix socket in Linux' abstract namespace, which exists per network namespace, like ports. On other systems
+/// the socket is a file in the user's temporary directory.
 /// </summary>
 internal sealed class AdminPortFallback : IAsyncDisposable
 {
@@ -31,7 +32,7 @@ internal sealed class AdminPortFallback : IAsyncDisposable
     /// <param name="release">Closes the port. Called when another server of the same user requests it.</param>
     public static AdminPortFallback? Offer(int port, Func<Task> release)
     {
-        if (!Platform.IsLinux)
+        if (NameOf(port) is not { } name)
         {
             return null;
         }
@@ -39,11 +40,17 @@ internal sealed class AdminPortFallback : IAsyncDisposable
         var socket = new Socket(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified);
         try
         {
-            socket.Bind(NameOf(port));
+            if (!Platform.IsLinux)
+            {
+                // This process has the port, so a file is that of a killed server.
+                File.Delete(name.ToString());
+            }
+
+            socket.Bind(name);
             socket.Listen();
             return new AdminPortFallback(socket, release);
         }
-        catch (SocketException)
+        catch (Exception e) when (e is SocketException or IOException or UnauthorizedAccessException)
         {
             socket.Dispose();
             return null;
@@ -54,7 +61,7 @@ internal sealed class AdminPortFallback : IAsyncDisposable
     /// <returns>Whether the port was used for administration and has been closed.</returns>
     public static bool RequestRelease(int port)
     {
-        if (!Platform.IsLinux)
+        if (NameOf(port) is not { } name)
         {
             return false;
         }
@@ -62,7 +69,7 @@ internal sealed class AdminPortFallback : IAsyncDisposable
         using var socket = new Socket(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified) { ReceiveTimeout = Timeout };
         try
         {
-            socket.Connect(NameOf(port));
+            socket.Connect(name);
             return socket.Receive(new byte[1]) == 1;
         }
         catch (SocketException)
@@ -79,7 +86,13 @@ internal sealed class AdminPortFallback : IAsyncDisposable
         _ended.Dispose();
     }
 
-    private static UnixDomainSocketEndPoint NameOf(int port) => new(string.Create(CultureInfo.InvariantCulture, $"\0grainkeeper/lent/{port}"));
+    private static UnixDomainSocketEndPoint? NameOf(int port)
+    {
+        const int MaxBytes = 100;
+        var prefix = Platform.IsLinux ? "\0grainkeeper/lent/" : Path.Combine(Path.GetTempPath(), "grainkeeper-lent-");
+        var name = prefix + port.ToString(CultureInfo.InvariantCulture);
+        return Socket.OSSupportsUnixDomainSockets && Encoding.UTF8.GetByteCount(name) <= MaxBytes ? new(name) : null;
+    }
 
     private static bool IsOfSameUser(Socket requester)
     {
@@ -96,7 +109,8 @@ internal sealed class AdminPortFallback : IAsyncDisposable
             while (true)
             {
                 using var requester = await _socket.AcceptAsync(_ended.Token);
-                if (IsOfSameUser(requester))
+                // Elsewhere the permissions of the file and its directory exclude other users.
+                if (!Platform.IsLinux || IsOfSameUser(requester))
                 {
                     await release();
 

@@ -131,7 +131,9 @@ internal static class MonitorMetrics
     {
         if (!Platform.IsLinux)
         {
-            return null;
+            // .NET reports no handles on macOS.
+            using var process = System.Diagnostics.Process.GetCurrentProcess();
+            return process.HandleCount > 0 ? (process.HandleCount, -1) : null;
         }
 
         try

@@ -28,9 +28,6 @@ internal sealed class DirectListenerFactory(
     /// <inheritdoc cref="Tcp"/>
     public const int NotSentLowWater = 25;
 
-    /// <inheritdoc cref="Tcp"/>
-    public const int UserTimeout = 18;
-
     /// <summary>
     /// The time in ms for which another server may leave sent data unacknowledged. By default the kernel retransmits with doubled intervals
     /// for a quarter of an hour, so after a network failure of a minute, an old connection would carry no data for another minute. The
@@ -88,20 +85,19 @@ internal sealed class DirectListenerFactory(
         {
             socket.SetRawSocketOption(Tcp, NotSentLowWater, BitConverter.GetBytes(MaxUnsentBytes));
         }
+        else
+        {
+            // This also limits the data in flight.
+            socket.SendBufferSize = MaxUnsentBytes;
+        }
     }
 
     /// <summary>
     /// Makes the kernel close a connection to another server if that server has acknowledged nothing for <see cref="AcknowledgementTimeout"/>. On systems without this
     /// option, the kernel's default remains.
     /// </summary>
-    /// <exception cref="SocketException">The connection has already ended.</exception>
-    internal static void SetUserTimeout(Socket socket)
-    {
-        if (Platform.IsLinux)
-        {
-            socket.SetRawSocketOption(Tcp, UserTimeout, BitConverter.GetBytes(AcknowledgementTimeout));
-        }
-    }
+    internal static void SetUserTimeout(Socket socket) =>
+        TcpOptions.TrySetLossTimeout(socket, TimeSpan.FromMilliseconds(AcknowledgementTimeout));
 
     /// <exception cref="SocketException">The connection has already ended.</exception>
     internal static void Prepare(Socket socket, bool keepAlive)

@@ -140,7 +140,7 @@ internal sealed partial class ListeningSocket : IDisposable
     private void Prepare(Socket socket)
     {
         DirectListenerFactory.Prepare(socket, _keepAlive);
-        if (_polled)
+        if (_polled || _isForClients)
         {
             DirectListenerFactory.LimitUnsentBytes(socket);
         }

@@ -44,6 +44,7 @@ public sealed class BatchSchedulingPolicyTests
     }
 
     [Fact]
+    [Trait("Needs", "Linux")]
     public void Linux_reports_run_time_and_time_slices_of_current_thread()
     {
         ThreadTimes before = default, after = default;

@@ -8,6 +8,7 @@ public sealed class ConnectionAbortTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Needs", "Linux")]
     public async Task Connection_can_be_aborted_after_its_socket_is_disposed(bool polled)
     {
         using var sockets = await ConnectedSockets.OpenAsync();

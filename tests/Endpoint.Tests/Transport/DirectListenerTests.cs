@@ -31,6 +31,7 @@ public sealed class DirectListenerTests : IDisposable
     }
 
     [Fact]
+    [Trait("Needs", "Linux")]
     public async Task Accepted_client_socket_has_NoDelay_keep_alive_and_limited_unsent_bytes()
     {
         using var listening = new ListeningSocket(new IPEndPoint(IPAddress.Loopback, 0), keepAlive: true, polled: true, isForClients: true, NullLogger.Instance);

@@ -7,6 +7,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace GrainKeeper.Endpoint.Tests.Transport;
 
 /// <summary>Tests a listener that serves its clients itself.</summary>
+[Trait("Needs", "Linux")]
 public sealed class PolledListenerTests : IDisposable
 {
     private readonly CancellationTokenSource _timeout = new(TimeSpan.FromSeconds(60));

@@ -6,6 +6,7 @@ using Microsoft.AspNetCore.Connections;
 namespace GrainKeeper.Endpoint.Tests.Transport;
 
 /// <summary>Tests the thread that receives from many sockets.</summary>
+[Trait("Needs", "Linux")]
 public sealed class PollerTests
 {
     private static readonly byte[] Message = [1, 2, 3];

@@ -43,6 +43,7 @@ public sealed class StandbyThreadLoopTests
     }
 
     [Fact]
+    [Trait("Needs", "Linux")]
     public async Task Disk_stall_in_one_client_does_not_delay_other_clients()
     {
         await using var writer = await ConnectionWithPeer.OpenAsync(ReceiveMode.Inline);

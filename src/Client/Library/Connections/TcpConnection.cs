@@ -7,14 +7,20 @@ namespace GrainKeeper.Client.Connections;
 /// <summary>A connection over a socket, with or without TLS.</summary>
 internal sealed class TcpConnection : IServerConnection
 {
+    // Without TcpLiveness, only the completion of writes shows progress. That needs small writes and a small buffer.
+    private const int PortableSendBuffer = 64 * 1024;
+    private const int PortablePiece = 16 * 1024;
+
     private static readonly TimeSpan LivenessInterval = TimeSpan.FromSeconds(0.5);
 
     private readonly Socket _socket;
     private readonly Stream _stream;
     private readonly FrameReader _input;
     private readonly Timer? _livenessTimer;
+    private readonly bool _detectsLoss;
     private volatile bool _isLost;
     private long _taken;
+    private long _sentPieces;
 
     /// <param name="socket">The socket of the connection.</param>
     /// <param name="stream">The stream to send on; disposing of it closes the socket.</param>
@@ -27,17 +33,20 @@ internal sealed class TcpConnection : IServerConnection
         _input = input;
         Server = server;
         _livenessTimer = TcpLiveness.IsSupported ? new Timer(static c => ((TcpConnection)c!).CheckLiveness(), this, LivenessInterval, LivenessInterval) : null;
+        _detectsLoss = TcpLiveness.IsSupported || TcpOptions.TrySetLossTimeout(socket, TcpLiveness.LossTimeout);
     }
 
     public int Server { get; }
 
-    public long BytesReceived => TcpLiveness.IsSupported ? _input.BytesReceived : 0;
+    public long BytesReceived => _detectsLoss ? _input.BytesReceived : 0;
 
     public bool HasSendProgress()
     {
         try
         {
-            var (taken, hasMore) = TcpLiveness.GetSendProgress(_socket);
+            var (taken, hasMore) = TcpLiveness.IsSupported
+                ? TcpLiveness.GetSendProgress(_socket)
+                : (Interlocked.Read(ref _sentPieces), true);
             var before = _taken;
             _taken = taken;
             return hasMore && taken > before;
@@ -52,6 +61,16 @@ internal sealed class TcpConnection : IServerConnection
     {
         try
         {
+            if (!TcpLiveness.IsSupported && frames.Length > PortablePiece)
+            {
+                _socket.SendBufferSize = PortableSendBuffer;
+                for (; frames.Length > PortablePiece; frames = frames[PortablePiece..])
+                {
+                    await _stream.WriteAsync(frames[..PortablePiece], cancellationToken).ConfigureAwait(false);
+                    Interlocked.Increment(ref _sentPieces);
+                }
+            }
+
             await _stream.WriteAsync(frames, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when (IsOfTransport(e))
@@ -82,7 +101,8 @@ internal sealed class TcpConnection : IServerConnection
         await _stream.DisposeAsync().ConfigureAwait(false);
     }
 
-    private static bool IsOfTransport(Exception e) => e is IOException or ObjectDisposedException or InvalidOperationException;
+    private static bool IsOfTransport(Exception e) =>
+        e is IOException or SocketException or ObjectDisposedException or InvalidOperationException;
 
     private ServerConnectionException Broken(Exception e) => _isLost
         ? new($"the server or its network has failed: it has acknowledged no data for {TcpLiveness.LossTimeout.TotalSeconds:0} s", e)
@@ -150,7 +170,7 @@ internal static class TcpLiveness
     public static (long Arrived, bool HasMore) GetSendProgress(Socket socket)
     {
         Span<byte> info = stackalloc byte[LaterEnd];
-        return IsSupported && socket.GetRawSocketOption(Tcp, TcpInfo, info) == LaterEnd
+        return socket.GetRawSocketOption(Tcp, TcpInfo, info) == LaterEnd
             ? (MemoryMarshal.Read<long>(info[Acknowledged..]), (MemoryMarshal.Read<uint>(info[Unacknowledged..]) | MemoryMarshal.Read<uint>(info[NotSent..])) != 0)
             : default;
     }

@@ -1,0 +1,22 @@
+using System.Runtime.InteropServices;
+using Microsoft.Win32.SafeHandles;
+
+namespace GrainKeeper.Contracts.Platforms;
+
+/// <summary>The handles of the process's standard streams, which .NET does not expose.</summary>
+internal static partial class StandardHandles
+{
+    private const int OutputOfWindows = -11;
+
+    /// <summary>Returns the standard output. Disposing of the handle does not close it.</summary>
+    public static SafeFileHandle OpenOutput() =>
+        new(OperatingSystem.IsWindows() ? GetStdHandle(OutputOfWindows) : 1, ownsHandle: false);
+
+    /// <summary>Whether a write has failed with EPIPE, or on Windows with ERROR_BROKEN_PIPE or ERROR_NO_DATA.</summary>
+    public static bool IsBrokenPipe(IOException error) =>
+        OperatingSystem.IsWindows() ? (error.HResult & 0xffff) is 109 or 232 : error.HResult == 32;
+
+    [LibraryImport("kernel32")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
+    private static partial nint GetStdHandle(int stream);
+}
