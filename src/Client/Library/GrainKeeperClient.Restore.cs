@@ -13,6 +13,8 @@ namespace GrainKeeper.Client;
 /// <content>The operations with which bulk loads and <c>gk</c> copy nodes exactly.</content>
 public sealed partial class GrainKeeperClient
 {
+    private const int MaxWholeNode = 2 * 1024 * 1024;
+
     /// <summary>The maximum size of all operations of a multi, as <see cref="SizeOf"/> counts it.</summary>
     internal int MaxMultiBytes => _session.MaxFrame - RestoreRequests.MultiOverhead;
 
@@ -36,6 +38,20 @@ public sealed partial class GrainKeeperClient
         if (int.TryParse(settings.GetValueOrDefault("jute.maxbuffer"), CultureInfo.InvariantCulture, out var limit))
         {
             _session.MaxFrame = limit;
+        }
+    }
+
+    /// <summary>
+    /// Lets this session's writes exceed jute.maxbuffer as <see cref="RestoreFrames"/> permits, unless the server runs
+    /// a version up to 0.3.0.
+    /// </summary>
+    /// <param name="exceedsQuotas">Whether all writes may also exceed the quotas that this client may change.</param>
+    /// <param name="token">Cancels the request.</param>
+    internal async Task BeginRestoreAsync(bool exceedsQuotas, CancellationToken token)
+    {
+        if ((await ReadSettingsAsync(token).ConfigureAwait(false)).ContainsKey("jute.maxbuffer"))
+        {
+            _session.RestoresAbove = exceedsQuotas ? 0 : _session.MaxFrame - RequestHeader.Size;
         }
     }
 
@@ -121,7 +137,10 @@ public sealed partial class GrainKeeperClient
             case TreeOperation.Create c:
                 var (acl, ttl) = (c.Acl ?? AclList.Open, (long)(c.TimeToLive?.TotalMilliseconds ?? 0));
                 var node = new CopiedNode(chroot.ToServer(c.Path), c.Data, c.DataIsNull, acl, c.Mode, ttl);
-                return (c.Path, RestoreRequests.CreateInSteps(node with { IsAclStored = c.IsCopy }, _session.MaxFrame));
+
+                // One request is better than steps, because the node's ACL may forbid the later ones.
+                var limit = Math.Max(_session.MaxFrame, _session.RestoresAbove < int.MaxValue ? MaxWholeNode : 0);
+                return (c.Path, RestoreRequests.CreateInSteps(node with { IsAclStored = c.IsCopy }, limit));
             case TreeOperation.SetData s:
                 var body = RestoreRequests.SetData(chroot.ToServer(s.Path), s.Data.Span, s.DataIsNull, s.Version);
                 return (s.Path, [(OpCode.SetData, body)]);

@@ -64,12 +64,17 @@ internal static class BackupCommand
             }
 
             BackupTreeEntry[] trees = [.. backups.Zip(zxids, (b, z) => new BackupTreeEntry(b.Tree, OutputFormat.Zxid(z)))];
+            var root = backups.First(b => b.Tree == TreeName.Root).Client;
+            var stored = await Task.WhenAll(trees.Select(async t => t with
+            {
+                Origin = (await RestoreFence.ReadOriginsAsync(root, t.Tree, token)).FirstOrDefault(),
+            }));
             var nodes = 0L;
             await BackupFile.WriteAsync(
                 target.Stream,
                 async output =>
                 {
-                    await BackupFile.WriteHeaderAsync(output, trees, token);
+                    await BackupFile.WriteHeaderAsync(output, stored, token);
                     foreach (var (backup, zxid) in backups.Zip(zxids))
                     {
                         nodes += await backup.WriteAsync(output, zxid, token);

@@ -126,4 +126,5 @@ internal sealed record BackupHeader(string Gk, int Version, string Time, IReadOn
 /// <summary>A tree in a backup.</summary>
 /// <param name="Tree">Its name.</param>
 /// <param name="Zxid">The last transaction in the backup. It contains all earlier transactions and no later one.</param>
-internal sealed record BackupTreeEntry(string Tree, string Zxid);
+/// <param name="Origin">See <see cref="RestoreFence.ReadOriginsAsync"/>; null if unknown.</param>
+internal sealed record BackupTreeEntry(string Tree, string Zxid, string? Origin = null);

@@ -1,20 +1,24 @@
 using System.CommandLine;
-using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Console.Backups;
 
 /// <summary>Creates the trees and nodes of a backup in an ensemble. An interrupted restore continues when it is run again.</summary>
 internal static class BackupRestore
 {
-    internal static async Task<int> RunAsync(CommandContext context, ParseResult parsed, string file, bool isSure, bool json, CancellationToken token)
+    internal static async Task<int> RunAsync(
+        CommandContext context,
+        ParseResult parsed,
+        string file,
+        bool isSure,
+        bool keepsEpoch,
+        bool json,
+        CancellationToken token)
     {
         if (file != "-" && !File.Exists(file))
         {
@@ -32,7 +36,7 @@ internal static class BackupRestore
                 return ExitCode.Failed;
             }
 
-            var obstacle = await CreateTreesAsync(context, parsed, options, backup, token);
+            await PrepareAsync(context, parsed, backup, stream, keepsEpoch, token);
             stream.Seek(0, SeekOrigin.Begin);
             await using var lines = new BoundedLineReader(stream, ExportReader.MaxLineLength);
             await lines.ReadAsync(token);
@@ -41,19 +45,7 @@ internal static class BackupRestore
             {
                 await using var client = await context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, tree.Tree), token);
                 await context.AdoptFrameLimitAsync(parsed, client, token);
-                var warnings = new List<string>();
-                var last = new Zxid(OutputFormat.ParseZxid("the zxid in the backup", tree.Zxid));
-                var floor = EpochFloor.After(last, AgeOf(backup));
-
-                // An earlier run of the same restore may have raised the epoch to a slightly lower floor.
-                var timeout = context.TimeoutOf(parsed);
-                if ((obstacle ?? await EpochCommand.RaiseAsync(client, floor, timeout, token)) is { } reason
-                    && new Zxid(client.LastZxid).Epoch < EpochFloor.After(last, TimeSpan.Zero))
-                {
-                    warnings.Add($"fencing tokens may be lower than those of the backup's ensemble: {reason}, and run "
-                        + $"'gk raise-epoch --by {floor}'");
-                }
-
+                await client.BeginRestoreAsync(exceedsQuotas: true, token);
                 var reader = new ExportReader(lines);
                 await reader.BeginAsync(token);
                 var importer = new Importer(client, reader, "/", ExistingNodes.Replace, persistent: false);
@@ -62,13 +54,12 @@ internal static class BackupRestore
                     await importer.RunAsync(() => progress.Report(lines.Bytes, stream.Length), token);
                     return importer.Created + importer.Replaced + importer.Same;
                 });
-                warnings.AddRange(importer.Warnings);
-                await context.Terminal.WarnAsync(warnings.Select(w => $"tree {tree.Tree}: {w}"));
+                await context.Terminal.WarnAsync(importer.Warnings.Select(w => $"tree {tree.Tree}: {w}"));
             }
 
             if (json)
             {
-                context.Terminal.Json(new { file, nodes, trees = backup.Trees });
+                context.Terminal.Json(new { file, nodes, trees = backup.Trees.Select(t => t with { Origin = null }) });
             }
             else
             {
@@ -103,38 +94,91 @@ internal static class BackupRestore
         }
     }
 
-    private static TimeSpan AgeOf(BackupHeader backup) =>
-        DateTimeOffset.TryParse(backup.Time, CultureInfo.InvariantCulture, out var time)
-            ? DateTimeOffset.UtcNow - time
-            : TimeSpan.Zero;
-
-    /// <returns>The remedy if the ensemble cannot raise its epochs; otherwise null.</returns>
-    private static async Task<string?> CreateTreesAsync(
+    /// <summary>Refuses a restore that would stop halfway or lower the tokens, and creates the missing trees.</summary>
+    private static async Task PrepareAsync(
         CommandContext context,
         ParseResult parsed,
-        GrainKeeperClientOptions options,
         BackupHeader backup,
+        FileStream file,
+        bool keepsEpoch,
         CancellationToken token)
     {
-        await using var root = await context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, TreeName.Root), token);
+        await using var root = await ConnectAsync(TreeName.Root);
         var directory = new TreeDirectory(root);
-        foreach (var missing in backup.Trees.Select(t => t.Tree).Except(await directory.ListAsync(token)))
+        var existing = (await directory.ListAsync(token)).ToHashSet(StringComparer.Ordinal);
+        var fence = keepsEpoch ? null : new RestoreFence(root, backup, context.TimeoutOf(parsed));
+        foreach (var (index, tree) in backup.Trees.Index())
         {
-            try
+            if (existing.Contains(tree.Tree))
             {
-                await directory.CreateAsync(missing, token);
+                await using var client = await ConnectAsync(tree.Tree);
+                await CheckQuotasAsync(client, file, index, token);
             }
-            catch (NodeExistsException)
+            else if (fence is not null)
             {
-                // Another client has created the tree concurrently.
-                continue;
-            }
-            catch (NoAuthException)
-            {
-                throw TreesCommand.AdministratorRequired();
+                await fence.CheckNewTreeAsync(tree, token);
             }
         }
 
-        return await EpochCommand.FindObstacleAsync(root, token);
+        foreach (var tree in backup.Trees.OrderBy(t => !existing.Contains(t.Tree)))
+        {
+            if (!existing.Contains(tree.Tree))
+            {
+                await CreateTreeAsync(directory, tree.Tree, token);
+            }
+
+            if (fence is not null)
+            {
+                await using var client = await ConnectAsync(tree.Tree);
+                await fence.RaiseAsync(client, tree, token);
+            }
+        }
+
+        await context.Terminal.WarnAsync(fence?.Warnings ?? []);
+
+        Task<GrainKeeperClient> ConnectAsync(string tree) =>
+            context.ConnectAsync(parsed, BackupCommand.WithoutChroot(context.ClientOptions(parsed), tree), token);
+    }
+
+    private static async Task CheckQuotasAsync(
+        GrainKeeperClient client, FileStream file, int indexOfTree, CancellationToken token)
+    {
+        if (await QuotaForecast.ReadAsync(client, token) is not { } forecast)
+        {
+            return;
+        }
+
+        file.Seek(0, SeekOrigin.Begin);
+        await using var lines = new BoundedLineReader(file, ExportReader.MaxLineLength);
+        await lines.ReadAsync(token);
+        for (var index = 0; index <= indexOfTree; index++)
+        {
+            var reader = new ExportReader(lines);
+            await reader.BeginAsync(token);
+            while (await reader.NextAsync(token) is { } node)
+            {
+                if (index == indexOfTree)
+                {
+                    await forecast.AddAsync(node.Path, node.Data?.Length ?? 0, token);
+                }
+            }
+        }
+    }
+
+    private static async Task CreateTreeAsync(TreeDirectory directory, string tree, CancellationToken token)
+    {
+        try
+        {
+            await directory.CreateAsync(tree, token);
+        }
+        catch (NodeExistsException)
+        {
+            // Another client has created the tree concurrently.
+            return;
+        }
+        catch (NoAuthException)
+        {
+            throw TreesCommand.AdministratorRequired();
+        }
     }
 }

@@ -91,7 +91,8 @@ internal static class EpochCommand
             }
             catch (NoAuthException)
             {
-                return "give the administrator's credentials in the variable GK_AUTH";
+                return "give the administrator's credentials in the variable GK_AUTH (without an administrator, an "
+                    + "epoch can be raised once a minute)";
             }
             catch (GrainKeeperException e) when (e is ConnectionLossException or OutcomeUnknownException)
             {

@@ -21,16 +21,28 @@ internal static class RestoreCommand
             "With --at the path of a node, otherwise a file written by 'gk backup'; - for standard input");
         var at = new Option<string?>("--at") { Description = "The zxid to restore, from 'gk history'. The changes of that transaction are included" };
         var recursive = new Option<bool>("--recursive", "-r") { Description = "Also restore all nodes below" };
+        var keepEpoch = new Option<bool>(RestoreFence.Option)
+        {
+            Description = "Restore a backup without an election, although fencing tokens may then go backwards",
+        };
         var yes = Confirmation.Option();
         var output = OutputFormat.Make();
         var command = new Command("restore", "Restore a node, or with -r a subtree, to an earlier state, or restore a backup; asks for confirmation") { path, at, recursive, yes, output };
+        command.Add(keepEpoch);
         command.SetAction((parsed, token) =>
         {
             if (parsed.GetValue(at) is not { } zxid)
             {
                 return parsed.GetValue(recursive)
                     ? throw new UsageException("--recursive applies to a node: add --at with the zxid to restore")
-                    : BackupRestore.RunAsync(context, parsed, parsed.GetValue(path)!, parsed.GetValue(yes), OutputFormat.IsJson(parsed, output), token);
+                    : BackupRestore.RunAsync(
+                        context,
+                        parsed,
+                        parsed.GetValue(path)!,
+                        parsed.GetValue(yes),
+                        parsed.GetValue(keepEpoch),
+                        OutputFormat.IsJson(parsed, output),
+                        token);
             }
 
             var node = NodeCommands.NodeToChange(context, parsed, path);
@@ -59,6 +71,8 @@ internal static class RestoreCommand
                         return ExitCode.Failed;
                     }
 
+                    await CheckQuotasAsync(context, parsed, client, plan, token);
+                    await client.BeginRestoreAsync(exceedsQuotas: true, token);
                     await ApplyAsync(client, plan, token);
                     await context.Terminal.WarnAsync(await CompleteAsync(client, plan, sequences, token));
                     if (OutputFormat.IsJson(parsed, output))
@@ -75,6 +89,35 @@ internal static class RestoreCommand
                 token);
         });
         return command;
+    }
+
+    private static async Task CheckQuotasAsync(
+        CommandContext context, ParseResult parsed, GrainKeeperClient client, RestorePlan plan, CancellationToken token)
+    {
+        if ((await client.ReadSettingsAsync(token)).GetValueOrDefault("enforceQuota") != "true")
+        {
+            return;
+        }
+
+        var options = context.ClientOptions(parsed);
+        await using var whole =
+            await context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, options.Tree), token);
+        if (await QuotaForecast.ReadAsync(whole, token) is not { } forecast)
+        {
+            return;
+        }
+
+        foreach (var operation in plan.Operations)
+        {
+            var (path, length) = operation switch
+            {
+                TreeOperation.Create c => (c.Path, c.Data.Length),
+                TreeOperation.SetData s => (s.Path, s.Data.Length),
+                _ => (((TreeOperation.Delete)operation).Path, (int?)null),
+            };
+            var chroot = options.Servers.Chroot;
+            await forecast.AddAsync(path == "/" && chroot.Length > 0 ? chroot : chroot + path, length, token);
+        }
     }
 
     /// <summary>Raises the sequence numbers of the created nodes and their parents.</summary>

@@ -4,6 +4,7 @@ using System.Text;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Storage.ZooKeeper;
@@ -109,9 +110,12 @@ internal sealed class TreeCopy(ZooKeeperConnection connection, string version)
     internal async Task RunAsync(Action<long, long> report, CancellationToken token)
     {
         var reader = new ZooKeeperTreeReader(connection, withData: true);
-        var own = await reader.ReadAsync([Keeper, ServerList, TreeList], token);
+        var own = await reader.ReadAsync([Keeper, ServerList, TreeList, SettingsNode.Path], token);
         var begin = _last = own[0].Zxid;
-        Identify(own[0], own[1], own[2]);
+
+        // Only getData finds the settings, and only in GrainKeeper since 0.4.0.
+        reader.ReadsSequences = own[3] is { Data: not null, Error: ErrorCode.NoNode };
+        Identify(own[0], own[1], own[2], reader.ReadsSequences);
         var pending = new Stack<string>(["/"]);
         for (var nodes = 0L; pending.Count > 0; report(nodes, nodes + pending.Count))
         {
@@ -154,7 +158,7 @@ internal sealed class TreeCopy(ZooKeeperConnection connection, string version)
             : []);
 
     /// <summary>Determines the kind of the service, and which of its nodes describe only the service itself.</summary>
-    private void Identify(ZooKeeperNode keeper, ZooKeeperNode servers, ZooKeeperNode trees)
+    private void Identify(ZooKeeperNode keeper, ZooKeeperNode servers, ZooKeeperNode trees, bool hasSequences)
     {
         // No transaction creates Keeper's own node. Any other service may have a user's node at that path.
         var isKeeper = keeper.Children.Contains("api_version")
@@ -185,6 +189,13 @@ internal sealed class TreeCopy(ZooKeeperConnection connection, string version)
         if (!_isZooKeeper)
         {
             _warnings.Add("cversions and new sequence numbers are higher than in the source");
+        }
+
+        // ZooKeeper's number stops at the highest int. GrainKeeper has a list of trees, and shows ZooKeeper's version.
+        if (!hasSequences && (!_isZooKeeper || trees is { Error: ErrorCode.Ok, Stat.Czxid: 0 }))
+        {
+            _warnings.Add("if a node has had more than 2,147,483,647 children, and none with a negative number is "
+                + "left, its sequence numbers become positive again: create one such child, and repeat the copy");
         }
     }
 
@@ -225,9 +236,11 @@ internal sealed class TreeCopy(ZooKeeperConnection connection, string version)
         // The next sequence number is the number of children ever created. As the cversion, ZooKeeper reports twice that number minus the current
         // number of children; /zookeeper does not count as created. ClickHouse Keeper reports the number itself, or a higher one.
         var ofZooKeeper = (int)(unchecked((uint)(stat.CVersion + stat.NumChildren + 1)) / 2);
-        var creates = !_isZooKeeper ? Math.Max(stat.CVersion, ofZooKeeper)
-            : node.Children.Any(c => ShowsOverflow(c, ofZooKeeper)) ? ofZooKeeper | int.MinValue
-            : ofZooKeeper;
+        var lowBits = _isZooKeeper ? ofZooKeeper : stat.CVersion & int.MaxValue;
+        var hasOverflowed = (_isZooKeeper || stat.CVersion < 0) && node.Children.Any(c => ShowsOverflow(c, lowBits));
+        var creates = node.Sequence ?? (hasOverflowed ? lowBits | int.MinValue
+            : _isZooKeeper ? ofZooKeeper
+            : Math.Max(stat.CVersion, ofZooKeeper));
         _builder.Add(
             Encoding.UTF8.GetBytes(node.Path), node.Data, node.Acl, owner.Kind, owner.Kind == NodeKind.Ttl ? owner.Value : 0,
             new PersistedStat(stat.Czxid, stat.Mzxid, stat.Pzxid, stat.Ctime, stat.Mtime, stat.Version, creates, stat.AVersion));

@@ -14,6 +14,9 @@ namespace GrainKeeper.Console.Migration;
 /// <param name="Zxid">The last transaction that the server had applied.</param>
 internal sealed record ZooKeeperNode(string Path, ErrorCode Error, byte[]? Data, Stat Stat, AclList Acl, IReadOnlyList<string> Children, long Zxid)
 {
+    /// <summary>The number of its next sequential child; null if it was not read.</summary>
+    internal int? Sequence { get; init; }
+
     /// <summary>Names the first part in which two nodes differ; null if they are equal.</summary>
     internal string? DifferenceFrom(ZooKeeperNode other) =>
         Error != other.Error ? Error == ErrorCode.NoNode || other.Error == ErrorCode.NoNode ? "existence" : "permissions"
@@ -31,6 +34,9 @@ internal sealed class ZooKeeperTreeReader(ZooKeeperConnection connection, bool w
 {
     /// <summary>The number of nodes that are requested together. The server buffers the replies for all of them.</summary>
     internal const int Batch = 128;
+
+    /// <summary>Whether to read sequence numbers by getNode, which only GrainKeeper knows.</summary>
+    internal bool ReadsSequences { get; set; }
 
     /// <summary>Removes the paths that are read next.</summary>
     internal static IReadOnlyList<string> TakeBatch(Stack<string> pending)
@@ -69,11 +75,51 @@ internal sealed class ZooKeeperTreeReader(ZooKeeperConnection connection, bool w
             nodes.Add(new ZooKeeperNode(path, error != ErrorCode.Ok ? error : aclError != ErrorCode.Ok ? aclError : listError, data, stat, permissions, children, connection.Zxid));
         }
 
+        if (ReadsSequences)
+        {
+            await AddSequencesAsync(nodes, token);
+        }
+
         return nodes;
     }
 
     /// <summary>Returns the path of a child.</summary>
     internal static string ChildOf(string parent, string name) => parent == "/" ? "/" + name : $"{parent}/{name}";
+
+    private async Task AddSequencesAsync(List<ZooKeeperNode> nodes, CancellationToken token)
+    {
+        // The other nodes have never had a child.
+        var parents = nodes.Index()
+            .Where(n => n.Item.Stat.CVersion != 0 || n.Item.Stat.Pzxid != n.Item.Stat.Czxid)
+            .ToList();
+        foreach (var (_, node) in parents)
+        {
+            var bytes = Encoding.UTF8.GetBytes(node.Path);
+            connection.Add(OpCode.GetNode, w => new PathRecord(bytes).Write(w));
+        }
+
+        await connection.SendAsync(token);
+        foreach (var (index, node) in parents)
+        {
+            var (error, body) = await connection.ReadAsync(token);
+            nodes[index] = error == ErrorCode.Ok
+                ? node with { Sequence = ParseSequence(body) }
+                : node with { Error = error };
+        }
+    }
+
+    private static int ParseSequence(ReadOnlyMemory<byte> body)
+    {
+        var reader = new JuteReader(body.Span);
+        reader.ReadBuffer();
+        AclVector.Read(ref reader);
+        Stat.Read(ref reader);
+
+        // The kind and the time to live.
+        reader.ReadInt();
+        reader.ReadLong();
+        return reader.ReadInt();
+    }
 
     private (byte[]? Data, Stat Stat) ParseData(ReadOnlyMemory<byte> body)
     {

@@ -132,7 +132,7 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
         ErrorCode.NoAuth => "the session's identities do not have permission",
         ErrorCode.InvalidAcl => "its ACL is not valid here; only the administrator may restore an unknown scheme",
         ErrorCode.NoChildrenForEphemerals => "its parent is ephemeral",
-        ErrorCode.QuotaExceeded => "a quota would be exceeded",
+        ErrorCode.QuotaExceeded => "a hard quota would be exceeded: raise it with 'gk setquota', and repeat this",
         ErrorCode.SystemError => "the servers have no memory for more data",
         ErrorCode.Unimplemented when kind == NodeKind.Ttl => "it has a time to live, which these servers do not allow: set extendedTypesEnabled=true on all of them, or import with --persistent",
         _ => $"error {(int)error} ({error})",

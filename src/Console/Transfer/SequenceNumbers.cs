@@ -97,8 +97,7 @@ internal sealed class SequenceNumbers
         var remedy = error switch
         {
             ErrorCode.NoAuth => "give the administrator's credentials in the variable GK_AUTH",
-            ErrorCode.BadArguments => "upgrade all servers, or raise jute.maxbuffer to over twice the path's length",
-            ErrorCode.QuotaExceeded => "raise the quota",
+            ErrorCode.BadArguments => "upgrade all servers",
             _ => $"remove the cause of the error {error}",
         };
         return $"the sequence numbers below {failed.Count} nodes, for example {first}, are lower than before, so new "
@@ -111,8 +110,7 @@ internal sealed class SequenceNumbers
         try
         {
             // Reading first avoids needless events for the watchers of the node.
-            var present = await client.GetNodeAsync(parent, cancellationToken: token);
-            return RestoreRequests.IsAfter(next, present.Sequence)
+            return await IsLowerAsync(client, parent, next, token)
                 && await client.RaiseSequenceAsync(parent, next, token) is not ErrorCode.NoNode and var error
                 ? error
                 : ErrorCode.Ok;
@@ -120,6 +118,21 @@ internal sealed class SequenceNumbers
         catch (GrainKeeperException e) when (e.Code is ErrorCode.NoNode or ErrorCode.NoAuth or ErrorCode.BadArguments)
         {
             return e.Code == ErrorCode.NoNode ? ErrorCode.Ok : e.Code;
+        }
+    }
+
+    private static async Task<bool> IsLowerAsync(
+        GrainKeeperClient client, string parent, int next, CancellationToken token)
+    {
+        try
+        {
+            var present = await client.GetNodeAsync(parent, cancellationToken: token);
+            return RestoreRequests.IsAfter(next, present.Sequence);
+        }
+        catch (NoAuthException)
+        {
+            // Raising the number needs no permission to read.
+            return true;
         }
     }
 }

@@ -16,12 +16,19 @@ public readonly record struct RequestHeader(int Xid, OpCode Type, bool IsLineari
     public const int Size = 8;
 
     private const int LinearizableBit = 1 << 24;
+    private const int RestoreBit = 1 << 25;
+
+    /// <summary>
+    /// GrainKeeper extension since 0.4.0: whether a write restores a copy. It may be longer than jute.maxbuffer, and
+    /// exceed the quotas that its client may change. On the wire this flag is another unused bit of the type.
+    /// </summary>
+    public bool IsRestore { get; init; }
 
     /// <summary>Writes the record.</summary>
     public void Write(in JuteWriter writer)
     {
         writer.WriteInt(Xid);
-        writer.WriteInt(IsLinearizable ? (int)Type | LinearizableBit : (int)Type);
+        writer.WriteInt((int)Type | (IsLinearizable ? LinearizableBit : IsRestore ? RestoreBit : 0));
     }
 
     /// <summary>Reads a record.</summary>
@@ -30,7 +37,12 @@ public readonly record struct RequestHeader(int Xid, OpCode Type, bool IsLineari
     {
         var xid = reader.ReadInt();
         var type = reader.ReadInt();
-        return type is >= LinearizableBit and < 2 * LinearizableBit ? new RequestHeader(xid, (OpCode)(type - LinearizableBit), true) : new RequestHeader(xid, (OpCode)type);
+        return (type & -LinearizableBit) switch
+        {
+            LinearizableBit => new RequestHeader(xid, (OpCode)(type - LinearizableBit), true),
+            RestoreBit => new RequestHeader(xid, (OpCode)(type - RestoreBit)) { IsRestore = true },
+            _ => new RequestHeader(xid, (OpCode)type),
+        };
     }
 }
 

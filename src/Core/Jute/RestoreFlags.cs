@@ -15,6 +15,8 @@ public static class RestoreFlags
     /// <summary>
     /// Replaces the mode: creates a persistent node, and raises the next sequence number of its parent to the int in
     /// the data. The numbers are compared as unsigned. Needs the permissions CREATE and ADMIN on the parent.
+    /// If the next operation of a multi deletes the node, quotas do not apply, and fewer permissions suffice: CREATE
+    /// for numbers up to 2³⁰, or the permission to replace a parent that has no children.
     /// </summary>
     public const int RaiseSequence = 0x200;
 }

@@ -13,6 +13,9 @@ public sealed class Credentials
     /// <summary>The maximum number of identities of one connection.</summary>
     public const int MaxIdentities = 64;
 
+    // Marks the writes of a restore on their way to the leader. It matches no ACL, and earlier leaders ignore it.
+    private const string RestoreScheme = "restore";
+
     private readonly Identity[] _identities;
     private readonly byte[] _encoded;
 
@@ -23,6 +26,7 @@ public sealed class Credentials
         foreach (var identity in identities)
         {
             IsSuper |= identity.Scheme == AuthSchemes.Super;
+            IsRestoring |= identity.Scheme == RestoreScheme;
         }
     }
 
@@ -44,6 +48,9 @@ public sealed class Credentials
 
     /// <summary>The encoded form; see <see cref="Decode"/>.</summary>
     public ReadOnlySpan<byte> Encoded => _encoded;
+
+    /// <summary>Whether these are the credentials of a write that restores a copy.</summary>
+    internal bool IsRestoring { get; }
 
     /// <summary>The credentials of a new connection: only its client's address.</summary>
     /// <param name="address">The address. An IPv4 address that is mapped to IPv6 counts as IPv4.</param>
@@ -78,6 +85,9 @@ public sealed class Credentials
     /// <param name="proof">The content of the packet: <c>user:password</c>.</param>
     /// <param name="superDigest">The super user's digest; null when none is configured.</param>
     public Credentials? Authenticate(string scheme, ReadOnlySpan<byte> proof, string? superDigest) => AuthSchemes.Authenticate(scheme, proof, this, superDigest);
+
+    /// <summary>Returns the same credentials with <see cref="IsRestoring"/>.</summary>
+    internal Credentials ForRestore() => With(new Identity(RestoreScheme, string.Empty));
 
     private static Credentials From(Identity[] identities)
     {

@@ -20,8 +20,8 @@ public static class EpochFloor
     /// <summary>The epochs that the original may have used after a backup. A switch of a pair uses 65,536.</summary>
     public const int Margin = 100_000;
 
-    /// <summary>The highest floor that a client other than the administrator may give to an empty tree.</summary>
-    internal const int MaxOfEmptyTree = 1 << 30;
+    /// <summary>The highest floor that a client other than the administrator may write.</summary>
+    internal const int MaxOfClient = 1 << 30;
 
     private const int MinutesOfYear = 365 * 24 * 60;
 

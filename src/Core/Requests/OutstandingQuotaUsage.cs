@@ -22,7 +22,11 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
     public int Count => _order.Count;
 
     /// <summary>Whether a change would exceed an enforced limit of a subtree that contains the path.</summary>
-    public bool Exceeds(ReadOnlySpan<byte> path, int count, int bytes)
+    /// <param name="path">The changed node.</param>
+    /// <param name="count">The additional nodes.</param>
+    /// <param name="bytes">The additional bytes.</param>
+    /// <param name="restorer">In a restore the client: limits that it may change are ignored. Otherwise null.</param>
+    public bool Exceeds(ReadOnlySpan<byte> path, int count, int bytes, Credentials? restorer = null)
     {
         var book = tree().Quotas;
         var length = path.Length;
@@ -34,7 +38,10 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
             if ((count != 0 && limits.CountHard > -1 && usage.Count + ahead.Count + count > limits.CountHard)
                 || (bytes != 0 && limits.BytesHard > -1 && usage.Bytes + ahead.Bytes + bytes > limits.BytesHard))
             {
-                return true;
+                if (restorer is null || !AclChecker.Allows(book.AclOfLimits(top), Permissions.Write, restorer))
+                {
+                    return true;
+                }
             }
 
             length = top.LastIndexOf((byte)'/');

@@ -20,7 +20,8 @@ internal sealed partial class RequestPreparer
         {
             case OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl:
                 var create = CreateRequest.Read(ref reader, type);
-                return Create(type, PathAt(request.Body, start, create.Path.Length), create, request, writer, zxid, wall);
+                var created = PathAt(request.Body, start, create.Path.Length);
+                return Create(type, created, create, request, writer, zxid, wall, IsTemporary(create, request, reader));
             case OpCode.Delete:
                 var delete = PathVersionRequest.Read(ref reader);
                 return Delete(PathAt(request.Body, start, delete.Path.Length), delete.Version, request.Who, writer, zxid);
@@ -41,7 +42,14 @@ internal sealed partial class RequestPreparer
     }
 
     private ErrorCode Create(
-        OpCode type, ReadOnlyMemory<byte> path, CreateRequest record, in WriteRequest request, TxnWriter writer, Zxid zxid, long wall)
+        OpCode type,
+        ReadOnlyMemory<byte> path,
+        CreateRequest record,
+        in WriteRequest request,
+        TxnWriter writer,
+        Zxid zxid,
+        long wall,
+        bool isTemporary = false)
     {
         // An atomic commit has no restore flags, because a leader of an earlier version may have to finish it.
         var restoreFlag = request.SessionId == 0 ? 0 : RestoreFlagOf(record);
@@ -75,17 +83,27 @@ internal sealed partial class RequestPreparer
             return ErrorCode.NoNode;
         }
 
-        if (!Allows(parent.Acl, Permissions.Create, request.Who))
+        if (isTemporary)
         {
-            if (!IsFloorOfEmptyTree(record, request))
+            if (!MayRaiseSequence(parentPath, parent, record.Data, request.Who))
+            {
+                return ErrorCode.NoAuth;
+            }
+
+            _temporary = path;
+        }
+        else if (!Allows(parent.Acl, Permissions.Create, request.Who))
+        {
+            if ((CreateMode)record.Flags != CreateMode.Persistent
+                || request.SessionId == 0
+                || !MayWriteFloor(path.Span, record.Data, request.Who, wall))
             {
                 return ErrorCode.NoAuth;
             }
 
             acl = AclList.ReadOnly;
         }
-
-        if (restoreFlag == RestoreFlags.RaiseSequence && !Allows(parent.Acl, Permissions.Admin, request.Who))
+        else if (restoreFlag == RestoreFlags.RaiseSequence && !Allows(parent.Acl, Permissions.Admin, request.Who))
         {
             return ErrorCode.NoAuth;
         }
@@ -115,7 +133,7 @@ internal sealed partial class RequestPreparer
             return ErrorCode.NoChildrenForEphemerals;
         }
 
-        if (rules.EnforceQuota && changes.Usage.Exceeds(path.Span, 1, record.Data.Length))
+        if (!isTemporary && ExceedsQuota(path.Span, 1, record.Data.Length, request.Who))
         {
             return ErrorCode.QuotaExceeded;
         }
@@ -159,27 +177,6 @@ internal sealed partial class RequestPreparer
         return ErrorCode.Ok;
     }
 
-    /// <summary>Returns the one of <see cref="RestoreFlags"/> that a request has; otherwise 0.</summary>
-    private static int RestoreFlagOf(CreateRequest record) => record.Flags switch
-    {
-        RestoreFlags.RaiseSequence when record.Data.Length == sizeof(int) => RestoreFlags.RaiseSequence,
-        >= RestoreFlags.AnyAcl and < RestoreFlags.RaiseSequence => RestoreFlags.AnyAcl,
-        _ => 0,
-    };
-
-    /// <summary>
-    /// Whether a request gives an empty tree its <see cref="EpochFloor"/>. Every client that controls the root node may
-    /// do that once, so that a restore into a new ensemble needs no administrator.
-    /// </summary>
-    private bool IsFloorOfEmptyTree(CreateRequest record, in WriteRequest request) =>
-        record.Path.SequenceEqual(EpochFloor.Utf8Path)
-        && (CreateMode)record.Flags == CreateMode.Persistent
-        && request.SessionId != 0
-        && EpochFloor.Decode(record.Data).Value is > 0 and <= EpochFloor.MaxOfEmptyTree
-        && changes.TryGet(RootPath.Span, out var root)
-        && root.Children == 1
-        && Allows(root.Acl, Permissions.Admin, request.Who);
-
     /// <summary>Decodes the create mode (CreateMode.fromFlag), and checks that the operation allows the kind of node.</summary>
     private ErrorCode KindOf(OpCode type, CreateMode mode, long ttl, out NodeKind kind, out bool sequential)
     {
@@ -222,7 +219,7 @@ internal sealed partial class RequestPreparer
             return ErrorCode.NoNode;
         }
 
-        if (!Allows(parent.Acl, Permissions.Delete, caller))
+        if (!Allows(parent.Acl, Permissions.Delete, caller) && !IsTemporary(path.Span, zxid))
         {
             return ErrorCode.NoAuth;
         }
@@ -251,13 +248,13 @@ internal sealed partial class RequestPreparer
         ReadOnlyMemory<byte> path, SetDataRequest record, Credentials caller, TxnWriter writer, Zxid zxid, long wall)
     {
         var code = Find(path.Span, Permissions.Write, caller, out var node);
-        if (code != ErrorCode.Ok)
+        if (code != ErrorCode.Ok && (code != ErrorCode.NoAuth || !MayWriteFloor(path.Span, record.Data, caller, wall)))
         {
             return code;
         }
 
         var growth = record.Data.Length - node.DataLength;
-        if (rules.EnforceQuota && changes.Usage.Exceeds(path.Span, 0, growth))
+        if (ExceedsQuota(path.Span, 0, growth, caller))
         {
             return ErrorCode.QuotaExceeded;
         }

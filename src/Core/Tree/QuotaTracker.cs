@@ -130,6 +130,9 @@ internal sealed class QuotaTracker(NodeStore store)
         return index < 0 ? new QuotaLimits(-1, -1, -1, -1) : QuotaLimits.Parse(store.DataOf(index));
     }
 
+    /// <summary>The ACL of the node with the limits of a subtree. That node must exist.</summary>
+    public AclList AclOfLimits(ReadOnlySpan<byte> top) => store.AclOf(store.Find(Entry(top, LimitsName)));
+
     private static byte[] Entry(ReadOnlySpan<byte> top, ReadOnlySpan<byte> name) => [.. Root, .. top, .. name];
 
     private static bool IsEntry(ReadOnlySpan<byte> path, out ReadOnlySpan<byte> top)

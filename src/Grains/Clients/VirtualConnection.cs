@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using GrainKeeper.Contracts.Trees;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 
@@ -198,7 +199,8 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
         {
             fault = $"batch {batch.Number} arrived, but {_received + 1} was expected";
         }
-        else if (batch.Bytes is null || batch.Bytes.Length > Math.Max(FrameBatch.MaxBytes, _maxFrame + 4L))
+        else if (batch.Bytes is null
+            || batch.Bytes.Length > Math.Max(FrameBatch.MaxBytes, LimitOf(batch.Bytes) + 4L))
         {
             fault = $"a batch may hold {FrameBatch.MaxBytes} bytes or one frame: send smaller batches";
         }
@@ -338,6 +340,11 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
         }
     }
 
+    /// <summary>The maximum length of the first of some frames with their length prefixes.</summary>
+    private int LimitOf(ReadOnlySpan<byte> frames) => frames.Length > 4 && RestoreFrames.IsRestore(frames[4..])
+        ? Math.Max(_maxFrame, RestoreFrames.MaxLength)
+        : _maxFrame;
+
     private string? Split(byte[] bytes, List<ReadOnlyMemory<byte>> frames)
     {
         ReadOnlyMemory<byte> rest = bytes;
@@ -349,7 +356,7 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
                 return "a batch must hold complete frames, each after its length";
             }
 
-            if (length > _maxFrame)
+            if (length > LimitOf(rest.Span))
             {
                 return $"a frame of {length} bytes is larger than the limit of {_maxFrame}: raise jute.maxbuffer on the servers or send less";
             }

@@ -37,13 +37,13 @@ internal sealed class InternalSession : IConnectionSink, IAsyncDisposable
         }
     }
 
-    /// <summary>Sends a request.</summary>
+    /// <summary>Sends a write of a restore, or the end of the session.</summary>
     /// <returns>Completes with the request's result; for a multi with that of the first failed operation.</returns>
     /// <exception cref="IOException">The connection has ended.</exception>
     public async ValueTask<Task<ErrorCode>> SendAsync(OpCode type, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
     {
         var request = new ArrayBufferWriter<byte>(RequestHeader.Size + body.Length);
-        new RequestHeader(++_xid, type).Write(new JuteWriter(request));
+        new RequestHeader(++_xid, type) { IsRestore = type != OpCode.CloseSession }.Write(new JuteWriter(request));
         request.Write(body.Span);
         return await PostAsync(request.WrittenMemory, cancellationToken);
     }

@@ -34,7 +34,13 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
     {
         var wanted = await Task.Factory.StartNew(() => Read(snapshot), cancellationToken, TaskCreationOptions.LongRunning, TaskScheduler.Default);
         var present = await trees.CopyAsync(tree, cancellationToken) ?? throw new IOException($"tree {tree} is not served here at present: try again, or use another server");
-        var plan = new TreeRestorePlan(wanted, present.Tree, Options.MaxFrame, Options.EnforceQuota);
+        var plan = new TreeRestorePlan(wanted, present.Tree, Options.MaxFrame);
+        if (wanted.Nodes.FirstOrDefault(n => IsTooLarge(n.Key, n.Value, present.Tree)).Key is { } large)
+        {
+            throw new ImportException($"the path and data of {large} exceed jute.maxbuffer, {Options.MaxFrame} bytes: "
+                + "raise it on all servers, and restore again. Nothing was changed");
+        }
+
         var ephemerals = wanted.Nodes.Count(n => n.Value.Owner.Kind == NodeKind.Ephemeral);
         plan.Warnings.Add($"not restored: versions, times, zxids, transaction records, {ephemerals} ephemeral nodes");
         if (!IsEarlierStateOf(present, wanted) && !await TryRaiseEpochAsync(tree, wanted, present, cancellationToken))
@@ -72,6 +78,12 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
             || wanted.Nodes.Any(n => n.Value.Stat.Mzxid != 0
                 && present.Tree.TryFind(Encoding.UTF8.GetBytes(n.Key), out var there)
                 && (there.Stat.Mzxid, there.Stat.Mtime) == (n.Value.Stat.Mzxid, n.Value.Stat.Mtime)));
+
+    /// <summary>Whether a node must be written, and no request within jute.maxbuffer can do that.</summary>
+    private bool IsTooLarge(string path, ImportedNode node, DataTree present) =>
+        node.Owner.Kind != NodeKind.Ephemeral
+        && RestoreFrames.FieldsOfSetData + Encoding.UTF8.GetByteCount(path) + node.Data?.Length > Options.MaxFrame
+        && !(present.TryFind(Encoding.UTF8.GetBytes(path), out var there) && there.Data.SequenceEqual(node.Data));
 
     /// <summary>Writes the <see cref="EpochFloor"/>, and waits for the election that it causes.</summary>
     private async Task<bool> TryRaiseEpochAsync(
@@ -130,7 +142,7 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
             while (inFlight.Count < MaxInFlight && requests.MoveNext())
             {
                 var (type, body, first) = requests.Current;
-                if (RequestHeader.Size + body.Length > Options.MaxFrame)
+                if (RequestHeader.Size + body.Length > Math.Max(Options.MaxFrame, RestoreFrames.MaxLength))
                 {
                     throw new ImportException($"{first} needs a request of {RequestHeader.Size + body.Length} bytes, "
                         + $"and jute.maxbuffer is {Options.MaxFrame}: raise it on all servers, and restore again");
@@ -163,8 +175,11 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
     {
         if (result.Error != ErrorCode.Ok)
         {
+            var remedy = result.Error == ErrorCode.QuotaExceeded
+                ? "The leader runs an earlier version. Upgrade it or remove the quota"
+                : "Stop the clients";
             throw new ImportException($"a change of {result.First} or of nodes after it was rejected: {result.Error}. "
-                + "Stop the clients, and restore again: completed changes are skipped");
+                + $"{remedy}, and restore again: completed changes are skipped");
         }
     }
 }

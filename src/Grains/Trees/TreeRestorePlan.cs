@@ -17,8 +17,7 @@ namespace GrainKeeper.Grains.Trees;
 /// <param name="wanted">The content of the snapshot.</param>
 /// <param name="present">The current tree.</param>
 /// <param name="maxFrame">The maximum size of a request in bytes.</param>
-/// <param name="liftsQuotas">Whether the present quotas are deleted first, because they could reject changes.</param>
-internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int maxFrame, bool liftsQuotas)
+internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int maxFrame)
 {
     private static readonly string[] _ownNodes =
         ["/zookeeper/config", "/zookeeper/trees", Lineage.StoredPath, EpochFloor.Path];
@@ -139,7 +138,7 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
     }
 
     private bool IsWanted(string path) => wanted.Nodes.TryGetValue(path, out var node) && TryFind(path, out var there)
-        && HasKind(there, node) && !(liftsQuotas && RestoreRequests.IsQuotaLimit(path));
+        && HasKind(there, node);
 
     private static bool HasKind(NodeRef there, ImportedNode node) =>
         node.Owner.Kind == there.Kind && (node.Owner.Kind != NodeKind.Ttl || node.Owner.Value == there.Ttl);

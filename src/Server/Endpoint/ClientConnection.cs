@@ -446,7 +446,8 @@ internal static class FrameSplitter
     private static string? FindFault(int length, ReadOnlySpan<byte> header, int maxFrame, int maxMultiRead)
     {
         var isMultiRead = length > 0 && LocalRequestClassifier.IsMultiRead(header);
-        return length > 0 && length <= maxMultiRead && (isMultiRead || header.IsEmpty) ? null
+        var isRestore = RestoreFrames.IsRestore(header);
+        return length > 0 && length <= maxMultiRead && (isMultiRead || isRestore || header.IsEmpty) ? null
             : isMultiRead ? $"a multiRead of {length} bytes exceeds the limit of {Math.Max(maxFrame, maxMultiRead)}: read fewer nodes at once, or raise clientMemory"
             : $"frame length {length} is outside 0..{maxFrame} (jute.maxbuffer)";
     }

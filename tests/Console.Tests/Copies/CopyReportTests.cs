@@ -2,6 +2,7 @@ using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Tests.Copies;
 
@@ -21,10 +22,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
     [Fact]
     public async Task Old_backup_restores_without_an_administrator_and_its_numbers_and_tokens_continue()
     {
-        var content = """{"gk":"backup","version":1,"time":"","trees":[{"tree":"root","zxid":"0x500000009"}]}""" + "\n"
-            + Export("""{"path":"/"}""", """{"path":"/jobs"}""", """{"path":"/jobs/j0000000007"}""");
-        var hash = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(content)));
-        var backup = content + $$"""{"gk":"backup-end","sha256":"{{hash}}"}""" + "\n";
+        var backup = Backup(1, """{"path":"/jobs"}""", """{"path":"/jobs/j0000000007"}""");
         await using var empty = await TestSilo.StartNewAsync();
         Assert.Equal(
             (0, "3 nodes of 1 tree restored\n", string.Empty),
@@ -48,14 +46,76 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
     }
 
     [Fact]
-    public async Task Import_reports_a_sequence_number_that_it_may_not_raise()
+    public async Task Restore_that_cannot_raise_the_tokens_changes_nothing()
     {
-        const string Queue = """{"path":"/q","acl":[{"perms":"cdr","scheme":"world","id":"anyone"}],"sequence":9}""";
-        var (code, _, error) = await GkAsync(["import", "-"], Export(Queue));
+        var backup = Backup(2, """{"path":"/fenced"}""");
+        string[] restore = ["restore", "-", "--yes", "--timeout", "60"];
+        var (code, _, error) = await GkAsync(restore, backup);
+        Assert.Equal(1, code);
+        Assert.Matches("^gk: nothing was restored, because the fencing tokens .*GK_AUTH.* add --keep-epoch\n$", error);
+        await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers.Split('/')[0]));
+        Assert.Null(await client.ExistsAsync("/fenced"));
+        Assert.Equal(
+            (0, "2 nodes of 1 tree restored\n", string.Empty), await GkAsync([.. restore, "--keep-epoch"], backup));
+    }
+
+    [Fact]
+    public async Task Restore_raises_the_tokens_of_another_ensemble_that_has_nodes_and_no_administrator()
+    {
+        await using var target = await TestSilo.StartNewAsync(
+            change: c => c with { Replica = c.Replica with { SuperDigest = null } });
+        await Gk.RunAsync(target, ["create", "/used"]);
+        var (_, own, _) = await Gk.RunAsync(target, ["backup", "-"]);
+        Assert.Equal(1, await EpochAfterAsync(own));
+        Assert.Equal(100_005, await EpochAfterAsync(Backup(2, """{"path":"/fenced"}""")));
+
+        async Task<long> EpochAfterAsync(string backup)
+        {
+            var (code, _, error) = await Gk.RunAsync(target, ["restore", "-", "--yes", "--timeout", "60"], backup);
+            Assert.Equal((0, string.Empty), (code, error));
+            await using var client = await GrainKeeperClient.ConnectAsync(target.ClientOptions);
+            return (await client.SetDataAsync("/used", "x")).Mzxid >> 32;
+        }
+    }
+
+    [Fact]
+    public async Task Quota_that_the_client_may_not_change_stops_a_restore_or_undo_before_its_first_change()
+    {
+        await using var target = await TestSilo.StartNewAsync(
+            change: c => c with { Replica = c.Replica with { EnforceQuota = true } });
+        await using var client = await GrainKeeperClient.ConnectAsync(target.ClientOptions);
+        await client.CreateAsync("/q");
+        var creates = Enumerable.Range(0, 600).Select(n => new TreeOperation.Create($"/q/{n}", default));
+        await client.MultiAsync([.. creates]);
+        var moment = $"0x{client.LastZxid:x}";
+        var (_, backup, _) = await Gk.RunAsync(target, ["backup", "-"]);
+        await client.DeleteSubtreeAsync("/q");
+        await client.CreateAsync("/q");
+        await Gk.RunAsync(target, ["setquota", "/q", "-N", "600"]);
+        await client.SetAclAsync("/zookeeper/quota/q/zookeeper_limits", AclList.ReadOnly);
+        foreach (var command in (string[])["restore - --yes", $"restore /q -r --at {moment} --yes"])
+        {
+            var (code, _, error) = await Gk.RunAsync(target, command.Split(' '), backup);
+            Assert.Matches(@"^gk: /q/\d+ would exceed the hard quota of /q, 600 nodes. Nothing was changed: ", error);
+            Assert.Equal((1, 0), (code, await client.GetAllChildrenNumberAsync("/q")));
+        }
+    }
+
+    [Fact]
+    public async Task Import_raises_sequence_numbers_without_all_permissions_and_reports_one_that_it_may_not_raise()
+    {
+        const string Acl = """ "acl":[{"perms":"c","scheme":"world","id":"anyone"}] """;
+        var export = Export(
+            $$"""{"path":"/q",{{Acl}},"sequence":9}""",
+            """{"path":"/q/n0000000008"}""",
+            $$"""{"path":"/high",{{Acl}},"sequence":2000000000}""",
+            """{"path":"/high/n1999999999"}""");
+        var (code, _, error) = await GkAsync(["import", "-"], export);
         Assert.Equal(0, code);
-        Assert.Contains("the sequence numbers below 1 nodes, for example /q,", error, StringComparison.Ordinal);
-        Assert.Empty((await GkAsync(["import", "-", "--auth", TestSilo.Administrator], Export(Queue))).Error);
+        Assert.Contains("the sequence numbers below 1 nodes, for example /high,", error, StringComparison.Ordinal);
         Assert.Equal((0, "/q/n0000000009\n", string.Empty), await GkAsync(["create", "-s", "/q/n", "x"]));
+        Assert.Empty((await GkAsync(["import", "-", "--auth", TestSilo.Administrator], export)).Error);
+        Assert.Equal((0, "/high/n2000000000\n", string.Empty), await GkAsync(["create", "-s", "/high/n", "x"]));
     }
 
     [Fact]
@@ -122,6 +182,15 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
         var (code, _, error) = await GkAsync(command.Split(' '));
         Assert.Equal(1, code);
         Assert.EndsWith("retry with its present version)\n", error, StringComparison.Ordinal);
+    }
+
+    private static string Backup(int version, params string[] nodes)
+    {
+        const string Trees = """[{"tree":"root","zxid":"0x500000009"}]""";
+        var content = $$"""{"gk":"backup","version":{{version}},"time":"","trees":{{Trees}}}""" + "\n"
+            + Export(["""{"path":"/"}""", .. nodes]);
+        var hash = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(content)));
+        return content + $$"""{"gk":"backup-end","sha256":"{{hash}}"}""" + "\n";
     }
 
     private static string Export(params string[] nodes) => string.Join(

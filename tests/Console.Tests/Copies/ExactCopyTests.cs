@@ -48,7 +48,7 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         Assert.Equal(Describe(generated, withStats: true), Describe(await TreeAsync(source), withStats: true));
 
         await using var client = await ConnectAsync(source);
-        await client.CreateAsync(RandomTree.Top + "/lock-", mode: CreateMode.EphemeralSequential);
+        await client.CreateAsync("/keeper/lock-", mode: CreateMode.EphemeralSequential);
         var original = await TreeAsync(source);
         var restored = await BackUpAndRestoreAsync(source, original);
         await UndoAsync(restored, original);
@@ -66,7 +66,10 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         Assert.Equal(Describe(original), Describe(await TreeAsync(target)));
         await AssertTokensIncreaseAsync(target, original, EpochFloor.Margin);
 
-        // An interrupted restore can be repeated, although the quota is exceeded now.
+        // An interrupted restore can be repeated, although the quotas exist and are exceeded now.
+        await GkAsync(target, ["setquota", "/zzz", "-B", "100"]);
+        await GkAsync(target, ["set", "/zzz/over", "other"]);
+        await GkAsync(target, ["setquota", "/zzz", "-B", "1"]);
         Assert.Empty((await GkAsync(target, ["restore", "-", "--yes"], backup)).Error);
         Assert.Equal(Describe(original), Describe(await TreeAsync(target)));
         return target;
@@ -78,6 +81,8 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         var moment = $"0x{(await TreeAsync(silo)).LastApplied.Value:x}";
         await client.DeleteSubtreeAsync(RandomTree.Top);
         await client.CreateAsync(RandomTree.Top, mode: CreateMode.Container);
+
+        // The earlier state exceeds the hard quota.
         var (_, error) = await GkAsync(silo, ["restore", RandomTree.Top, "-r", "--at", moment, "--yes"]);
         Assert.Equal("gk: warning: the restored nodes have new versions, times and zxids\n", error);
         Assert.Equal(Below(RandomTree.Top, Describe(original)), Below(RandomTree.Top, Describe(await TreeAsync(silo))));
@@ -96,7 +101,10 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
 
     private async Task RestoreSnapshotAsync(TestSilo source, DataTree original)
     {
+        // The target has the same hard quota already.
         var target = await StartAsync();
+        await GkAsync(target, ["create", RandomTree.Top]);
+        await GkAsync(target, ["setquota", RandomTree.Top, "-N", "1"]);
         using var http = new HttpClient();
         http.DefaultRequestHeaders.Add("Authorization", "digest super:password");
         using var snapshot = new ByteArrayContent(await http.GetByteArrayAsync(UriOf(source, "snapshot")));

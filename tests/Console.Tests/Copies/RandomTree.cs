@@ -5,7 +5,7 @@ using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Tests.Copies;
 
-/// <summary>A tree with all kinds of nodes and ACLs, extreme sizes and counters, and an exceeded quota.</summary>
+/// <summary>A tree with all kinds of nodes and ACLs, extreme sizes and counters, and exceeded quotas.</summary>
 /// <param name="seed">Determines the tree.</param>
 /// <param name="maxFrame">The servers' <c>jute.maxbuffer</c>.</param>
 internal sealed class RandomTree(int seed, int maxFrame)
@@ -40,10 +40,14 @@ internal sealed class RandomTree(int seed, int maxFrame)
         Add("/", [], AclList.Open, 6);
         Add("/zookeeper", [], AclList.Open, 0);
         Add("/zookeeper/quota", [], _acls[2], 0);
-        Add("/zookeeper/quota/zzz", [], AclList.Open, 2);
-        var limits = new QuotaLimits(1, 1, CountHard: 1, BytesHard: 1).ToString();
-        Add("/zookeeper/quota/zzz/zookeeper_limits", Encoding.ASCII.GetBytes(limits), AclList.Open, 0);
-        Add("/zookeeper/quota/zzz/zookeeper_stats", [], AclList.Open, 0);
+        foreach (var quota in (string[])["/zookeeper/quota/zzz", "/zookeeper/quota" + Top])
+        {
+            var limits = new QuotaLimits(1, 1, CountHard: 1, BytesHard: 1).ToString();
+            Add(quota, [], AclList.Open, 2);
+            Add(quota + "/zookeeper_limits", Encoding.ASCII.GetBytes(limits), AclList.Open, 0);
+            Add(quota + "/zookeeper_stats", [], AclList.Open, 0);
+        }
+
         _builder.AddSystemNodes();
         Add("/zzz", [1, 2, 3], AclList.Open, 9);
         Add("/zzz/over", [4], AclList.Open, 0);
@@ -60,6 +64,13 @@ internal sealed class RandomTree(int seed, int maxFrame)
         Add($"{Top}/full", Bytes(maxFrame - Fields - $"{Top}/full".Length), _acls[2], 0, NodeKind.Ttl);
         Add($"{Top}/guarded", Bytes(maxFrame / 2), LargestAcl($"{Top}/guarded"), 0);
         Add($"{Top}/{new string('p', maxFrame / 3)}", Bytes(maxFrame / 2), AclList.Open, 7);
+
+        // Servers have appended a number to this path, and replaced "auth" in this ACL.
+        Add($"{Top}/{new string('q', maxFrame - 32 - Top.Length - 1)}", [], Pick(_acls), Pick(_counters));
+        Add($"{Top}/expanded", Bytes(maxFrame / 2), ExpandedAcl(), 0);
+
+        // No child shows that this counter has overflowed.
+        Add($"{Top}/consumed", [], AclList.Open, int.MinValue + 1 + _random.Next(1_000));
         return _builder.Complete(Last);
     }
 
@@ -92,6 +103,13 @@ internal sealed class RandomTree(int seed, int maxFrame)
         var id = "u:" + new string('h', maxFrame - Fields - path.Length - FieldsOfEntry - 2);
         return new AclList([new AclEntry(Permissions.All, "digest", id)]);
     }
+
+    /// <summary>Returns an ACL that is longer than any request.</summary>
+    private AclList ExpandedAcl() => new(
+    [
+        .. Enumerable.Range(0, (maxFrame / 1_000) + 2)
+            .Select(n => new AclEntry((Permissions)(n + 1), "digest", new string('u', 1_000) + ":hash")),
+    ]);
 
     private void Add(string path, byte[]? data, AclList acl, int counter, NodeKind kind = NodeKind.Persistent)
     {

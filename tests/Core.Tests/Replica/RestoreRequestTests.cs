@@ -80,8 +80,91 @@ public class RestoreRequestTests
         Assert.Equal(ErrorCode.NoAuth, client.Error(OpCode.Delete, Frames.PathVersion(EpochFloor.Path)));
     }
 
-    private static ErrorCode Raise(TestClient client, string child, int sequence) => client.Error(
-        OpCode.Create,
+    [Fact]
+    public void Without_an_administrator_the_owner_of_the_root_may_raise_the_floor_once_a_minute()
+    {
+        var ensemble = new TestEnsemble(1);
+        var client = new TestClient(ensemble[1]).Connect();
+        client.Create("/used");
+        Assert.Equal(ErrorCode.Ok, client.Error(OpCode.Create, Frames.Create(EpochFloor.Path, "1")));
+        Assert.Equal(ErrorCode.NoAuth, client.Error(OpCode.SetData, Frames.SetData(EpochFloor.Path, "1")));
+        ensemble.Advance(60_000);
+        client = new TestClient(ensemble[1]).Connect();
+        Assert.Equal(ErrorCode.Ok, client.Error(OpCode.SetData, Frames.SetData(EpochFloor.Path, "1")));
+        client.Ask(OpCode.SetAcl, Frames.SetAcl("/", AclList.ReadOnly));
+        ensemble.Advance(60_000);
+        client = new TestClient(ensemble[1]).Connect();
+        Assert.Equal(ErrorCode.NoAuth, client.Error(OpCode.SetData, Frames.SetData(EpochFloor.Path, "1")));
+    }
+
+    [Theory]
+    [InlineData(Permissions.Create, true, 1 << 30, true)]
+    [InlineData(Permissions.Create, true, (1 << 30) + 1, false)]
+    [InlineData(Permissions.Create | Permissions.Admin, true, -5, true)]
+    [InlineData(Permissions.Read, true, 9, false)]
+    [InlineData(Permissions.Read, false, -5, true)]
+    public void Temporary_child_raises_a_number_for_a_client_that_could_do_so_in_other_ways(
+        Permissions permissions, bool hasChild, int sequence, bool isRaised)
+    {
+        var administrator = Super();
+        administrator.Ask(OpCode.Create, Frames.Create("/q", acl: Frames.Acl(permissions, "world", "anyone")));
+        administrator.Create(hasChild ? "/q/child" : "/other");
+        var client = new TestClient(_ensemble.Follower).Connect();
+        (OpCode, byte[]) raise = (OpCode.Create, RaiseBody("/q/t", sequence));
+
+        // The missing permission to delete applies to all other nodes.
+        (OpCode, byte[]) delete = (OpCode.Delete, Frames.PathVersion("/q/t"));
+        client.Ask(OpCode.Multi, Frames.Multi(raise, delete, (OpCode.Delete, Frames.PathVersion("/q/child"))));
+        client.Ask(OpCode.Multi, Frames.Multi(raise, delete));
+        Assert.True(_ensemble.Leader.State.Tree.TryFind("/q"u8, out var node));
+        Assert.Equal((isRaised ? sequence : 1, hasChild ? 1 : 0), (node.InternalCVersion, node.NumChildren));
+    }
+
+    [Theory]
+    [InlineData(true, Permissions.Write, ErrorCode.Ok)]
+    [InlineData(true, Permissions.Read, ErrorCode.QuotaExceeded)]
+    [InlineData(false, Permissions.Write, ErrorCode.QuotaExceeded)]
+    public void Restore_exceeds_a_quota_that_its_client_may_change(bool isRestore, Permissions limits, ErrorCode error)
+    {
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { EnforceQuota = true });
+        var client = new TestClient(ensemble.Follower).Connect();
+        client.Create("/q");
+        client.Create("/zookeeper/quota/q");
+        var (data, acl) = (new QuotaLimits(-1, -1, 1, 0).ToString(), Frames.Acl(limits, "world", "anyone"));
+        client.Ask(OpCode.Create, Frames.Create("/zookeeper/quota/q/zookeeper_limits", data, acl: acl));
+        Assert.Equal(error, Write(ensemble, client, OpCode.Create, Frames.Create("/q/a"), isRestore));
+        Assert.Equal(error, Write(ensemble, client, OpCode.SetData, Frames.SetData("/q", "x"), isRestore));
+    }
+
+    [Theory]
+    [InlineData(true, 2_000, 5_000, ErrorCode.Ok)]
+    [InlineData(true, 2_030, 10, null)]
+    [InlineData(false, 2_000, 5_000, null)]
+    public void Restore_may_be_longer_than_the_frame_limit_but_creates_no_larger_node(
+        bool isRestore, int data, int id, ErrorCode? error)
+    {
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { MaxFrame = 2_048 });
+        var client = new TestClient(ensemble.Follower).Connect();
+        var acl = Frames.Acl(Permissions.All, "digest", "u:" + new string('h', id));
+        var create = Frames.Create("/n", new string('d', data), acl: acl);
+        Assert.Equal(error, Write(ensemble, client, OpCode.Create2, create, isRestore));
+        Assert.Equal(error is null, client.CloseReason is not null);
+    }
+
+    /// <returns>The result; null without a reply.</returns>
+    private static ErrorCode? Write(TestEnsemble ensemble, TestClient client, OpCode type, byte[] body, bool isRestore)
+    {
+        client.Received.Clear();
+        var header = Frames.Bytes(w => new RequestHeader(1_000, type) { IsRestore = isRestore }.Write(w));
+        client.SendRaw([[.. header, .. body]]);
+        ensemble.Run();
+        return client.Received is [var reply] ? reply.Error : null;
+    }
+
+    private static ErrorCode Raise(TestClient client, string child, int sequence) =>
+        client.Error(OpCode.Create, RaiseBody(child, sequence));
+
+    private static byte[] RaiseBody(string child, int sequence) =>
         Frames.Bytes(w =>
         {
             w.WriteString(child);
@@ -89,7 +172,7 @@ public class RestoreRequestTests
             w.WriteInt(sequence);
             AclJuteConverter.Write(w, AclList.Open);
             w.WriteInt(RestoreFlags.RaiseSequence);
-        }));
+        });
 
     private TestClient Super()
     {

@@ -123,6 +123,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
         set;
     }
 
+    /// <summary>Writes with a longer body than this have <see cref="RequestHeader.IsRestore"/>.</summary>
+    internal int RestoresAbove { get; set; } = int.MaxValue;
+
     /// <summary>Why no server accepts the session.</summary>
     internal string Failures => _connector.Failures;
 
@@ -141,7 +144,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
     /// <param name="first">Whether to send it before all other waiting requests.</param>
     internal async Task<T> SendAsync<T>(PendingRequest<T> request, CancellationToken token, bool first = false)
     {
-        if (request.Body.Length + 8 > MaxFrame)
+        request.IsRestore = request.Body.Length > RestoresAbove && request.IsWrite;
+        if (request.Body.Length + 8 > MaxFrame
+            && !(request.IsRestore && RestoreFrames.IsPermitted(request.Type, request.Body.Span, MaxFrame)))
         {
             var remedy = request.Type == OpCode.MultiRead ? "read fewer nodes at once" : "store less in one node";
             throw GrainKeeperException.WithMessage(

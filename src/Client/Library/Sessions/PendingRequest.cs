@@ -23,6 +23,9 @@ internal abstract class PendingRequest(OpCode type, ReadOnlyMemory<byte> body, s
     /// <summary>For a multi: the maximum number of nodes that it removes with their subtrees. The servers store a result for each.</summary>
     internal int RemovedNodes { get; init; }
 
+    /// <summary>See <see cref="RequestHeader.IsRestore"/>.</summary>
+    internal bool IsRestore { get; set; }
+
     /// <summary>How many times it was sent.</summary>
     internal int Sends { get; set; }
 

@@ -202,11 +202,12 @@ internal sealed class FrameWriter
     /// <summary>Returns the size of a request's frame in bytes, with its length prefix.</summary>
     internal static int SizeOf(ReadOnlyMemory<byte> body) => 12 + body.Length;
 
-    internal void Request(int xid, OpCode type, ReadOnlySpan<byte> body, bool isLinearizable = false)
+    internal void Request(
+        int xid, OpCode type, ReadOnlySpan<byte> body, bool isLinearizable = false, bool isRestore = false)
     {
         var writer = new JuteWriter(_frames);
         writer.WriteInt(8 + body.Length);
-        new RequestHeader(xid, type, isLinearizable).Write(writer);
+        new RequestHeader(xid, type, isLinearizable) { IsRestore = isRestore }.Write(writer);
         writer.WriteRaw(body);
     }
 

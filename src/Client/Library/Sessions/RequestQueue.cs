@@ -141,7 +141,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 
                 request.Sends++;
                 _sent.Enqueue(request);
-                frames.Request(request.Xid, request.Type, request.Body.Span, request.Consistency == ReadConsistency.Linearizable);
+                var isLinearizable = request.Consistency == ReadConsistency.Linearizable;
+                frames.Request(request.Xid, request.Type, request.Body.Span, isLinearizable, request.IsRestore);
             }
 
             if (_waiting.Count > 0)

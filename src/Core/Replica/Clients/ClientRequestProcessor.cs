@@ -404,7 +404,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     private void ProcessFrame(ConnectedClient client, ReadOnlyMemory<byte> frame, Now now)
     {
-        if (frame.Length > _options.MaxFrame && (client.Phase == ClientPhase.Connecting || frame.Length > LocalRequestClassifier.MaxMultiRead || !LocalRequestClassifier.IsMultiRead(frame.Span)))
+        if (frame.Length > _options.MaxFrame && (client.Phase == ClientPhase.Connecting || !MayBeLong(frame.Span)))
         {
             _connections.Close(client, $"a frame of {frame.Length} bytes exceeds the limit of {_options.MaxFrame}; raise MaxFrame (jute.maxbuffer) on all servers");
             return;
@@ -431,6 +431,10 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
+    private bool MayBeLong(ReadOnlySpan<byte> frame) => LocalRequestClassifier.IsMultiRead(frame)
+        ? frame.Length <= LocalRequestClassifier.MaxMultiRead
+        : frame.Length < _options.MaxTxnBytes / 2 && RestoreFrames.IsPermitted(frame, _options.MaxFrame);
+
     /// <summary>Processes the frames that had to wait, until the client must wait again.</summary>
     private void ProcessEarlyFrames(ConnectedClient client)
     {
@@ -456,6 +460,10 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             if (header.Type is not (OpCode.Auth or OpCode.Sasl) && !_authenticator.IsAuthenticated(client))
             {
                 Answer(client, PendingReplyKind.ReadyThenClose, header.Xid, header.Type, ErrorCode.SessionClosedRequireSaslAuth);
+            }
+            else if (header.IsRestore && WriteRequestFormat.IsWrite(header.Type))
+            {
+                SubmitToLeader(client, header.Xid, header.Type, frame[HeaderSize..], client.Credentials.ForRestore());
             }
             else if (header.IsLinearizable)
             {
@@ -540,7 +548,8 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
     }
 
-    private void SubmitToLeader(ConnectedClient client, int xid, OpCode type, ReadOnlyMemory<byte> body)
+    private void SubmitToLeader(
+        ConnectedClient client, int xid, OpCode type, ReadOnlyMemory<byte> body, Credentials? who = null)
     {
         if ((type == OpCode.Sync && !IsSync(body.Span)) || (WriteRequestFormat.IsKeeperWrite(type) && !WriteRequestFormat.IsWellFormed(type, body.Span)))
         {
@@ -559,7 +568,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         var pending = new PendingReply(PendingReplyKind.Leader, xid, type, Body: body)
         {
             HasKeeperWrites = KeeperReplies.IsNeeded(type, body.Span),
-            Who = client.Credentials,
+            Who = who ?? client.Credentials,
         };
         _connections.Enqueue(client, pending, body.Length);
         if (type == OpCode.CloseSession)

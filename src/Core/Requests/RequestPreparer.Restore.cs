@@ -1,0 +1,77 @@
+using System.Buffers.Binary;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Core.Requests;
+
+/// <content>What a client may do to restore a copy without being the administrator.</content>
+internal sealed partial class RequestPreparer
+{
+    /// <summary>Creates also raise a sequence number. This limit keeps it far from its overflow.</summary>
+    private const uint MaxSequenceOfCreator = 1 << 30;
+
+    /// <summary>The minimum time in ms between two elections that a client causes by the epoch floor.</summary>
+    private const int FloorInterval = 60_000;
+
+    // The path of the last temporary child.
+    private ReadOnlyMemory<byte> _temporary;
+
+    /// <summary>Whether the servers have an identity that bypasses all ACLs.</summary>
+    public bool HasAdministrator { get; set; } = true;
+
+    /// <summary>Returns the one of <see cref="RestoreFlags"/> that a request has; otherwise 0.</summary>
+    private static int RestoreFlagOf(CreateRequest record) => record.Flags switch
+    {
+        RestoreFlags.RaiseSequence when record.Data.Length == sizeof(int) => RestoreFlags.RaiseSequence,
+        >= RestoreFlags.AnyAcl and < RestoreFlags.RaiseSequence => RestoreFlags.AnyAcl,
+        _ => 0,
+    };
+
+    /// <summary>Whether the node of a create exists only within its multi, to raise a sequence number.</summary>
+    private static bool IsTemporary(CreateRequest record, in WriteRequest request, JuteReader rest) =>
+        record.Flags == RestoreFlags.RaiseSequence
+        && request is { Type: OpCode.Multi, SessionId: not 0 }
+        && RestoreFrames.IsTemporary(record, ref rest);
+
+    /// <summary>Whether a client may raise the sequence number of a node by a temporary child.</summary>
+    private bool MayRaiseSequence(
+        ReadOnlyMemory<byte> path, in OutstandingNode node, ReadOnlySpan<byte> number, Credentials caller)
+    {
+        if (Allows(node.Acl, Permissions.Create, caller)
+            && (BinaryPrimitives.ReadUInt32BigEndian(number) <= MaxSequenceOfCreator
+                || Allows(node.Acl, Permissions.Admin, caller)))
+        {
+            return true;
+        }
+
+        // The client could also delete the node, and create it with another ACL.
+        return node.Children == 0
+            && !SystemPaths.IsPermanent(path.Span)
+            && TrySplit(path.Span, out var parentLength)
+            && changes.TryGet(ParentOf(path, parentLength).Span, out var parent)
+            && Allows(parent.Acl, Permissions.Create, caller)
+            && Allows(parent.Acl, Permissions.Delete, caller);
+    }
+
+    /// <summary>Whether a node is the temporary child that this transaction has created last.</summary>
+    private bool IsTemporary(ReadOnlySpan<byte> path, Zxid zxid) =>
+        _temporary.Span.SequenceEqual(path) && changes.TryGet(path, out var node) && node.Czxid == zxid.Value;
+
+    /// <summary>
+    /// Whether a client may write the <see cref="EpochFloor"/> against its ACL. A client that controls the root node
+    /// may do that once a minute, if the tree is empty or the servers have no administrator.
+    /// </summary>
+    private bool MayWriteFloor(ReadOnlySpan<byte> path, ReadOnlySpan<byte> data, Credentials caller, long wall) =>
+        path.SequenceEqual(EpochFloor.Utf8Path)
+        && EpochFloor.Decode(data).Value is > 0 and <= EpochFloor.MaxOfClient
+        && (!changes.TryGet(path, out var floor) || Math.Abs(wall - floor.Mtime) >= FloorInterval)
+        && changes.TryGet(RootPath.Span, out var root)
+        && (root.Children == 1 || !HasAdministrator)
+        && Allows(root.Acl, Permissions.Admin, caller);
+
+    /// <summary>Whether a change exceeds a hard quota. A restore may exceed those that its client may change.</summary>
+    private bool ExceedsQuota(ReadOnlySpan<byte> path, int count, int bytes, Credentials caller) =>
+        rules.EnforceQuota && changes.Usage.Exceeds(
+            path, count, bytes, !caller.IsRestoring ? null : rules.SkipAcl ? Credentials.Server : caller);
+}
