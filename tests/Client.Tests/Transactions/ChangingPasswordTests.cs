@@ -1,3 +1,4 @@
+using System.Data;
 using System.Transactions;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
@@ -18,12 +19,10 @@ public sealed class ChangingPasswordTests(ShopDatabases shop) : RecipeTest
         var (client, name) = (await ConnectAsync(), Guid.NewGuid().ToString());
         await using var source = SourceOf(
             $"{shop.TextOfPrimary("gk")};Application Name={name}", () => isNew ? Guid.NewGuid().ToString() : "same");
-        await using var stock = await source.OpenConnectionAsync();
         var closings = 0;
-        stock.StateChange += (_, _) => closings++;
         for (var i = 0; i < 12; i++)
         {
-            await TakeAsync(client, stock);
+            closings += await TakeAsync(client, source);
         }
 
         Assert.InRange(await shop.CountConnectionsAsync(name), 1, 8);
@@ -45,8 +44,7 @@ public sealed class ChangingPasswordTests(ShopDatabases shop) : RecipeTest
 
         async Task UseAsync()
         {
-            await using var stock = await source.OpenConnectionAsync();
-            await TakeAsync(client, stock);
+            await TakeAsync(client, source);
             Assert.Empty((await worker.ListAsync("none", default)).Branches);
         }
     }
@@ -90,18 +88,23 @@ public sealed class ChangingPasswordTests(ShopDatabases shop) : RecipeTest
 
     private string TextOf(ExternalStoreProcess proxy) => shop.Stock.ConnectionString + ShopDatabases.SettingsOf(proxy);
 
-    private async Task TakeAsync(GrainKeeperClient client, NpgsqlConnection stock)
+    /// <summary>Commits a scope whose connection outlives it. Returns how often that connection was closed.</summary>
+    private async Task<int> TakeAsync(GrainKeeperClient client, NpgsqlDataSource source)
     {
-        var order = shop.NextOrder();
+        var (order, closings) = (shop.NextOrder(), 0);
+        await using var stock = source.CreateConnection();
+        stock.StateChange += (_, change) => closings += change.CurrentState == ConnectionState.Closed ? 1 : 0;
         using (var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
         {
             await client.Transactions.EnlistScopeAsync([stock]);
+            await stock.OpenAsync();
             await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({order})");
             scope.Complete();
         }
 
         await Eventually.Is(
             async () => await client.EnlistedTransactions.ListAsync().AllAsync(t => t.IsFinished), "the commit");
-        Assert.Equal((false, true), await shop.FindAsync(order));
+        Assert.Equal((ConnectionState.Open, (false, true)), (stock.State, await shop.FindAsync(order)));
+        return closings;
     }
 }

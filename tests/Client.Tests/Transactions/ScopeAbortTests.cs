@@ -178,12 +178,12 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
         await using var other = new NpgsqlConnection(text);
         await using var stock = shop.Stock.CreateConnection();
         await other.OpenAsync();
-        await orders.OpenAsync();
         var written = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         var ordering = Task.Run(async () =>
         {
             using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
             await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await orders.OpenAsync();
             await stock.OpenAsync();
             await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
             await Record.ExceptionAsync(() => ShopDatabases.RunAsync(stock, statement));

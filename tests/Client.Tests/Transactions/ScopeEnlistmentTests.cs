@@ -100,6 +100,27 @@ public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
         }
     }
 
+    [Fact]
+    public async Task Scope_commits_a_connection_that_has_set_a_local_role()
+    {
+        var (client, order) = (await ConnectAsync(), shop.NextOrder());
+        await ShopDatabases.RunAsync(
+            shop.Stock, "CREATE ROLE picker; CREATE ROLE store LOGIN IN ROLE picker; GRANT INSERT ON taken TO picker");
+        using (var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await using var orders = shop.Orders.CreateConnection();
+            await using var stock = new NpgsqlConnection(shop.TextOfPrimary("store"));
+            await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await orders.OpenAsync();
+            await stock.OpenAsync();
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order})");
+            await ShopDatabases.RunAsync(stock, $"SET LOCAL ROLE picker; INSERT INTO taken VALUES ({order})");
+            scope.Complete();
+        }
+
+        await AssertOutcomeAsync(order, isCommitted: true);
+    }
+
     private static void CompleteIf(TransactionScope scope, bool completes)
     {
         if (completes)
