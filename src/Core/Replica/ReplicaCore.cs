@@ -187,8 +187,8 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     /// <summary>A copy of the atomic commit records in the applied state. Between steps only.</summary>
     public TransactionRecordTable StoredTransactionRecords => _state.TransactionRecordTable.Copy();
 
-    /// <summary>The memory of these records, in bytes.</summary>
-    public long TransactionRecordBytes => _state.TransactionRecordTable.MemoryBytes;
+    /// <summary>The size of these records.</summary>
+    public RecordTableSize TransactionRecordSize => _state.TransactionRecordTable.Size;
 
     /// <summary>
     /// The number of unfinished atomic commit roles (coordinators and participants) in the applied state. A role is unfinished if it may have voted Yes and does not know the decision, or if it must still send its

@@ -3,6 +3,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
@@ -40,16 +41,24 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         : this(MemoryCapacity.OfProcess, new DiskCapacity(limits))
     {
         IsWitness = limits.IsWitness;
-        Transactions = new TransactionMemory(limits.TransactionMemory, IsWitness ? null : MemoryCapacity.OfProcess);
+        Transactions = new TransactionMemory(limits.TransactionMemory, IsWitness ? null : MemoryCapacity.OfProcess)
+        {
+            Records = new(Disk),
+        };
     }
 
     /// <summary>The memory of transactions. It reduces the capacity for data.</summary>
-    public TransactionMemory Transactions { get; } = new(new ServerLimits().TransactionMemory, memory);
+    public TransactionMemory Transactions { get; } = new(new ServerLimits().TransactionMemory, memory)
+    {
+        Records = new(disk),
+    };
 
     /// <summary>Whether the disk is nearly full. Thread-safe.</summary>
     internal bool IsDiskShort => disk.IsShort;
 
     private DiskCapacity Disk => disk;
+
+    private RecordLimits Records => Transactions.Records!;
 
     /// <summary>Measures the disk and reports to the other servers, on the calling thread.</summary>
     private Action? MeasureNow { get; set; }
@@ -155,6 +164,8 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         private const int SnapshotInterval = 10_000;
 
         private readonly TransactionMemory.Account _records = all.Transactions.OpenRecords();
+        private readonly RecordLimits.Tree _recordLimits = new(all.Records);
+        private long _recordSnapshotBytes;
         private long _bytes;
         private long _significantChange = long.MaxValue;
         private long _logged;
@@ -176,8 +187,13 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         /// <param name="bytes">Its size in memory.</param>
         public bool HasChangedSignificantly(long bytes) => Math.Abs(bytes - _bytes) >= _significantChange;
 
-        /// <summary>Sets the memory of the tree's transaction records.</summary>
-        public void SetRecordBytes(long bytes) => _records.Set(bytes);
+        /// <summary>Sets the size of the tree's transaction records.</summary>
+        public void SetRecords(RecordTableSize size)
+        {
+            _records.Set(size.MemoryBytes);
+            _recordLimits.Set(size);
+            _recordSnapshotBytes = size.SnapshotBytes;
+        }
 
         /// <summary>Sets the tree's size.</summary>
         /// <param name="bytes">Its size in memory.</param>
@@ -205,6 +221,7 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
             // No measurement of the disk includes the transactions that are still queued.
             _updates = all.Updates;
             var available = all.GetAvailable(self, quorum(), now).After(growth: 0, _queued);
+            all.Records.SetCapacity(available.PersistentData);
             var (known, current) = (core.DataCapacity, AvailableCapacity.Min(available, AvailableCapacity.Unlimited));
             if (Differs(known.PersistentData, current.PersistentData) || Differs(known.EphemeralData, current.EphemeralData) || Differs(known.Log, current.Log))
             {
@@ -241,7 +258,8 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
             _purgedSnapshots = storage.PurgeSuperseded(committed, OnPurged) ? files.SnapshotsWritten : _purgedSnapshots;
 
             // The active segment remains after a snapshot, so at first only the log since that snapshot counts.
-            if (all.Disk.ShouldSnapshot(_bytes, now >= _nextSnapshot ? files.LogBytes : logged - _loggedAtSnapshot))
+            var log = now >= _nextSnapshot ? files.LogBytes : logged - _loggedAtSnapshot;
+            if (all.Disk.ShouldSnapshot(_bytes + _recordSnapshotBytes, log))
             {
                 (_nextSnapshot, _loggedAtSnapshot) = (now + SnapshotInterval, logged);
                 post(new ReplicaInput.BeginSnapshot());
@@ -283,6 +301,8 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
 
         private Task StartAsync(CancellationToken cancellationToken)
         {
+            capacity.Records.LimitForEarlierRelease(
+                options.Limits.GetRolesOfEarlierRelease(options.Replica), () => liveness.PeerWithoutPackedRoles);
             capacity.MeasureNow = Measure;
             _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Measure(), null, TimeSpan.Zero, _interval);
             return Task.CompletedTask;

@@ -36,6 +36,18 @@ internal sealed class DiskCapacity(ServerLimits limits)
         }
     }
 
+    /// <summary>The bytes that the trees may not take.</summary>
+    public long Reserve
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return limits.GetDiskReserve(_last is { } disk ? SizeOf(disk) : long.MaxValue);
+            }
+        }
+    }
+
     /// <summary>Whether the free space is low enough to be reported to the other servers.</summary>
     public bool IsLow
     {

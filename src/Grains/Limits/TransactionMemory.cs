@@ -32,6 +32,9 @@ internal sealed class TransactionMemory
     /// <summary>The bytes in use.</summary>
     public long Used => Volatile.Read(ref _used);
 
+    /// <summary>Further limits of the records; null if there are none.</summary>
+    public RecordLimits? Records { get; init; }
+
     /// <summary>The memory of timelines.</summary>
     public TimelineBlocks Timelines { get; }
 
@@ -74,7 +77,7 @@ internal sealed class TransactionMemory
             && _heap?.GetAvailable(MonotonicClock.Milliseconds) is var (persistent, ephemeral)
             && persistent + ephemeral <= 0
             ? $"the heap of {_heap.Limit} bytes is full: try again later, delete data, or add memory"
-            : null;
+            : Records?.FindShortage(stage);
     }
 
     /// <summary>

@@ -27,6 +27,12 @@ public interface IPeerLiveness
     /// </summary>
     bool AllLogAttaches => true;
 
+    /// <summary>
+    /// A server with trees that does not pack finished transaction roles, or null. For a server that is down, its last
+    /// announcement counts, because it will receive the roles when it returns.
+    /// </summary>
+    ServerId? PeerWithoutPackedRoles => null;
+
     /// <summary>Whether the peer is up now. Always true for this server itself, false for an unknown server.</summary>
     bool IsUp(ServerId peer);
 

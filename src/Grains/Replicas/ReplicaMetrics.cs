@@ -81,7 +81,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
         CountLocks(0, 0);
         Waiting(0);
         capacity.SetBytes(0);
-        capacity.SetRecordBytes(0);
+        capacity.SetRecords(default);
     }
 
     /// <summary>Sets the size of the client requests that the replica has received but not answered.</summary>
@@ -104,7 +104,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
     public void Sample(ReplicaCore core, ReplicaStorage? storage, long now)
     {
         var bytes = core.TreeBytes;
-        capacity.SetRecordBytes(core.TransactionRecordBytes);
+        capacity.SetRecords(core.TransactionRecordSize);
         if (now < _nextSample)
         {
             var checksFiles = storage is not null && capacity.MustCheckFiles(storage);

@@ -29,8 +29,11 @@ internal static class HelloProtocol
     /// <summary>A flag in <see cref="HelloFrameType.Active"/>: the server logs each attach of a session.</summary>
     public const byte LogsAttaches = 2;
 
+    /// <summary>A flag in <see cref="HelloFrameType.Active"/>: the server packs finished transaction roles.</summary>
+    public const byte PacksRoles = 4;
+
     /// <summary>The flags of this version.</summary>
-    public const byte Flags = KnowsKeeperOperations | LogsAttaches;
+    public const byte Flags = KnowsKeeperOperations | LogsAttaches | PacksRoles;
 
     public const int NonceBytes = 32;
 

@@ -93,6 +93,20 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     }
 
     /// <inheritdoc/>
+    public ServerId? PeerWithoutPackedRoles
+    {
+        get
+        {
+            var members = Ensemble.Quorum.Members;
+            lock (_lock)
+            {
+                return members.Where(m => m.Role != MemberRole.Witness).Select(m => _peers.GetValueOrDefault(m.Id))
+                    .FirstOrDefault(p => p is { Flags: not 0 } && (p.Flags & HelloProtocol.PacksRoles) == 0)?.Id;
+            }
+        }
+    }
+
+    /// <inheritdoc/>
     public bool IsUp(ServerId peer)
     {
         lock (_lock)

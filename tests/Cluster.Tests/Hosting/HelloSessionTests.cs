@@ -40,6 +40,26 @@ public sealed class HelloSessionTests
     }
 
     [Theory]
+    [InlineData(HelloProtocol.KnowsKeeperOperations, 2)]
+    [InlineData(HelloProtocol.Flags, null)]
+    public async Task Peer_that_does_not_pack_roles_is_remembered_while_it_is_down(byte flags, int? expected)
+    {
+        await using var peers = Peers();
+        var (up, down) = Observe(peers);
+        peers.SetSelfActive();
+        var (session, peer, sent) = StartSession(peers);
+        Assert.Null(peers.PeerWithoutPackedRoles);
+
+        await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version, flags }, CancellationToken.None);
+        await up.Task.WaitAsync(Timeout);
+        await sent.CompleteAsync();
+        await down.Task.WaitAsync(Timeout);
+
+        Assert.Equal(expected, peers.PeerWithoutPackedRoles?.Value);
+        await session.WaitAsync(Timeout);
+    }
+
+    [Theory]
     [InlineData(HelloProtocol.KnowsKeeperOperations, false)]
     [InlineData(HelloProtocol.Flags, true)]
     public async Task Connections_may_be_held_only_after_every_server_has_announced_it(byte flags, bool mayHold)
@@ -71,7 +91,7 @@ public sealed class HelloSessionTests
         peers.SetSelfActive();
         var (session, peer, sent) = StartSession(peers);
         var active = (await peer.ReadAsync(CancellationToken.None))!.Value;
-        Assert.Equal(Convert.ToHexString([PeerTransport.Version, 3]), Convert.ToHexString(active.Body));
+        Assert.Equal(Convert.ToHexString([PeerTransport.Version, 7]), Convert.ToHexString(active.Body));
 
         await peer.WriteAsync(HelloFrameType.Active, announcement, CancellationToken.None);
         await up.Task.WaitAsync(Timeout);

@@ -1,6 +1,9 @@
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Limits;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.Replicas;
 
@@ -59,6 +62,64 @@ public sealed class DataCapacityTests
         _disk.AddLoggedBytes(2 * Megabyte, 0, 0);
         Assert.Equal(5 * Megabyte, _capacity.GetAvailable(_self, _quorum, 0).Log);
     }
+
+    [Fact]
+    public void Records_of_transactions_use_up_the_disk_and_then_delay_new_transactions()
+    {
+        var (memory, tree) = (_capacity.Transactions, NewTree());
+        _disk.Update(new DiskUsage(100 * Megabyte, 300 * Megabyte));
+
+        tree.SetRecords(new(1, 0, 70 * Megabyte));
+        memory.Records!.SetCapacity(_disk.Available.PersistentData);
+        Assert.Equal((5 * Megabyte, null), (_disk.Available.PersistentData, Shortage(TransactionStage.Begin)));
+
+        tree.SetRecords(new(1, 0, 75 * Megabyte));
+        memory.Records.SetCapacity(_disk.Available.PersistentData);
+        Assert.Matches("^transactions take 78643200 bytes in snapshots", Shortage(TransactionStage.Begin));
+        Assert.Null(Shortage(TransactionStage.Vote));
+
+        // Some transactions can still delete data.
+        _capacity.AddTreeBytes(75 * Megabyte);
+        tree.SetRecords(new(1, 0, Megabyte));
+        memory.Records.SetCapacity(_disk.Available.PersistentData);
+        Assert.Equal((-Megabyte, null), (_disk.Available.PersistentData, Shortage(TransactionStage.Begin)));
+    }
+
+    [Theory]
+    [InlineData(512, null, 200_000)]
+    [InlineData(4_000, null, 512_000)]
+    [InlineData(64_000, null, 1_000_000)]
+    [InlineData(512, 2_000_000, 2_000_000)]
+    public void Limit_of_roles_of_the_earlier_release_applies_until_its_last_server_is_upgraded(
+        long heap, int? configured, int roles)
+    {
+        var (replica, tree, earlier) = (new ReplicaOptions(), NewTree(), (ServerId?)new ServerId(2));
+        var limits = new ServerLimits { Heap = heap * Megabyte };
+        _capacity.Transactions.Records!.LimitForEarlierRelease(
+            limits.GetRolesOfEarlierRelease(replica with { MaxCommits = configured ?? replica.MaxCommits }),
+            () => earlier);
+        TransactionStage[] stages = [TransactionStage.Begin, TransactionStage.Vote, TransactionStage.Finish];
+
+        Assert.Equal([0, 1, 2, 0, 2], new[] { roles - 1, roles, roles / 4 * 5, 0, 2 * roles }.Select(CountRefused));
+        Assert.Matches($"{roles} roles .* while server 2 runs version 0.3.0", Shortage(TransactionStage.Begin));
+        earlier = null;
+        Assert.Equal(0, CountRefused(2 * roles));
+
+        int CountRefused(int present)
+        {
+            tree.SetRecords(new(present, 0, 0));
+            return stages.Count(stage => Shortage(stage) is not null);
+        }
+    }
+
+    private DataCapacity.Tree NewTree() => new(
+        _capacity,
+        new ClientMemoryLimiter(new ServerLimits(), NullLogger<ClientMemoryLimiter>.Instance),
+        _self,
+        static () => _quorum,
+        static _ => true);
+
+    private string? Shortage(TransactionStage stage) => _capacity.Transactions.FindShortage(stage);
 
     private void Receive(int server, long lasting, long passing, long now) => _capacity.SetPeerCapacity(new ServerId(server), new AvailableCapacity(lasting * Megabyte, passing * Megabyte, long.MaxValue), now);
 

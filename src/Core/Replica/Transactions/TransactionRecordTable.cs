@@ -17,12 +17,14 @@ namespace GrainKeeper.Core.Replica.Transactions;
 public sealed class TransactionRecordTable
 {
     private const int BytesOfEntry = 64;
+    private const int BytesOfLength = 3;
     private const int BytesOfSettledRole = 32;
     private const int BytesOfUnsettledRole = 384;
     private readonly Dictionary<TransactionRoleKey, TransactionRecordSet> _unsettled = [];
     private readonly ByteBuffer _buffer = new();
     private PackedRoles _settled = new();
     private long _unsettledBytes;
+    private long _settledSnapshotBytes;
 
     /// <summary>The number of transaction roles with records.</summary>
     public int RoleCount => _unsettled.Count + _settled.Count;
@@ -32,6 +34,9 @@ public sealed class TransactionRecordTable
 
     /// <summary>The memory that the table takes on this server.</summary>
     public long MemoryBytes => _unsettledBytes + ((long)_unsettled.Count * BytesOfUnsettledRole) + _settled.Bytes;
+
+    /// <summary>The size of the table on this server.</summary>
+    public RecordTableSize Size => new(RoleCount, MemoryBytes, _unsettledBytes + _settledSnapshotBytes);
 
     /// <summary>The roles that are not settled, in no particular order. They include all unfinished ones.</summary>
     public IReadOnlyCollection<TransactionRecordSet> Unsettled => _unsettled.Values;
@@ -65,6 +70,7 @@ public sealed class TransactionRecordTable
     public TransactionRecordTable Copy()
     {
         var copy = new TransactionRecordTable { KnownSince = KnownSince, _settled = _settled.Copy() };
+        copy._settledSnapshotBytes = _settledSnapshotBytes;
         foreach (var role in _unsettled.Values)
         {
             copy.Add(role);
@@ -89,7 +95,9 @@ public sealed class TransactionRecordTable
             return known;
         }
 
-        return _settled.Remove(key) is { } packed ? TransactionRecordSet.Unpack(key, packed.Span) : null;
+        known = _settled.Remove(key) is { } packed ? TransactionRecordSet.Unpack(key, packed.Span) : null;
+        _settledSnapshotBytes -= known is null ? 0 : SnapshotBytesOf(known);
+        return known;
     }
 
     /// <summary>The number of bytes that a record counts towards the limits.</summary>
@@ -129,6 +137,18 @@ public sealed class TransactionRecordTable
         }
     }
 
+    // A finished role also has a mark, which is shorter than its last entry.
+    private static int SnapshotBytesOf(TransactionRecordSet role)
+    {
+        var bytes = role.IsFinished ? role.Entries[^1].Length : 0;
+        for (var i = 0; i < role.Entries.Count; i++)
+        {
+            bytes += role.Entries[i].Length + BytesOfLength;
+        }
+
+        return bytes;
+    }
+
     private void Add(TransactionRecordSet role)
     {
         if (role.IsSettled)
@@ -136,6 +156,7 @@ public sealed class TransactionRecordTable
             _buffer.Clear();
             role.Pack(_buffer);
             _settled.Add(role.Key, _buffer.Written);
+            _settledSnapshotBytes += SnapshotBytesOf(role);
         }
         else
         {
@@ -154,6 +175,12 @@ public sealed class TransactionRecordTable
         }
     }
 }
+
+/// <summary>The size of a <see cref="TransactionRecordTable"/>.</summary>
+/// <param name="Roles">The number of roles.</param>
+/// <param name="MemoryBytes">Their memory.</param>
+/// <param name="SnapshotBytes">Their approximate size in a snapshot, where they are not packed.</param>
+public readonly record struct RecordTableSize(int Roles, long MemoryBytes, long SnapshotBytes);
 
 /// <summary>A role's records of a transaction, as a tree keeps them. Immutable.</summary>
 public sealed class TransactionRecordSet

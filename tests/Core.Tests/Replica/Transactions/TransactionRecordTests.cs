@@ -41,6 +41,31 @@ public class TransactionRecordTests
     }
 
     [Fact]
+    public void Size_in_a_snapshot_includes_the_packed_roles_until_they_are_forgotten()
+    {
+        const int Roles = 200;
+        for (var number = 1; number <= Roles; number++)
+        {
+            Leader.Write(TransactionLogProbe.Entry(number, new string('x', 100)));
+        }
+
+        _ensemble.Run();
+        var (table, snapshot) = (Leader.State.TransactionRecordTable, new ArrayBufferWriter<byte>());
+        new TransactionRecordSerializer(table.Snapshot()).WriteNext(snapshot, int.MaxValue);
+        Assert.Equal((0, Roles), (table.Unsettled.Count, table.Size.Roles));
+        Assert.InRange(table.Size.SnapshotBytes, snapshot.WrittenCount, snapshot.WrittenCount * 11 / 10);
+        Assert.Equal(table.Size.SnapshotBytes, table.Copy().Size.SnapshotBytes);
+
+        for (var number = 1; number <= Roles; number++)
+        {
+            Leader.Forget(TransactionLogProbe.Key(number));
+        }
+
+        _ensemble.Run();
+        Assert.Equal(0, table.Size.SnapshotBytes);
+    }
+
+    [Fact]
     public void Transaction_is_unfinished_while_undecided_or_while_its_decision_must_still_be_sent()
     {
         var terms = new TransactionDescriptor(CommitProtocol.TwoPhase, [new ParticipantId("pg.a")], 0);
