@@ -62,7 +62,10 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         if (_resources.Find(r => r.DatabaseId == resource.DatabaseId && r.Server != resource.Server) is { } copy)
         {
             _refusal ??= new TransactionNo(
-                resource.Name, $"it has the identity of {copy.Name}, but is on another server: if one is a physical copy, run ALTER DATABASE … SET grainkeeper.database = 'another name' there, and connect again");
+                resource.Name,
+                $"it has the identity of {copy.Name}, but is on another server: if one is a physical copy, run "
+                + "ALTER DATABASE … SET grainkeeper.database = 'another name' there, and connect again "
+                + "(in MySQL and MariaDB: UPDATE grainkeeper_identity SET name = UUID())");
         }
 
         _resources.Add(resource);
@@ -146,11 +149,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
         finally
         {
-            if (await _gate.CloseAsync().ConfigureAwait(false))
-            {
-                await Task.WhenAll(_resources.OfType<IAttachedResource>().Select(r => r.DetachAsync()))
-                    .ConfigureAwait(false);
-            }
+            await _gate.CloseAsync().ConfigureAwait(false);
         }
     }
 

@@ -23,23 +23,18 @@ internal sealed class ResourceGate
     }
 
     /// <summary>Removes a caller. For the last one, waits until the connections are no longer in use.</summary>
-    /// <returns>Whether it was the last one.</returns>
-    public async Task<bool> CloseAsync()
+    public Task CloseAsync()
     {
-        Task running;
         lock (_lock)
         {
             if (--_waiters > 0)
             {
-                return false;
+                return Task.CompletedTask;
             }
 
             _opening = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-            running = _using;
+            return _using;
         }
-
-        await running.ConfigureAwait(false);
-        return true;
     }
 
     /// <summary>Runs a phase of the commit as soon as the gate is open. Phases do not overlap.</summary>
