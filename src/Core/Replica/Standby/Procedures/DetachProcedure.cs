@@ -92,11 +92,7 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
         Consequence = staysClosed ? DescribeClosed(own.Name)
             : $"{own.Name} serves clients on its own from now on, even if {own.RemoteName} does too. Each client must "
                 + "first name only one of them: otherwise a lock can have two holders. --closed avoids that";
-        if (!staysClosed && own.Inconsistency.Length > 0)
-        {
-            Consequence += $". Warning: {own.Inconsistency}";
-        }
-
+        Consequence += staysClosed || own.Inconsistency.Length == 0 ? string.Empty : $". Warning: {own.Inconsistency}";
         if (Other.Leader is null)
         {
             Consequence += $". Run this command in {own.RemoteName}, too: otherwise it waits for {own.Name} after a "
