@@ -15,8 +15,8 @@ internal sealed class TraceExport(ServerConfiguration configuration) : IHostedSe
     private const int ShutdownTimeout = 1_000;
     private TracerProvider? _provider;
 
-    private static bool IsEnabled => Variable("OTEL_TRACES_EXPORTER") != "none"
-        && (Variable("OTEL_EXPORTER_OTLP_ENDPOINT") ?? Variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT")) is not null;
+    private static bool IsEnabled =>
+        Variable("OTEL_TRACES_EXPORTER") != "none" && Variable("OTEL_EXPORTER_OTLP_ENDPOINT") is not null;
 
     public Task StartAsync(CancellationToken cancellationToken)
     {
