@@ -33,9 +33,9 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
     }
 
     /// <summary>Runs an action in a server of the same ensemble, as a call does. Calls may be lost.</summary>
-    public void Call(PairServer from, PairServer to, Action action)
+    public void Call(PairServer from, PairServer to, Action action, double loss = 0.01)
     {
-        if (to.Running && Passes(from, to.Process) && !(world.IsFaulty && random.Chance(0.01)))
+        if (to.Running && Passes(from, to.Process) && !(world.IsFaulty && random.Chance(loss)))
         {
             Carry(from, to, random.Between(200, 2_000), () => to.Deliver(action), inOrder: false);
         }

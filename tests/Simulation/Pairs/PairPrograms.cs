@@ -71,7 +71,8 @@ public sealed class PairPrograms : IDisposable
         var process = new ProgramProcess(_world.Loop, _random, session, _sessions[0]);
         process.Death.Task.GetAwaiter().OnCompleted(() => Start(session));
         _ = RepeatAsync(
-            () => session.IsWorking ? CommitAsync(process) : Task.CompletedTask, () => process.Death.Task.IsCompleted);
+            () => session.IsWorking ? CommitAsync(process, session == _sessions[1]) : Task.CompletedTask,
+            () => process.Death.Task.IsCompleted);
     }
 
     private async Task RepeatAsync(Func<Task> work, Func<bool>? hasEnded = null)
@@ -100,7 +101,7 @@ public sealed class PairPrograms : IDisposable
     }
 
     /// <summary>Runs one transaction. Some are those of a scope, whose connections finish in the background.</summary>
-    private async Task CommitAsync(ProgramProcess process)
+    private async Task CommitAsync(ProgramProcess process, bool isFirst)
     {
         if (process.IsSessionEnded)
         {
@@ -120,6 +121,12 @@ public sealed class PairPrograms : IDisposable
 
         // The program's statements.
         await process.DelayAsync(TimeSpan.FromMilliseconds(_random.Chance(0.5) ? _random.Between(0, 2_000) : 0));
+        while (isFirst && _world is { IsFaulty: true, Operator.IsDisasterDue: true })
+        {
+            // The standby then has the record, but not the decision.
+            await process.DelayAsync(TimeSpan.FromMilliseconds(50));
+        }
+
         TransactionOutcome outcome;
         do
         {
@@ -201,8 +208,8 @@ public sealed class PairPrograms : IDisposable
             var transaction = programs._transactions[branch.Split('/')[0]];
 
             // The worst moment: one database has committed, and the standby lacks the decision.
-            var isCritical = programs._world.Network.IsPartitioned && transaction.IsCommittedInDatabase;
-            if (random.Chance(isCritical ? 0.9 : death))
+            death = !programs._world.Network.IsPartitioned ? death : transaction.IsCommittedInDatabase ? 0.9 : 0.02;
+            if (random.Chance(death))
             {
                 process.Die();
                 await new TaskCompletionSource().Task;
@@ -239,6 +246,11 @@ public sealed class PairPrograms : IDisposable
         private async Task FinishAsync(string branch, bool commit)
         {
             await programs.DelayAsync(Millisecond);
+            if (programs._world.Network.IsPartitioned)
+            {
+                throw new IOException("the worker reaches the database over the line between the ensembles");
+            }
+
             var transaction = programs._transactions[branch.Split('/')[0]];
             programs._world.Used |= Features.Programs;
             programs.CheckSplit(transaction);

@@ -40,6 +40,9 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     ];
 
     private readonly Dictionary<TransactionId, Transfer> _transfers = [];
+
+    /// <summary>Whether messages of 3PC are lost only with their links, so that its assumption mostly holds.</summary>
+    private readonly bool _sparesThreePhase = random.Chance(0.75);
     private int _last;
 
     /// <summary>The limits of all roles.</summary>
@@ -137,11 +140,13 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
             var arrived = Delays.Watch(delivery, hosts.OfType<HostIncarnation>());
             if (process.Replicas[tree].KnownLeader is { } leader)
             {
-                world.Network.Call(process, leader, () =>
+                world.Network.Call(process, leader, Receive, loss: arrived is not null && _sparesThreePhase ? 0 : 0.01);
+
+                void Receive()
                 {
                     arrived?.Invoke(leader.Roles.Current);
                     leader.Roles.Current?.Receive(delivery);
-                });
+                }
             }
         }
         else if (process.Home.Servers.FirstOrDefault(s => s.Id.Value == delivery.FindSite(descriptor)) is { } server)
@@ -163,7 +168,8 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
     /// <returns>True.</returns>
     public bool OnEffect(PairServer server, HostedTransactionRole role, TransactionEffect effect)
     {
-        var isThreePhase = role.Protocol == CommitProtocol.ThreePhase;
+        var stepsDown = role.Protocol == CommitProtocol.ThreePhase && effect is TransactionEffect.ForceLog force
+            && random.Chance(force.Entry.Record is TransactionRecord.PreCommitted ? 0.08 : 0.01);
         if (effect is TransactionEffect.Completed(var outcome))
         {
             OnOutcome(server, role.Key.Id, outcome);
@@ -172,7 +178,7 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         {
             world.AtStep(server);
         }
-        else if (effect is TransactionEffect.ForceLog && isThreePhase && world.MayFail && random.Chance(0.05))
+        else if (stepsDown && world.MayFail)
         {
             // Only the roles of this tree crash, so those of the other tree must finish without them.
             server.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault")));
