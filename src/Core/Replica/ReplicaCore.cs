@@ -176,7 +176,8 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         Standby = _standby.Status,
     };
 
-    private bool HasBackgroundWork => _state.Tree.HasBackgroundWork || _connections.Watches.HasRemoved;
+    private bool HasBackgroundWork =>
+        _state.Tree.HasBackgroundWork || _connections.Watches.HasRemoved || _clients.IsSorting;
 
     /// <summary>The size of the pending requests of this server's clients, in bytes. Between steps only.</summary>
     public long WaitingBytes => _connections.WaitingBytes;
@@ -302,6 +303,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         Handle(input, effects);
         UpdateService(effects);
         _clients.ResumeWaitingClients(now);
+        _clients.ContinueSorting();
         SendRequestsAndProposals(effects);
         ContinueStandby(effects);
         ReportConfiguration(effects);

@@ -14,11 +14,20 @@ internal sealed class SortedChildren
     private readonly NodeStore _store;
     private readonly int _nameStart;
 
-    /// <summary>Sorts the children of a node.</summary>
-    public SortedChildren(NodeStore store, int parent)
+    // The next child for Continue. New children are linked in front of it, so it visits each older child once.
+    private int _unsorted = NodeStore.None;
+
+    /// <summary>Sorts the children of a node, or leaves that to <see cref="Continue"/>.</summary>
+    public SortedChildren(NodeStore store, int parent, bool isInSteps)
     {
         _store = store;
         _nameStart = parent == 0 ? 1 : store.PathOf(parent).Length + 1;
+        if (isInSteps)
+        {
+            (IsInSteps, _unsorted) = (true, store.FirstChildOf(parent));
+            return;
+        }
+
         var children = Gather(parent);
         Sort(children);
         for (var start = 0; start < children.Length; start += Filled)
@@ -34,6 +43,12 @@ internal sealed class SortedChildren
 
     public int Count { get; private set; }
 
+    /// <summary>Whether the children were too many to be sorted at once.</summary>
+    public bool IsInSteps { get; }
+
+    /// <summary>Whether all children are sorted. Until then, positions must not be requested.</summary>
+    public bool IsComplete => _unsorted == NodeStore.None;
+
     /// <summary>The logical time of the last request for these children. The cache evicts the least recently used instance.</summary>
     public long LastUse { get; set; }
 
@@ -42,6 +57,16 @@ internal sealed class SortedChildren
 
     /// <summary>Records a request.</summary>
     public void Use(long clock) => (LastUse, Changes) = (clock, 0);
+
+    /// <summary>Sorts further children.</summary>
+    public void Continue(int children)
+    {
+        for (; children > 0 && !IsComplete; children--)
+        {
+            Add(_unsorted);
+            _unsorted = _store[_unsorted].NextSibling;
+        }
+    }
 
     /// <summary>The position of the first child with a name that is not less than this one.</summary>
     public ChildPosition From(ReadOnlySpan<byte> name)
@@ -83,7 +108,8 @@ internal sealed class SortedChildren
         Count++;
         if (_chunks.Count == 0)
         {
-            _chunks.Add(new Chunk { Items = [] });
+            _chunks.Add(new Chunk { Items = [child], Count = 1 });
+            return;
         }
 
         var place = From(NameOf(child));
@@ -109,10 +135,15 @@ internal sealed class SortedChildren
     public void Remove(int child)
     {
         Changes++;
-        Count--;
         var place = From(NameOf(child));
-        var found = At(ref place);
-        Invariant.That(found == child, $"child {child} is not in the order of its parent's children");
+        if (At(ref place) != child)
+        {
+            Invariant.That(!IsComplete, $"child {child} is not in the order of its parent's children");
+            _unsorted = _unsorted == child ? _store[child].NextSibling : _unsorted;
+            return;
+        }
+
+        Count--;
         var chunk = _chunks[place.Chunk];
         chunk.Count--;
         Array.Copy(chunk.Items, place.Index + 1, chunk.Items, place.Index, chunk.Count - place.Index);
@@ -223,8 +254,18 @@ internal sealed class SortedChildren
 /// Every create and delete must update the cached list of its parent. So a list is dropped when its changes since the last request clearly outnumber
 /// its children.
 /// </summary>
+/// <remarks>
+/// Very many children are sorted in steps, because the event loop must not stop. These lists are not evicted, or two
+/// listings could undo each other's steps forever.
+/// </remarks>
 internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, int max = 8_000_000)
 {
+    /// <summary>The most children that are sorted at once, in about 20 ms.</summary>
+    public const int MaxAtOnce = 50_000;
+
+    /// <summary>The children of one step, which takes about 1 ms.</summary>
+    public const int ChildrenPerStep = 1_000;
+
     private const int MinUnusedChanges = 4_096;
     private readonly Dictionary<int, SortedChildren> _orders = [];
     private long _clock;
@@ -232,16 +273,33 @@ internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, i
     /// <summary>The number of nodes whose sorted children are cached.</summary>
     public int Count => _orders.Count;
 
+    /// <summary>Whether <see cref="Of"/> would take long.</summary>
+    public bool NeedsSteps(int parent) =>
+        store.NumChildrenOf(parent) > MaxAtOnce && _orders.GetValueOrDefault(parent) is not { IsComplete: true };
+
+    /// <summary>Sorts further children of a node that <see cref="NeedsSteps"/>.</summary>
+    public void Step(int parent)
+    {
+        if (!_orders.TryGetValue(parent, out var order))
+        {
+            _orders.Add(parent, order = new SortedChildren(store, parent, isInSteps: true));
+        }
+
+        order.Continue(ChildrenPerStep);
+        order.Use(++_clock);
+    }
+
     /// <summary>Returns the sorted children of a node, and caches them if there are many.</summary>
     public SortedChildren Of(int parent)
     {
         if (_orders.TryGetValue(parent, out var order))
         {
+            order.Continue(int.MaxValue);
             order.Use(++_clock);
             return order;
         }
 
-        order = new SortedChildren(store, parent);
+        order = new SortedChildren(store, parent, isInSteps: false);
         if (order.Count >= smallest && order.Count <= max)
         {
             EvictFor(order.Count);
@@ -283,9 +341,10 @@ internal sealed class SortedChildrenCache(NodeStore store, int smallest = 512, i
 
     private void EvictFor(int children)
     {
-        while (_orders.Count > 0 && children + _orders.Values.Sum(static o => (long)o.Count) > max)
+        var evictable = _orders.Where(static o => !o.Value.IsInSteps);
+        while (evictable.Any() && children + evictable.Sum(static o => (long)o.Value.Count) > max)
         {
-            _orders.Remove(_orders.MinBy(static o => o.Value.LastUse).Key);
+            _orders.Remove(evictable.MinBy(static o => o.Value.LastUse).Key);
         }
     }
 }

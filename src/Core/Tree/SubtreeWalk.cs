@@ -10,6 +10,12 @@ internal sealed class SubtreeWalk(NodeStore store, Func<AclList, bool> mayEnter)
 {
     private readonly Stack<(SortedChildren Order, ChildPosition Place)> _levels = new();
 
+    // The last returned node, if its children come next.
+    private int _entering = NodeStore.None;
+
+    /// <summary>Whether <see cref="Next"/> would first have to sort very many children.</summary>
+    public bool NeedsSteps => _entering != NodeStore.None && store.SortedChildren.NeedsSteps(_entering);
+
     /// <summary>Starts an enumeration.</summary>
     /// <param name="top">The node. Listing its children must be permitted.</param>
     /// <param name="prefix">The prefix that the names of its children must have.</param>
@@ -19,6 +25,7 @@ internal sealed class SubtreeWalk(NodeStore store, Func<AclList, bool> mayEnter)
     public void Begin(int top, ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> after)
     {
         _levels.Clear();
+        _entering = NodeStore.None;
         var node = top;
         if (after.SequenceCompareTo(prefix) < 0)
         {
@@ -57,6 +64,12 @@ internal sealed class SubtreeWalk(NodeStore store, Func<AclList, bool> mayEnter)
     /// <param name="prefix">The same prefix as at the start.</param>
     public int Next(ReadOnlySpan<byte> prefix)
     {
+        if (_entering != NodeStore.None)
+        {
+            Enter(_entering);
+            _entering = NodeStore.None;
+        }
+
         while (_levels.TryPop(out var level))
         {
             var child = level.Order.At(ref level.Place);
@@ -74,7 +87,7 @@ internal sealed class SubtreeWalk(NodeStore store, Func<AclList, bool> mayEnter)
             _levels.Push(level);
             if (store.NumChildrenOf(child) > 0 && mayEnter(store.AclOf(child)))
             {
-                Enter(child);
+                _entering = child;
             }
 
             return child;

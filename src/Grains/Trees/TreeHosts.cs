@@ -97,8 +97,26 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
         Find(tree)?.Replica?.InspectAsync(parts, limit).WaitAsync(cancellationToken) ?? Task.FromResult<ReplicaView?>(null);
 
     /// <inheritdoc/>
-    public Task<NodeReport?> QueryNodeAsync(string tree, NodeQuery question, CancellationToken cancellationToken) =>
-        FindData(tree)?.InspectAsync(core => core.Queries.FindNode(question)).WaitAsync(cancellationToken) ?? Task.FromResult<NodeReport?>(null);
+    public async Task<NodeReport?> QueryNodeAsync(string tree, NodeQuery question, CancellationToken cancellationToken)
+    {
+        while (FindData(tree) is { } host)
+        {
+            var isSorting = false;
+            var report = await host
+                .InspectAsync(core =>
+                {
+                    isSorting = core.Queries.TrySortChildren(question);
+                    return isSorting ? null : core.Queries.FindNode(question);
+                })
+                .WaitAsync(cancellationToken);
+            if (!isSorting)
+            {
+                return report;
+            }
+        }
+
+        return null;
+    }
 
     /// <inheritdoc/>
     public Task<SessionPage?> ListSessionsAsync(string tree, Credentials caller, long from, int max, CancellationToken cancellationToken) =>

@@ -48,6 +48,45 @@ public class SortedChildrenTests
     }
 
     [Fact]
+    public void Children_that_are_sorted_in_steps_reflect_changes_between_the_steps()
+    {
+        var random = new Random(1);
+        var store = new NodeStore();
+        var parent = Add(store, 0, "/p");
+        var names = new SortedSet<string>(StringComparer.Ordinal);
+        while (names.Count < SortedChildrenCache.MaxAtOnce + 10_000)
+        {
+            Create(store, parent, names, Name(random));
+        }
+
+        var steps = 0;
+        for (; store.SortedChildren.NeedsSteps(parent); steps++)
+        {
+            store.SortedChildren.Step(parent);
+
+            // These deletions hit sorted children, unsorted ones, and after the first step the next one to be sorted.
+            var doomed = new List<string>();
+            var child = store.FirstChildOf(parent);
+            while (steps == 0 && doomed.Count < SortedChildrenCache.ChildrenPerStep + 10)
+            {
+                doomed.Add(Encoding.UTF8.GetString(store.NameOf(child)));
+                child = store[child].NextSibling;
+            }
+
+            var some = Enumerable.Range(0, 20).Select(_ => names.GetViewBetween(Name(random), "~").Min ?? names.Max!);
+            foreach (var name in doomed.TakeLast(20).Concat(some))
+            {
+                store.Remove(store.Find(Encoding.UTF8.GetBytes(Path(store, parent, name))));
+                names.Remove(name);
+                Create(store, parent, names, Name(random));
+            }
+        }
+
+        Assert.InRange(steps, 55, 60);
+        Assert.Equal(names, Names(store, store.SortedChildren.Of(parent), string.Empty));
+    }
+
+    [Fact]
     public void Cache_holds_large_nodes_up_to_a_total_limit_and_evicts_unused_entries()
     {
         var store = new NodeStore();

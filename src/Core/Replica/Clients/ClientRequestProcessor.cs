@@ -48,6 +48,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     private readonly WatchResumption _resumption;
     private readonly HistoryRequestHandler _history;
     private readonly ByteBuffer _keeperReply = new();
+    private readonly Queue<ConnectedClient> _sorting = new();
     private bool _isDraining;
 
     /// <param name="self">This server.</param>
@@ -77,6 +78,9 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     /// <summary>The connections that wait for the next leader.</summary>
     public ConnectionHold Hold { get; }
+
+    /// <summary>Whether <see cref="ContinueSorting"/> has work.</summary>
+    public bool IsSorting => _sorting.Count > 0;
 
     /// <summary>Which clients are accepted.</summary>
     public ServiceState Service { get; set; }
@@ -221,6 +225,16 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         while (_connections.TakeAwaitingChanges(_state.LastApplied) is { } client)
         {
             OpenSession(client, client.ConnectRequest, now);
+        }
+    }
+
+    /// <summary>Performs one step of sorting for a client that waits for a page of very many children.</summary>
+    public void ContinueSorting()
+    {
+        if (_sorting.TryDequeue(out var client))
+        {
+            client.AwaitsSorting = false;
+            ProcessEarlyFrames(client);
         }
     }
 
@@ -419,7 +433,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
                 OpenSession(client, frame, now);
                 break;
             case ClientPhase.Establishing or ClientPhase.AwaitingLeader or ClientPhase.AwaitingChanges:
-            case ClientPhase.Open when MustWait(client) || client.EarlyFrames.Count > 0:
+            case ClientPhase.Open when MustWait(client) || client.EarlyFrames.Count > 0 || MustSort(client, frame):
                 _connections.EnqueueEarly(client, frame);
                 break;
             case ClientPhase.Open:
@@ -438,7 +452,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     /// <summary>Processes the frames that had to wait, until the client must wait again.</summary>
     private void ProcessEarlyFrames(ConnectedClient client)
     {
-        while (client.EarlyFrames.Count > 0 && !MustWait(client))
+        while (client.EarlyFrames.Count > 0 && !MustWait(client) && !MustSort(client, client.EarlyFrames[0]))
         {
             var frame = _connections.DequeueEarly(client);
             if (client.Phase == ClientPhase.Open)
@@ -449,7 +463,19 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     }
 
     private bool MustWait(ConnectedClient client) =>
-        client.AwaitsHost || client.IsHeld || _connections.IsOutputFull(client);
+        client.AwaitsHost || client.IsHeld || client.AwaitsSorting || _connections.IsOutputFull(client);
+
+    private bool MustSort(ConnectedClient client, in ReadOnlyMemory<byte> frame)
+    {
+        if (!_reads.TrySort(client, frame.Span))
+        {
+            return false;
+        }
+
+        client.AwaitsSorting = true;
+        _sorting.Enqueue(client);
+        return true;
+    }
 
     private void ProcessRequest(ConnectedClient client, in ReadOnlyMemory<byte> frame)
     {

@@ -51,6 +51,9 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Whether its last request waits for the host: for the log, or for the evaluation of a SASL token. Later frames wait in <see cref="EarlyFrames"/>.</summary>
     public bool AwaitsHost { get; set; }
 
+    /// <summary>Whether the first of its <see cref="EarlyFrames"/> waits until many children are sorted.</summary>
+    public bool AwaitsSorting { get; set; }
+
     /// <summary>Whether its requests wait behind a sync, for the writes of its session's earlier connections.</summary>
     public bool AwaitsEarlierWrites { get; set; }
 

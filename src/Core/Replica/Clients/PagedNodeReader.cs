@@ -17,6 +17,37 @@ internal sealed class PagedNodeReader(ReplicaState state, bool skipAcl)
 
     private NodeStore Store => state.Tree.Store;
 
+    /// <summary>Performs one step of the sorting that a request needs before it can be answered quickly.</summary>
+    /// <returns>False if it needs none.</returns>
+    public bool TrySort(ConnectedClient client, OpCode type, in PageRequest request)
+    {
+        if (type == OpCode.GetChildrenPage)
+        {
+            return TrySort(client, request.Path);
+        }
+
+        // A page of a subtree continues in each node from its top down to the last path of the previous page.
+        var top = Split(request, out var whole, out var above);
+        var after = request.After.StartsWith(whole.AsSpan(0, above)) ? request.After : default;
+        for (var path = top; Find(client, path, out _) == ErrorCode.Ok;)
+        {
+            if (TrySort(client, path))
+            {
+                return true;
+            }
+
+            if (path.Length >= after.Length)
+            {
+                break;
+            }
+
+            var slash = after[(path.Length + 1)..].IndexOf((byte)'/');
+            path = slash < 0 ? after : after[..(path.Length + 1 + slash)];
+        }
+
+        return false;
+    }
+
     /// <summary>Lists the children of a node.</summary>
     public ErrorCode Children(ConnectedClient client, in PageRequest request, JuteWriter writer, ByteBuffer output)
     {
@@ -56,12 +87,8 @@ internal sealed class PagedNodeReader(ReplicaState state, bool skipAcl)
             return error;
         }
 
-        // The part before the last slash is the node to search below. The part after it is the prefix of its children's names.
-        byte[] whole = [.. request.Path.Length == 1 ? default : request.Path, (byte)'/', .. request.Prefix];
-        var slash = whole.AsSpan().LastIndexOf((byte)'/');
-        var top = slash == 0 ? "/"u8 : whole.AsSpan(0, slash);
-        ReadOnlySpan<byte> prefix = whole.AsSpan(slash + 1);
-        var above = slash + 1;
+        var top = Split(request, out var whole, out var above);
+        ReadOnlySpan<byte> prefix = whole.AsSpan(above);
         if (!request.After.IsEmpty && !request.After.StartsWith(whole.AsSpan(0, above)))
         {
             return ErrorCode.BadArguments;
@@ -74,11 +101,36 @@ internal sealed class PagedNodeReader(ReplicaState state, bool skipAcl)
             walk.Begin(node, prefix, request.After.IsEmpty ? default : request.After[above..]);
             for (var next = walk.Next(prefix); next != NodeStore.None && page.Add(Store.PathOf(next)); next = walk.Next(prefix))
             {
+                if (walk.NeedsSteps)
+                {
+                    page.Interrupt();
+                    break;
+                }
             }
         }
 
         page.End();
         return found == ErrorCode.NoNode ? ErrorCode.Ok : found;
+    }
+
+    /// <summary>Joins path and prefix. The part after the last slash is the prefix of the top's children.</summary>
+    /// <returns>The part before that slash: the node to search below.</returns>
+    private static ReadOnlySpan<byte> Split(scoped in PageRequest request, out byte[] whole, out int afterSlash)
+    {
+        whole = [.. request.Path.Length == 1 ? default : request.Path, (byte)'/', .. request.Prefix];
+        afterSlash = whole.AsSpan().LastIndexOf((byte)'/') + 1;
+        return whole.AsSpan(0, Math.Max(1, afterSlash - 1));
+    }
+
+    private bool TrySort(ConnectedClient client, ReadOnlySpan<byte> path)
+    {
+        var isNeeded = Find(client, path, out var node) == ErrorCode.Ok && Store.SortedChildren.NeedsSteps(node);
+        if (isNeeded)
+        {
+            Store.SortedChildren.Step(node);
+        }
+
+        return isNeeded;
     }
 
     private ErrorCode Find(ConnectedClient client, ReadOnlySpan<byte> path, out int node)
@@ -120,6 +172,8 @@ internal sealed class PagedNodeReader(ReplicaState state, bool skipAcl)
             _count++;
             return true;
         }
+
+        public void Interrupt() => _more = true;
 
         public readonly void End()
         {

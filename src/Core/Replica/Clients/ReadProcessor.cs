@@ -32,6 +32,23 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         or OpCode.GetEphemerals or OpCode.GetAllChildrenNumber or OpCode.WhoAmI or OpCode.GetChildrenPage or OpCode.GetSubtreePage or OpCode.GetNode
         or OpCode.FilteredList or OpCode.FilteredListWithStatsAndData or OpCode.ListRecursive;
 
+    /// <summary>Performs one step of sorting, if a frame asks for a page of very many unsorted children.</summary>
+    /// <returns>Whether the frame must wait for another call.</returns>
+    public bool TrySort(ConnectedClient client, ReadOnlySpan<byte> frame)
+    {
+        try
+        {
+            var reader = new JuteReader(frame);
+            return RequestHeader.Read(ref reader).Type is (OpCode.GetChildrenPage or OpCode.GetSubtreePage) and var type
+                && _pages.TrySort(client, type, PageRequest.Read(ref reader));
+        }
+        catch (JuteFormatException)
+        {
+            // Processing the frame reports this.
+            return false;
+        }
+    }
+
     /// <summary>
     /// Loads the nodes of the next requests into the processor's cache. Reads that must wait are skipped, because their nodes would be evicted before they
     /// are used. The frames are not validated yet.

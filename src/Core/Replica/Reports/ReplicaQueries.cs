@@ -35,6 +35,22 @@ public sealed class ReplicaQueries
     public bool MayReconfigure(Credentials who) =>
         _skipAcl || (_state.Tree.TryFind(SystemPaths.Config, out var node) && AclChecker.Allows(node.Acl, Permissions.Write, who));
 
+    /// <summary>Performs one step of the sorting without which <see cref="FindNode"/> would take long.</summary>
+    /// <returns>False if it needs none.</returns>
+    public bool TrySortChildren(NodeQuery query)
+    {
+        var store = _state.Tree.Store;
+        if (query.MaxChildren == 0 || !_state.Tree.IsExact || store.Find(query.Path.Span) is not (>= 0 and var node)
+            || !store.SortedChildren.NeedsSteps(node)
+            || !Allows(store.AclOf(node), Permissions.Read, query.Credentials))
+        {
+            return false;
+        }
+
+        store.SortedChildren.Step(node);
+        return true;
+    }
+
     /// <summary>Reads a node; null while the tree is still fuzzy after a restore.</summary>
     public NodeReport? FindNode(NodeQuery query)
     {
@@ -185,7 +201,13 @@ public sealed class ReplicaQueries
     private (List<ChildReport> Children, bool More) ChildrenOf(ReadOnlySpan<byte> path, NodeQuery query)
     {
         var store = _state.Tree.Store;
-        var order = store.SortedChildren.Of(store.Find(path));
+        var parent = store.Find(path);
+        if (query.MaxChildren == 0 && store.SortedChildren.NeedsSteps(parent))
+        {
+            return ([], true);
+        }
+
+        var order = store.SortedChildren.Of(parent);
         var hides = SystemPaths.HidesChild(path);
         var after = query.After.Span;
         var prefix = query.Prefix.Span;
