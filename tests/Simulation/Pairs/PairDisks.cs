@@ -1,5 +1,6 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Transactions;
 
 namespace GrainKeeper.Simulation.Pairs;
 
@@ -18,6 +19,9 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
 
     /// <summary>Whether a fault of several steps is in progress.</summary>
     public bool IsBusy { get; private set; }
+
+    /// <summary>Whether the restored copy is a plain one, whose trees are not of exactly the same moment.</summary>
+    public bool HasTornCopy { get; private set; }
 
     /// <summary>Whether a write was acknowledged after the restored copy was made, and before the restore.</summary>
     public bool HasLost(int tree, AcknowledgedNode node) =>
@@ -61,7 +65,8 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
     {
         var ensemble = world.Ensembles[0];
         var source = ensemble.Servers[random.Below(2)];
-        var (copy, copiedAt) = (source.Data, world.Loop.Now);
+        HasTornCopy = random.Chance(0.5);
+        var (copy, copiedAt) = (HasTornCopy ? source.Data : CopyAtOneMoment(source), world.Loop.Now);
         world.RunUntil(world.Loop.Now + random.Between(0, 3 * Second));
         world.Trace.Write("op", $"restores {source.Name} to {copy.Trees[0].Last}");
         foreach (var server in ensemble.Servers)
@@ -90,6 +95,14 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
 
         world.Await("a restored ensemble serves", () => world.KnownTrees.All(t => t[0].IsHealthy));
     }
+
+    /// <summary>The result of <c>gk copy-data</c>: all that any server has logged now, and no acceptor's log.</summary>
+    private static ServerData CopyAtOneMoment(PairServer source) => source.Data with
+    {
+        Trees = [.. source.Replicas.Select(r => r.Home.FullServers.Select(s => s.Image).MaxBy(i => i.Last)!.Copy())],
+        Votes = [],
+        Horizon = AcceptorHorizon.Unknown,
+    };
 
     private bool MayLose(PairServer victim)
     {

@@ -220,8 +220,9 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
             var isCorrect = count == trees ? transaction.Outcome != Decision.Abort
                 : count == 0 && (transaction.Outcome != Decision.Commit || world.Operator.MayHaveLost(transaction));
 
-            // The trees in the copy of a server are not of exactly the same moment.
-            var isCut = transaction.Outcome == Decision.Commit && world.Disks.MayHaveLost(transaction);
+            // Only a plain copy of a server, against which the manual warns, may have a part of a transaction.
+            var isCut = transaction.Outcome == Decision.Commit && world.Disks.MayHaveLost(transaction)
+                && (count == 0 || world.Disks.HasTornCopy);
             if (!isCorrect && !isCut && transaction.CheckedUntil == long.MaxValue)
             {
                 throw new PropertyViolatedException(
