@@ -114,6 +114,11 @@ internal static partial class ServerProcess
         LogRunning(
             logger, own.Id, configuration.Servers.Count, configuration.ClusterId, own.Host, own.SiloPort, own.GatewayPort,
             configuration.Clients.ClientPort?.ToString(System.Globalization.CultureInfo.InvariantCulture) ?? "none", configuration.LogDirectory, watch.ElapsedMilliseconds, threads);
+        if (RuntimeFeature.IsDynamicCodeSupported && configuration.Servers.Count > 1)
+        {
+            LeaderCodeWarmUp.Begin();
+        }
+
         await WaitForStopAsync(host);
         LogStopped(logger, own.Id);
         return ExitCodes.Stopped;
