@@ -5,5 +5,5 @@ namespace GrainKeeper.Silo.Tests;
 public sealed class LeaderCodeWarmUpTests
 {
     [Fact]
-    public void Warm_up_answers_all_writes_after_its_change_of_the_leader() => Assert.Equal(6, LeaderCodeWarmUp.Run());
+    public void Warm_up_answers_all_writes_in_its_second_leadership() => Assert.Equal(6, LeaderCodeWarmUp.Run());
 }

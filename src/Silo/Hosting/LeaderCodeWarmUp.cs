@@ -10,7 +10,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>
-/// Runs a change of the leader among three replicas in memory, so that the runtime loads and compiles its code.
+/// Runs two leaderships of three replicas in memory, so that the runtime loads and compiles its code.
 /// Otherwise a server does that while clients wait, when it first leads. It shares no state with the server.
 /// </summary>
 internal sealed class LeaderCodeWarmUp
@@ -53,7 +53,9 @@ internal sealed class LeaderCodeWarmUp
         ensemble.StepAll(new ReplicaInput.HoldSupportChanged(true), Elected(1));
         ensemble.StepAll(new ReplicaInput.ConnectionOpened(client, IPAddress.Loopback), connect);
         ensemble.StepAll(write, new ReplicaInput.Zab(new ZabInput.StepDown("a warm-up")));
-        ensemble.StepAll(Elected(2));
+
+        // Server 1 has logged its own client's write, so it has the longest history.
+        ensemble.StepAll(Elected(1));
         ensemble.StepAll(new ReplicaInput.Tick());
         return ensemble._replies;
     }
