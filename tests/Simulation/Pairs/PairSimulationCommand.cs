@@ -19,7 +19,8 @@ public static class PairSimulationCommand
         }
 
         var clock = Stopwatch.StartNew();
-        var seen = RunAll(required, options.First, options.Count, options.Threads, options.KeepGoing, options.Limit);
+        var seen = RunAll(
+            required, options.First, options.Count, options.Threads, options.KeepGoing, options.Limit, Console.Out);
         Console.WriteLine($"runs in which two features met:\n{seen.Met}");
         Console.WriteLine($"runs in which a feature met a running migration: {seen.MetMigration.FormatCounts()}");
         foreach (var kind in seen.Failures.GroupBy(f => f.Value.Split(':')[0]).Take(10))
@@ -39,8 +40,15 @@ public static class PairSimulationCommand
     /// <param name="threads">The number of parallel runs.</param>
     /// <param name="keepGoing">Whether to continue after a failure.</param>
     /// <param name="limit">The time after which no further run starts; null for no limit.</param>
+    /// <param name="progress">Receives each failure at once, and the number of runs from time to time.</param>
     public static PairStatistics RunAll(
-        Features required, long first, long count, int threads, bool keepGoing, TimeSpan? limit = null)
+        Features required,
+        long first,
+        long count,
+        int threads,
+        bool keepGoing,
+        TimeSpan? limit = null,
+        TextWriter? progress = null)
     {
         var seen = new PairStatistics();
         Runner.RunSeeds(first, count, threads, seed => (seed, PairSimulation.Run(seed, required)), Add, limit);
@@ -56,6 +64,12 @@ public static class PairSimulationCommand
                 var with = required.ToString().Replace(" ", string.Empty, StringComparison.Ordinal);
                 seen.Failures[seed] = $"{text}\nreplay: dotnet run -c Release --project tests/Simulation -- "
                     + $"--with {with} --seed {seed} --trace";
+                progress?.WriteLine($"seed {seed} fails: {failure.Message}");
+            }
+
+            if (seen.Runs % 100 == 0)
+            {
+                progress?.WriteLine($"{seen.Runs} seeds, {seen.Failures.Count} fail");
             }
 
             return keepGoing || seen.Failures.Count == 0;
