@@ -1,5 +1,6 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Tests.Replica.Transactions;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 
@@ -50,6 +51,26 @@ public sealed class HeldConnectionTests
         Assert.Equal(["b", "zookeeper"], client.Children("/"));
         _ensemble.Advance(2_001);
         Assert.Null(client.CloseReason);
+    }
+
+    [Fact]
+    public void Clients_of_the_next_leader_that_wait_for_a_lock_get_their_own_replies()
+    {
+        var (first, second, third) = (Connect(2), Connect(2), Connect(2));
+        first.Create("/a");
+        _ensemble.Leader.MustPrepare(1, (OpCode.SetData, Frames.SetData("/a", "locked")));
+        KillLeader();
+
+        // The holds of the other clients end together, when this write is applied.
+        first.SendRaw(Frames.Request(11, OpCode.Create, Frames.Create("/b")));
+        second.SendRaw(Frames.Request(12, OpCode.SetData, Frames.SetData("/a", "second", 7)));
+        third.SendRaw(Frames.Request(13, OpCode.SetData, Frames.SetData("/a", "third")));
+        _ensemble.Elect(2);
+        _ensemble.Leader.MustFinish(1);
+
+        Assert.Equal(["12:BadVersion"], second.TakeReceived());
+        Assert.Equal(["13:Ok"], third.TakeReceived());
+        Assert.Equal("third", first.Get("/a").Data);
     }
 
     [Fact]

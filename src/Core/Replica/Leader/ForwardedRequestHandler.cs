@@ -89,7 +89,7 @@ internal sealed class ForwardedRequestHandler(ServerId self, ZabPeer peer, ILead
         }
     }
 
-    /// <summary>Numbers a request that waits for a lock, after its server was sent <see cref="RequestOutcome.Waiting"/>.</summary>
+    /// <summary>Numbers a request that waits for a lock. Call it before its server is notified.</summary>
     /// <returns>The number under which the outcome is reported.</returns>
     public int AssignNumber(ServerId origin) => origin == self ? ++_lastNumber : _learners.TryGetValue(origin, out var learner) ? ++learner.LastNumber : 0;
 

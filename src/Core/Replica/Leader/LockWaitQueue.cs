@@ -91,14 +91,16 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
     /// <summary>Lets a request wait while those of other sessions pass it.</summary>
     public void Enqueue(QueuedRequest held, bool isEnding)
     {
-        if (held.Origin is { } origin && held.Number == 0)
-        {
-            servers.SendOutcome(held, RequestOutcome.Waiting(proposals.LastProposed));
-            held = held with { Number = servers.AssignNumber(origin) };
-        }
-
+        var (unnumbered, isNew) = (held, held is { Origin: not null, Number: 0 });
+        held = isNew ? held with { Number = servers.AssignNumber(held.Origin!.Value) } : held;
         var wait = state.Sessions.TryGetTimeout(held.Request.SessionId, out var timeout) ? Math.Min(options.MaxLockWait, timeout / 3) : options.MaxLockWait;
         Keep(held with { Until = held.Request.Type == OpCode.CloseSession ? long.MaxValue : proposals.Now.Monotonic + wait, IsEnding = isEnding });
+        if (isNew)
+        {
+            // This comes last, because the leader's own clients may submit further requests within the call. These must
+            // get later numbers, or the clients would receive each other's replies.
+            servers.SendOutcome(unnumbered, RequestOutcome.Waiting(proposals.LastProposed));
+        }
     }
 
     /// <summary>Marks the requests for a retry when the first of them has waited long enough.</summary>
