@@ -30,6 +30,9 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// <summary>More epochs than a history uses between a copy and its restore, and than a migration skips.</summary>
     private const int EpochsOfRestore = 1 << 21;
 
+    /// <summary>More than the epochs of trees differ after one restore, and less than any restore skips.</summary>
+    private const int SpreadOfTrees = 1_024;
+
     private const long StartOf2020 = 1_577_836_800_000;
     private const long MaxMinutes = 1 << 26;
 
@@ -39,6 +42,9 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// </summary>
     public long Id { get; init; }
 
+    /// <summary>How far below <see cref="CompleteFrom"/> other trees may have continued after the same loss.</summary>
+    private int Spread { get; init; }
+
     /// <summary>The lowest epoch for leaders after the end of the pair, also in new trees.</summary>
     public Epoch FirstEpoch => Epoch.Max(CompleteFrom, AcceptorsFrom);
 
@@ -47,6 +53,12 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
 
     /// <summary>Whether records of an epoch may be lost. If so, a missing decision does not prove an abort.</summary>
     public bool MayHaveLost(long epoch) => epoch < CompleteFrom.Value;
+
+    /// <summary>
+    /// The same for a participant, whose transaction has the epoch of the coordinator's tree. If it took new
+    /// transactions of that tree for old ones, 3PC could not finish them without their coordinator.
+    /// </summary>
+    public bool ParticipantMayHaveLost(long epoch) => MayHaveLost(epoch + Spread);
 
     /// <summary>Returns the lowest epoch for a restored tree. It exceeds the epochs of the lost history.</summary>
     /// <param name="last">The last epoch in the restored data.</param>
@@ -62,6 +74,10 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
 
     /// <summary>Adds that transactions before an epoch may be missing.</summary>
     public Lineage WithLossBefore(Epoch epoch) => this with { CompleteFrom = Epoch.Max(CompleteFrom, epoch) };
+
+    /// <summary>Adds the loss of another tree to the lineage of the root tree.</summary>
+    public Lineage WithLossOfTree(Epoch epoch) =>
+        WithLossBefore(epoch) with { Spread = Math.Clamp(epoch.Value - CompleteFrom.Value, 0, SpreadOfTrees) };
 
     /// <summary>Adds the events that the record of a pair shows. Adding a record again changes nothing.</summary>
     public Lineage With(StandbyRecord? record)

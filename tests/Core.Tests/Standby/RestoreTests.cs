@@ -71,6 +71,20 @@ public class RestoreTests
         Assert.Equal(later.SessionId, Attach(later, _ensemble[3].State.LastApplied));
     }
 
+    [Theory]
+    [InlineData(5_000_000, 5_000_000, false)]
+    [InlineData(5_000_000, 4_999_999, true)]
+    [InlineData(0, 5_000_000, false)]
+    [InlineData(0, 7, true)]
+    public void Participant_in_a_tree_above_the_root_knows_the_transactions_after_their_restore(
+        int completeInRoot, long epochOfTransaction, bool mayHaveLost)
+    {
+        var tree = new Lineage(new Epoch(completeInRoot), default, 0).WithLossOfTree(new Epoch(5_000_003));
+
+        Assert.Equal(mayHaveLost, tree.ParticipantMayHaveLost(epochOfTransaction));
+        Assert.True(tree.MayHaveLost(epochOfTransaction));
+    }
+
     [Fact]
     public void Later_restore_of_the_same_copy_skips_the_epochs_of_the_earlier_one()
     {

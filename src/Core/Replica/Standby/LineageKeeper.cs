@@ -40,11 +40,11 @@ internal sealed class LineageKeeper(ReplicaState state, ZabPeer peer, bool isRoo
     public void Refresh()
     {
         _stored = LineageNode.Read(state.Tree);
-        Lineage = isRoot ? _stored.With(state.Standby) : _root.WithLossBefore(_stored.CompleteFrom);
+        Lineage = isRoot ? _stored.With(state.Standby) : _root.WithLossOfTree(_stored.CompleteFrom);
     }
 
     /// <summary>In another tree: sets the lineage of the root tree.</summary>
-    public void SetRoot(Lineage root) => (_root, Lineage) = (root, root.WithLossBefore(_stored.CompleteFrom));
+    public void SetRoot(Lineage root) => (_root, Lineage) = (root, root.WithLossOfTree(_stored.CompleteFrom));
 
     /// <summary>Forgets the proposal of the last leadership.</summary>
     public void EndLeadership() => _proposed = Zxid.Zero;
