@@ -150,13 +150,18 @@ internal static class ReconfigCommands
                 if (!isReported)
                 {
                     await terminal.Error.WriteLineAsync($"gk: {e.Message}; retrying");
+                    await terminal.Error.WriteLineAsync(
+                        "gk: if another tree or the standby is not ready, the log of root's leader names it");
                 }
 
                 await Task.Delay(_pause, token);
             }
             catch (UnimplementedException)
             {
-                throw new UnimplementedException("reconfig: the server list of a standalone server cannot be changed, nor that of an ensemble with a standby, or with trees other than root, because each tree is replicated separately ('gk trees' lists them)");
+                throw new UnimplementedException(
+                    "reconfig: the server list of a standalone server cannot be changed. With trees other than root or "
+                    + "with a standby, add or remove one voter at a time, and first upgrade all running servers to "
+                    + "0.4.0. A pair has no groups, weights or witness. The log of root's leader names the obstacle");
             }
             catch (BadVersionException)
             {

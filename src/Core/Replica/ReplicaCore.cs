@@ -6,6 +6,7 @@ using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Replica.Leader;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
@@ -61,6 +62,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     private readonly AccessPolicy _access;
     private readonly ReplicaReportBuilder _reports;
     private readonly StandbyCoordinator _standby;
+    private readonly ServerChangeGuard _serverChanges;
     private readonly ReplicaHostInfo _host = new();
     private readonly CommitPrefetcher _prefetcher;
     private readonly bool _listsTrees;
@@ -116,8 +118,10 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
 
         // ZabPeer receives this object before it is fully constructed. That is safe, because ZabPeer's constructor only reads properties that depend on _state.
         var committed = state.CommittedMembership?.Quorum is { } known && known.Version > configuration.Version ? known : configuration;
-        _peer = new ZabPeer(self, committed, options.Zab, history, this, firstChannel);
+        var zab = options.Zab with { AdoptsConfigurations = !_listsTrees };
+        _peer = new ZabPeer(self, committed, zab, history, this, firstChannel);
         _standby = new StandbyCoordinator(self, options, state, _peer, _host, firstChannel << SessionBits) { Propose = ProposeOwn };
+        _serverChanges = new ServerChangeGuard(state, _peer, _standby.ServerLists, firstChannel);
         _prefetcher = new CommitPrefetcher(state, _peer.History);
         _connections = new ConnectedClients(options);
         _snapshots = new SnapshotScheduler(state, options.SnapshotEvery, options.SnapshotSliceBytes, random);
@@ -275,6 +279,10 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     /// <param name="asked">Further atomic commit transactions to include, if the tree knows them.</param>
     public PausedTree? GetPausedTree(long pause, IReadOnlyCollection<TransactionId> asked) => _leader?.GetPausedTree(pause, asked);
 
+    /// <summary>Describes this tree for a change of servers; null unless it leads. Between steps only.</summary>
+    /// <param name="created">The zxid of this tree's creation.</param>
+    public LedTree? DescribeLeadership(Zxid created) => LedTree.Of(created, _peer, _state);
+
     /// <summary>Handles one input and appends the effects, in the order in which the host must carry them out.</summary>
     /// <param name="input">The input.</param>
     /// <param name="now">The time.</param>
@@ -305,6 +313,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         _clients.ResumeWaitingClients(now);
         _clients.ContinueSorting();
         SendRequestsAndProposals(effects);
+        _serverChanges.Flush(effects);
         ContinueStandby(effects);
         ReportConfiguration(effects);
         if (_treesChanged || _restoresSeen != _state.Restores)
@@ -416,6 +425,10 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         {
             // A learner has offered its permission, which this leader no longer needs.
         }
+        else if (_listsTrees && _serverChanges.Survey.TryReceive(from, payload.Span, effects))
+        {
+            // The survey has handled the message, whether or not this replica serves clients.
+        }
         else if (_leader is not null)
         {
             _leader.ForwardedRequests.Receive(from, payload);
@@ -513,6 +526,12 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
             case ReplicaInput.OutdatedServersChanged outdated:
                 _host.OutdatedServers = outdated.Servers;
                 break;
+            case ReplicaInput.ServerListChanged(var list):
+                AdoptServerList(list, effects);
+                break;
+            case ReplicaInput.LedTreesDescribed(var asker, var number, var led):
+                _serverChanges.Survey.OnDescribed(asker, number, led, effects);
+                break;
             case ReplicaInput.DataCapacityChanged changed:
                 _host.DataCapacity.Set(changed.Capacity);
                 break;
@@ -558,6 +577,16 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
                 break;
             default:
                 throw new InvariantViolationException($"unknown input {input.GetType().Name}");
+        }
+    }
+
+    private void AdoptServerList(Membership list, List<Effect> effects)
+    {
+        Invariant.That(!_listsTrees, "the root tree takes its server list from its own log");
+        if (list.Quorum.Version >= _peer.Configuration.Version)
+        {
+            _host.Adopt(list.Text.Span);
+            _peer.Step(new ZabInput.ConfigurationAdopted(list.Quorum), _now, effects);
         }
     }
 
@@ -697,7 +726,8 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
             return;
         }
 
-        _leader = new LeaderRequestProcessor(_self, _options, _state, _peer, _clients, _host, _servers, _hashSeed, now);
+        _leader = new LeaderRequestProcessor(
+            _self, _options, _state, _peer, _clients, _host, _serverChanges, _servers, _hashSeed, now);
         foreach (var learner in _peer.Learners)
         {
             if (learner.IsSynchronized)

@@ -56,6 +56,18 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Membership">The membership in force.</param>
     public sealed record Reconfigured(Membership Membership) : ReplicaEffect;
 
+    /// <summary>This leader has refused a reconfiguration. The client gets only an error code.</summary>
+    /// <param name="Reason">The obstacle and its remedy, for the log.</param>
+    public sealed record ReconfigurationRefused(string Reason) : ReplicaEffect;
+
+    /// <summary>
+    /// In the root tree: call <see cref="ReplicaCore.DescribeLeadership"/> on this server's other trees, and answer
+    /// with <see cref="ReplicaInput.LedTreesDescribed"/>.
+    /// </summary>
+    /// <param name="Asker">The leader of the root tree.</param>
+    /// <param name="Number">The number of its survey.</param>
+    public sealed record DescribeLedTrees(ServerId Asker, long Number) : ReplicaEffect;
+
     /// <summary>ZooKeeper's hash of the tree after a transaction; only with <see cref="ReplicaOptions.Standby"/>.</summary>
     /// <param name="Zxid">The transaction.</param>
     /// <param name="Hash">The hash.</param>

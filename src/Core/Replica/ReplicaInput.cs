@@ -1,7 +1,9 @@
 using System.Net;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;
@@ -86,6 +88,19 @@ public abstract record ReplicaInput
     /// </summary>
     /// <param name="Servers">The servers; not changed afterwards.</param>
     public sealed record OutdatedServersChanged(IReadOnlyCollection<ServerId> Servers) : ReplicaInput;
+
+    /// <summary>
+    /// For a tree other than the root tree: the host has learned and stored a committed reconfiguration. It must be on
+    /// disk first, because this replica must not return to an older list after a restart.
+    /// </summary>
+    /// <param name="Membership">The new list.</param>
+    public sealed record ServerListChanged(Membership Membership) : ReplicaInput;
+
+    /// <summary>The answer to <see cref="ReplicaEffect.DescribeLedTrees"/>.</summary>
+    /// <param name="Asker">As in the request.</param>
+    /// <param name="Number">As in the request.</param>
+    /// <param name="Trees">The other trees that this server leads.</param>
+    public sealed record LedTreesDescribed(ServerId Asker, long Number, IReadOnlyList<LedTree> Trees) : ReplicaInput;
 
     /// <summary>
     /// How much more data the servers can store before their memory or their disks are full. While this server leads, it refuses requests that need more,

@@ -108,9 +108,6 @@ internal interface IReconfigurationContext
     /// <summary>Whether a change of the server list waits for its commit.</summary>
     bool IsReconfigurationPending { get; }
 
-    /// <summary>Whether other trees exist. Each is replicated independently, so a change of the servers would have to reach all of them at once.</summary>
-    bool HasOtherTrees { get; }
-
     /// <summary>The present list with its version; null if none is published, as for a single server or a tree that is not the root tree.</summary>
     MembershipList? Current { get; }
 
@@ -122,6 +119,9 @@ internal interface IReconfigurationContext
     /// version that supports witnesses.
     /// </summary>
     bool CanTake(ServerId server, MemberRole role);
+
+    /// <summary>Checks that the other trees and the standby can follow a change.</summary>
+    ErrorCode CheckDependents(QuorumConfiguration next) => ErrorCode.Ok;
 
     /// <summary>The address of a server; null when this server is not connected to it.</summary>
     string? AddressOf(ServerId server);

@@ -171,7 +171,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
             return ErrorCode.ReconfigInProgress;
         }
 
-        if (ensemble.Current is not { } current || ensemble.HasOtherTrees)
+        if (ensemble.Current is not { } current)
         {
             return ErrorCode.Unimplemented;
         }
@@ -203,6 +203,11 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         if (!isPermitted)
         {
             return ErrorCode.NoAuth;
+        }
+
+        if (ensemble.CheckDependents(quorum) is not ErrorCode.Ok and var refusal)
+        {
+            return refusal;
         }
 
         SetServerList(Encoding.UTF8.GetBytes(MembershipListFormat.Format(next.Servers, zxid)), writer, zxid, wall);

@@ -40,12 +40,22 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     /// <param name="Promotion">The generation of the last promotion that the sender knows; 0 if it knows of no promotion. The sender need not have the transactions that this promotion replaced.</param>
     public sealed record Permission(long Pair, int Generation, Zxid Last, int Promotion) : StandbyQuestion(Pair, Generation);
 
+    /// <summary>
+    /// Reports the voters of the sender's ensemble. Every server since 0.4.0 answers
+    /// <see cref="StandbyAnswer.Permitted"/>, so the request also shows whether the receiver can follow a change.
+    /// </summary>
+    /// <param name="Pair">The number that identifies the pair of ensembles.</param>
+    /// <param name="Generation">The generation of the sender's record.</param>
+    /// <param name="Voters">The voters.</param>
+    public sealed record Servers(long Pair, int Generation, IReadOnlyList<StandbyServer> Voters)
+        : StandbyQuestion(Pair, Generation);
+
     /// <summary>Encodes the request.</summary>
     public byte[] Encode()
     {
         var output = new ArrayBufferWriter<byte>(48);
         var writer = new CompactWriter(output);
-        writer.Byte(this switch { Fetch => 1, Copy => 2, Position => 3, _ => 4 });
+        writer.Byte(this switch { Fetch => 1, Copy => 2, Position => 3, Servers => 32, _ => 4 });
         writer.Fixed64(Pair);
         writer.Unsigned((uint)Generation);
         switch (this)
@@ -61,6 +71,9 @@ public abstract record StandbyQuestion(long Pair, int Generation)
                 writer.Fixed64(copy.CopyId);
                 writer.Unsigned((uint)copy.Index);
                 writer.Fixed64(copy.Last.Value);
+                break;
+            case Servers servers:
+                StandbyRecord.Encode(writer, servers.Voters);
                 break;
             case Permission permission:
                 writer.Fixed64(permission.Last.Value);
@@ -87,6 +100,7 @@ public abstract record StandbyQuestion(long Pair, int Generation)
             2 => new Copy(pair, generation, reader.Fixed64("copy"), Number(ref reader, "index"), Zxid(ref reader)),
             3 => new Position(pair, generation),
             4 => new Permission(pair, generation, Zxid(ref reader), Number(ref reader, "promotion")),
+            32 => new Servers(pair, generation, StandbyRecord.DecodeServers(ref reader)),
             _ => throw new FormatException($"request type {kind} of another ensemble is not known: run the same version in both ensembles"),
         };
         reader.ExpectEnd("a request of another ensemble");

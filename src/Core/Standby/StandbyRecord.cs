@@ -167,17 +167,32 @@ public sealed record StandbyRecord
     public bool IsCutOff(Zxid zxid) => Forks.Count > 0 && Gaps.Any(g => g.Contains(zxid));
 
     /// <summary>
-    /// Checks that this ensemble's voting servers are still the servers in this record. Returns the problem and the remedy, or null if they match. No other
-    /// servers may vote, because permissions and promotions are decided by majorities of the servers in the record.
+    /// Checks that this ensemble's voters are the servers in this record, except for one that a reconfiguration has
+    /// added or removed. Returns the problem and the remedy, or null. Majorities of the recorded servers grant
+    /// permissions, so each must share a server with every quorum that can promote.
     /// </summary>
     /// <param name="configuration">The current quorum configuration.</param>
     public string? FindServerListProblem(QuorumConfiguration configuration)
     {
         ArgumentNullException.ThrowIfNull(configuration);
         var voters = configuration.Participants;
-        return voters.Count == Own.Servers.Count && Own.Servers.All(s => configuration.WeightOf(s.Id) == 1 && configuration.CanLead(s.Id)) ? null
+        var tolerated = configuration.Version == Zxid.Zero ? 0 : 1;
+        return QuorumOverlap.CountDifferent(voters, Own.Servers.Select(s => s.Id)) <= tolerated
+            && voters.All(s => configuration.WeightOf(s) == 1 && configuration.CanLead(s)) ? null
             : $"servers {string.Join(", ", voters)} vote, but the pair began with {string.Join(", ", Own.Servers.Select(s => s.Id))}: restore that server list, or end the pair";
     }
+
+    /// <summary>Whether this record lists exactly the voters of this ensemble.</summary>
+    internal bool HasVoters(QuorumConfiguration configuration) => Own.Servers.Count == configuration.Participants.Count
+        && Own.Servers.All(s => configuration.IsParticipant(s.Id));
+
+    /// <summary>Returns the record with other voters of this ensemble and of the other one.</summary>
+    internal StandbyRecord WithServers(IReadOnlyList<StandbyServer> own, IReadOnlyList<StandbyServer> remote) =>
+        this with
+        {
+            First = First with { Servers = IsSecond ? remote : own },
+            Second = Second with { Servers = IsSecond ? own : remote },
+        };
 
     /// <summary>Returns the last transaction that two histories of a tree have in common.</summary>
     /// <param name="own">The promotions in one history.</param>
@@ -328,8 +343,13 @@ public sealed record StandbyRecord
         writer.Text(ensemble.Name);
         writer.Text(ensemble.ClusterId);
         writer.Byte(ensemble.UsesTls ? (byte)1 : (byte)0);
-        writer.Unsigned((uint)ensemble.Servers.Count);
-        foreach (var server in ensemble.Servers)
+        Encode(writer, ensemble.Servers);
+    }
+
+    internal static void Encode(CompactWriter writer, IReadOnlyList<StandbyServer> servers)
+    {
+        writer.Unsigned((uint)servers.Count);
+        foreach (var server in servers)
         {
             writer.Unsigned((uint)server.Id.Value);
             writer.Text(server.Address);
@@ -341,13 +361,18 @@ public sealed record StandbyRecord
         var name = reader.Text("name of an ensemble");
         var clusterId = reader.Text("clusterId");
         var usesTls = reader.Byte("flag") != 0;
+        return new StandbyEnsemble(name, DecodeServers(ref reader)) { ClusterId = clusterId, UsesTls = usesTls };
+    }
+
+    internal static StandbyServer[] DecodeServers(ref CompactReader reader)
+    {
         var servers = new StandbyServer[reader.Count(smallest: 2, MaxServers, "servers")];
         for (var i = 0; i < servers.Length; i++)
         {
             servers[i] = new StandbyServer(new ServerId((int)reader.Unsigned32("server id")), reader.Text("address"));
         }
 
-        return new StandbyEnsemble(name, servers) { ClusterId = clusterId, UsesTls = usesTls };
+        return servers;
     }
 }
 

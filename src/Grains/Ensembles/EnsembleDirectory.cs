@@ -49,6 +49,9 @@ public sealed class EnsembleDirectory
     /// <summary>The list of the last reconfiguration in the format of <c>/zookeeper/config</c>; empty while the configuration files are in force.</summary>
     public ReadOnlyMemory<byte> Text => _view.Text;
 
+    /// <summary>The last reconfiguration; null while the configuration files are in force.</summary>
+    internal Membership? Membership => _view is { Text.IsEmpty: false } view ? new(view.Quorum, view.Text) : null;
+
     /// <summary>Reads the identity of the root tree's history from the disk. Lists belong to that history.</summary>
     internal Func<HistoryId> ReadOrigin { get; set; } = static () => HistoryId.None;
 

@@ -7,8 +7,8 @@ using GrainKeeper.Grains.Trees;
 namespace GrainKeeper.Grains.Replicas;
 
 /// <summary>
-/// Notifies a replica of changes that its own log does not show, such as a server that has connected or disconnected. The root tree's replica, which stores the lists of servers and trees, is also notified of new
-/// server lists and of the trees that are in use.
+/// Notifies a replica of changes that its own log does not show: a new server list, or a server that has connected or
+/// disconnected. The root tree's replica, which stores the list of trees, is also notified of the trees in use.
 /// </summary>
 internal sealed class EnsembleChangeNotifier : IDisposable
 {
@@ -21,9 +21,9 @@ internal sealed class EnsembleChangeNotifier : IDisposable
     {
         _context = context;
         _queue = queue;
+        context.Ensemble.Changed += OnEnsembleChanged;
         if (context.IsRoot)
         {
-            context.Ensemble.Changed += OnEnsembleChanged;
             context.Use.Changed += OnUseChanged;
         }
 
@@ -53,7 +53,9 @@ internal sealed class EnsembleChangeNotifier : IDisposable
 
     // The root tree's reconfigurations apply to the whole ensemble. This server may learn from a peer that a
     // reconfiguration in its own log is committed, so pass that on to the replica.
-    private void OnEnsembleChanged() => _queue.Add(new ReplicaInput.Zab(new ZabInput.ConfigurationCommitted(_context.Ensemble.Quorum.Version)));
+    private void OnEnsembleChanged() => _queue.Add(_context.IsRoot
+        ? new ReplicaInput.Zab(new ZabInput.ConfigurationCommitted(_context.Ensemble.Quorum.Version))
+        : new ReplicaInput.ServerListChanged(_context.Ensemble.Membership!));
 
     // The root tree deletes trees, and must know which of them are in use.
     private void OnUseChanged() => _queue.Add(new ReplicaEvent.TreeUsageChanged());

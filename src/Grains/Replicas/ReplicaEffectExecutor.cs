@@ -112,6 +112,12 @@ internal sealed class ReplicaEffectExecutor(
                 logger.LogInformation("Tree {Tree}: configuration {Version} is in force:\n{Servers}", context.Tree, reconfigured.Membership.Quorum.Version, Encoding.UTF8.GetString(reconfigured.Membership.Text.Span));
                 context.Ensemble.Learn(reconfigured.Membership);
                 break;
+            case ReplicaEffect.ReconfigurationRefused refused:
+                logger.LogWarning("The server list is not changed: {Reason}", refused.Reason);
+                break;
+            case ReplicaEffect.DescribeLedTrees(var asker, var number):
+                _ = ReadAsync(async () => new ReplicaInput.LedTreesDescribed(asker, number, await context.LedTrees()));
+                break;
             case ReplicaEffect.TreeHashed(var zxid, var hash):
                 context.OutsideLeader?.Verify(zxid, hash);
                 break;

@@ -4,6 +4,7 @@ using System.Text;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Zab;
@@ -45,12 +46,12 @@ internal sealed class SubmissionValidator(ParticipantRegistry kinds, EnsembleDir
             }
         }
 
-        foreach (var site in submission.Sites)
+        // A server may have been removed since the transaction began.
+        var (quorum, sites) = (ensemble.Quorum, Array.ConvertAll(submission.Sites, site => new ServerId(site)));
+        if (sites.Length > 0 && !AcceptorCount.HasMajority(quorum, sites))
         {
-            if (!ensemble.Quorum.Contains(new ServerId(site)))
-            {
-                throw new FormatException($"acceptor on server {site}: there is no such server in this ensemble");
-            }
+            var site = sites.First(s => !quorum.Contains(s));
+            throw new FormatException($"acceptor on server {site}: there is no such server in this ensemble");
         }
 
         return new TransactionRequest((CommitProtocol)submission.Protocol, operations, submission.Sites.Length, submission.Sites)

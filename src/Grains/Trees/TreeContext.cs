@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
@@ -52,6 +53,9 @@ internal sealed record TreeContext(
 
     /// <summary>The state of the pair of ensembles.</summary>
     public RootStandby Standby { get; init; } = new();
+
+    /// <summary>Describes the trees other than the root tree that this server leads.</summary>
+    public Func<Task<LedTree[]>> LedTrees { get; init; } = static () => Task.FromResult<LedTree[]>([]);
 
     /// <summary>Creates the signer for the tree's links of one kind.</summary>
     public PeerLinkSigner SignerOf(string kind) => new(Options.Replica.Secret, Options.ClusterId, Tree, kind);

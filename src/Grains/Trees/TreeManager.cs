@@ -2,6 +2,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
@@ -236,7 +237,17 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         Trace = _trees.Trace,
         Clock = _trees.Clock,
         Standby = _trees.Standby,
+        LedTrees = DescribeLedTreesAsync,
     };
+
+    private async Task<LedTree[]> DescribeLedTreesAsync()
+    {
+        var reports = await Task.WhenAll(_trees.All.Select(async tree =>
+            !tree.Context.IsRoot && tree.Replica is { } replica && replica.Leader == _options.Self
+                ? await replica.InspectAsync(core => core.DescribeLeadership(tree.Context.Created))
+                : null));
+        return [.. reports.OfType<LedTree>()];
+    }
 
     private void OnListed(TreeListing listing)
     {

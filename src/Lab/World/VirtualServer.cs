@@ -228,10 +228,12 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     protected virtual ServerId LeaderForReplica(ElectionEffect.Elected elected) => elected.Leader;
 
     /// <summary>Notifies the election and the replica of a committed reconfiguration.</summary>
-    protected void Reconfigure(QuorumConfiguration quorum) => Deliver(() =>
+    /// <param name="quorum">The configuration.</param>
+    /// <param name="adoption">The input for a tree other than the root tree; otherwise null.</param>
+    protected void Reconfigure(QuorumConfiguration quorum, ReplicaInput? adoption = null) => Deliver(() =>
     {
         StepElection(new ElectionInput.ConfigurationChanged(quorum));
-        StepReplica(new ReplicaInput.Zab(new ZabInput.ConfigurationCommitted(quorum.Version)));
+        StepReplica(adoption ?? new ReplicaInput.Zab(new ZabInput.ConfigurationCommitted(quorum.Version)));
     });
 
     /// <summary>Runs the queued actions.</summary>

@@ -137,7 +137,7 @@ public class ReconfigurationTests
     }
 
     [Fact]
-    public void Standalone_server_and_ensemble_with_other_trees_reject_reconfiguration()
+    public void Standalone_server_and_ensemble_with_a_leaderless_tree_reject_reconfiguration()
     {
         var alone = new TestEnsemble(1, Enabled with { Membership = default });
         Assert.Equal(ErrorCode.Unimplemented, Ask(Super(alone[1]), joining: Fourth).Error);
@@ -145,7 +145,7 @@ public class ReconfigurationTests
         var ensemble = new TestEnsemble(3, Enabled);
         var super = Super(ensemble.Leader);
         super.Create("/zookeeper/trees/other");
-        Assert.Equal(ErrorCode.Unimplemented, Ask(super, leaving: "1").Error);
+        Assert.Equal(ErrorCode.ReconfigInProgress, Ask(super, leaving: "1").Error);
         Assert.Equal(ErrorCode.Ok, super.Error(OpCode.Delete, Frames.PathVersion("/zookeeper/trees/other")));
         Assert.Equal(ErrorCode.Ok, Ask(super, leaving: "1").Error);
     }

@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
@@ -90,6 +91,15 @@ internal sealed class TestServer : ReplicaHarness
 
     public bool IsDown { get; set; }
 
+    /// <summary>The options after the next restart; null for those of the ensemble.</summary>
+    public ReplicaOptions? Options { get; set; }
+
+    /// <summary>Describes the other trees that this server leads. If it is null, the host never answers.</summary>
+    public Func<IReadOnlyList<LedTree>>? LedTrees { get; set; } = () => [];
+
+    /// <summary>The reasons for which it has refused reconfigurations.</summary>
+    public List<string> RefusedChanges { get; } = [];
+
     public void Step(ReplicaInput input)
     {
         Assert.False(IsDown);
@@ -147,7 +157,7 @@ internal sealed class TestServer : ReplicaHarness
         State = new ReplicaState();
         DiskImageRecovery.Load(_disk.Image, State.BeginRestore, State.Replay);
         IsDown = false;
-        Core = Build(Ensemble.Options);
+        Core = Build(Options ?? Ensemble.Options);
     }
 
     /// <summary>Empties the disk of a server that is down.</summary>
@@ -235,6 +245,16 @@ internal sealed class TestServer : ReplicaHarness
                 break;
             case ReplicaEffect.Reconfigured reconfigured:
                 Committed = reconfigured.Membership.Quorum;
+                break;
+            case ReplicaEffect.ReconfigurationRefused refused:
+                RefusedChanges.Add(refused.Reason);
+                break;
+            case ReplicaEffect.DescribeLedTrees(var asker, var number):
+                if (LedTrees is not null)
+                {
+                    Post(new ReplicaInput.LedTreesDescribed(asker, number, LedTrees()));
+                }
+
                 break;
             case ReplicaEffect.TreesListed listed:
                 Trees = listed.Trees;

@@ -260,8 +260,6 @@ public class OutstandingChangesTests
     {
         public bool IsReconfigurationPending => false;
 
-        public bool HasOtherTrees => false;
-
         public MembershipList? Current => null;
 
         public bool IsQuorumSynced(QuorumConfiguration next) => false;

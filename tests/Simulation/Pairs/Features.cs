@@ -58,6 +58,9 @@ public enum Features
     /// <summary>A decision may be lost, so a transaction stays in doubt.</summary>
     LostDecision = 1 << 16,
 
+    /// <summary>A new, empty server has become a voter.</summary>
+    NewServer = 1 << 20,
+
     /// <summary>Finished roles were kept without their state machines, and forgotten after the retention.</summary>
     PackedRoles = 1 << 24,
 }
@@ -69,7 +72,7 @@ public static class FeatureChoice
     [
         (Features.Pair, 0.65), (Features.Lease, 0.33), (Features.Trees, 0.65), (Features.TwoPhase, 0.6),
         (Features.ThreePhase, 0.4), (Features.PaxosCommit, 0.6), (Features.Databases, 0.6), (Features.Programs, 0.5),
-        (Features.Witness, 0.2), (Features.Reconfiguration, 0.75), (Features.Migration, 0.25),
+        (Features.Witness, 0.2), (Features.Reconfiguration, 0.45), (Features.Migration, 0.25),
         (Features.EmptiedDisk, 0.45), (Features.ForeignDisk, 0.2), (Features.RestoredDisk, 0.25),
     ];
 
@@ -83,7 +86,6 @@ public static class FeatureChoice
             chosen &= required | ~Features.Witness;
         }
 
-        chosen = Exclude(chosen, required, Features.Trees, Features.Reconfiguration);
         return Exclude(chosen, required, Features.Witness, Features.Migration);
     }
 
@@ -91,8 +93,7 @@ public static class FeatureChoice
     public static bool CanMeet(Features features)
     {
         const Features ofPair = Features.Pair | Features.Lease | Features.Switch | Features.Promotion;
-        return !features.HasFlag(Features.Trees | Features.Reconfiguration)
-            && (!features.HasFlag(Features.Witness) || (features & (ofPair | Features.Migration)) == 0);
+        return !features.HasFlag(Features.Witness) || (features & (ofPair | Features.Migration)) == 0;
     }
 
     private static Features Exclude(Features chosen, Features required, Features first, Features second) =>

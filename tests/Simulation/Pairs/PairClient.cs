@@ -34,11 +34,6 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
         _node++;
         _sentAt = World.Loop.Now;
         var value = ((long)number * MaxNodes) + _node;
-        if (Random.Below(200) == 0 && Tree == 0 && World.IsPaired)
-        {
-            return PairReconfigurer.Request(World.Ensembles[0].List.Take(2));
-        }
-
         return Random.Below(5) switch
         {
             0 => new ClientRequest { Type = OpCode.Create, Value = value, Path = $"/shared-{World.Loop.Now / EventLoop.Second}" },
@@ -59,11 +54,6 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
         if (header.Error != ErrorCode.Ok)
         {
             return;
-        }
-
-        if (request.Type == OpCode.Reconfig)
-        {
-            throw new PropertyViolatedException("the server list of a pair is fixed", $"{ConnectedTo?.Name} has changed it");
         }
 
         if (request.Type == OpCode.Create)

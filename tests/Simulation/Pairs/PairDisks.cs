@@ -82,7 +82,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         _restored = (copiedAt, world.PromotedAt, [.. copy.Trees.Select(t => t.Last)]);
         world.Used |= Features.RestoredDisk;
         source.Release();
-        foreach (var server in ensemble.Servers.Where(s => s != source).Take(ensemble.Servers.Count / 2))
+        foreach (var server in ensemble.Servers.Where(s => s != source).Take(ensemble.List.Count / 2))
         {
             server.Release();
         }
@@ -109,8 +109,9 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         // A witness may have dropped what only the leader has, so the disk of such a leader must stay.
         var isSpare = !world.Has(Features.Witness)
             || victim.Replicas.All(r => r.Home.IsHealthy && r.Home.AcknowledgingLeader is { } leader && leader != r);
-        return isSpare && victim.Home.HasOriginalList && victim.Replicas.All(replica =>
-            replica.Home.Servers.All(s => s == replica || (s.Image.Lost is null && s.Image.HistoryId != default)));
+        var hasVoters = !world.Has(Features.Witness) || victim.Home.HasOriginalList;
+        return isSpare && hasVoters && victim.Replicas.All(replica => replica.Home.Servers.All(s => s == replica
+            || (s.Image.Lost is null && s.Image.HistoryId != default && s.Image.CurrentEpoch != Epoch.None)));
     }
 
     private void Empty(PairServer victim)

@@ -176,7 +176,8 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
     /// <summary>Only one disk of the active ensemble remains. The standby has nothing newer.</summary>
     private void Restore(PairEnsemble active)
     {
-        if (active.Servers.Count == 1 || world.Trees.Any(t => t.SelectMany(e => e.Servers)
+        var voters = active.Description.Servers.Select(s => active.Servers[s.Id.Value - 1]).ToList();
+        if (voters.Count < 3 || world.Trees.Any(t => t.SelectMany(e => e.Servers)
             .Any(s => s.Status!.LastLogged != t[0].Servers[0].Status!.LastLogged)))
         {
             return;
@@ -184,10 +185,9 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
 
         var epoch = TreesOf(active).Max(t => t.Leader!.Status!.CurrentEpoch.Value);
         PairOperator.StopAll(active);
-        active.Servers.Skip(1).ToList().ForEach(s => s.Empty());
-        active.Servers[0].Start();
-        active.Servers[1].Start();
-        Await("a restored server waits for the others", () => active.Servers[0].Status!.LeadershipObstacle is not null);
+        active.Servers.Where(s => s != voters[0]).ToList().ForEach(s => s.Empty());
+        voters[..((voters.Count / 2) + 1)].ForEach(s => s.Start());
+        Await("a restored server waits for the others", () => voters[0].Status!.LeadershipObstacle is not null);
         PairOperator.StartAll(active);
         Await("a restored active ensemble serves", () => Active == active);
         var lineage = LineageOf(active);
@@ -209,7 +209,7 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
     private void FollowAgain(PairEnsemble standby)
     {
         world.IsReplacing = true;
-        if (world.Lease == 0 || standby.Other.Servers.Count == 1)
+        if (world.Lease == 0 || standby.Other.Description.Servers.Count < 3)
         {
             Follow(standby);
             return;

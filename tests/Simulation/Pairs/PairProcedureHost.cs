@@ -84,7 +84,8 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
 
     private PairServerView ViewOf(PairServer server)
     {
-        var view = new PairServerView(server.Id.Value, server.Name, IsVoter: true);
+        var isVoter = server.Home.Description.Servers.Any(s => s.Id == server.Id);
+        var view = new PairServerView(server.Id.Value, server.Name, isVoter);
         return !server.IsAwake || server.Status is not { } status ? view with { Problem = "no answer" } : view with
         {
             Leads = status is { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast },

@@ -5,6 +5,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
@@ -21,19 +22,25 @@ public sealed class PairEnsemble
 {
     private static readonly byte[] _secret = Encoding.ASCII.GetBytes("both ensembles have this secret");
 
+    private Zxid _newestVersion;
+
     /// <summary>Creates an ensemble whose servers are not running.</summary>
     /// <param name="name">Its name.</param>
     /// <param name="root">The replicas of the root tree on the same servers; null for the root tree.</param>
     /// <param name="world">The simulation.</param>
     /// <param name="servers">The number of servers.</param>
     /// <param name="snapshotEvery">The number of transactions between two snapshots.</param>
-    public PairEnsemble(string name, PairEnsemble? root, PairSimulation world, int servers, int snapshotEvery)
+    /// <param name="spares">The number of further servers, which are not in the original list.</param>
+    public PairEnsemble(
+        string name, PairEnsemble? root, PairSimulation world, int servers, int snapshotEvery, int spares = 0)
     {
         Name = name;
         var witness = name == "a" && world.Has(Features.Witness) ? servers : 0;
-        List = [.. Enumerable.Range(1, servers).Select(id => new ServerEntry(
+        Machines = [.. Enumerable.Range(1, servers + spares).Select(id => new ServerEntry(
             new ServerId(id), $"{name}{id}", 1, 2, id == witness ? MemberRole.Witness : MemberRole.Participant))];
+        Current = List = [.. Machines.Take(servers)];
         Configuration = new MembershipList(Zxid.Zero, List).ToQuorum();
+        EverVoted = [.. Configuration.Participants];
         Options = new ReplicaOptions
         {
             Tree = root is null ? "root" : "t",
@@ -47,7 +54,7 @@ public sealed class PairEnsemble
             StandbyRangeBytes = 1_500,
             Zab = new ZabOptions { RecentTxns = 20, InitTimeout = 5_000, ThriftyDelay = 0 },
         };
-        Servers = [.. Enumerable.Range(1, servers).Select(id => new PairServer(new ServerId(id), this, world, root?.Servers[id - 1]))];
+        Servers = [.. Machines.Select(m => new PairServer(m.Id, this, world, root?.Servers[m.Id.Value - 1]))];
         FullServers = [.. Servers.Where(s => !s.IsWitness)];
     }
 
@@ -63,8 +70,18 @@ public sealed class PairEnsemble
     /// <summary>The server list of its configuration files.</summary>
     public IReadOnlyList<ServerEntry> List { get; }
 
-    /// <summary>Whether all servers vote, as far as each of them knows.</summary>
-    public bool HasOriginalList => Servers.All(s => s.Process.Quorum.Participants.Count == Servers.Count);
+    /// <summary>The lines of all its servers as voters, including the spare ones.</summary>
+    public IReadOnlyList<ServerEntry> Machines { get; }
+
+    /// <summary>For the root tree: the newest list that a server has known to be committed.</summary>
+    public IReadOnlyList<ServerEntry> Current { get; private set; }
+
+    /// <summary>For the root tree: the servers that have had a vote in any committed list.</summary>
+    public HashSet<ServerId> EverVoted { get; }
+
+    /// <summary>Whether the original servers vote, as far as each server knows.</summary>
+    public bool HasOriginalList =>
+        Servers.All(s => s.Process.Quorum.Participants.SequenceEqual(Configuration.Participants));
 
     /// <summary>The other ensemble.</summary>
     public PairEnsemble Other { get; set; } = null!;
@@ -93,7 +110,27 @@ public sealed class PairEnsemble
     public bool IsHealthy => Servers.All(s => s.IsAwake && s.Status?.Phase == ZabPhase.Broadcast && Servers.All(p => p == s || s.CanReach(p)));
 
     /// <summary>Describes it for the record of the pair.</summary>
-    public StandbyEnsemble Description => new(Name, [.. Servers.Select(s => new StandbyServer(s.Id, s.Name))]);
+    public StandbyEnsemble Description =>
+        new(Name, [.. Current.Where(s => s.Role != MemberRole.Observer).Select(s => new StandbyServer(s.Id, s.Host))]);
+
+    /// <summary>For the root tree: notes a committed list. Returns whether no server has known it before.</summary>
+    public bool NoteList(Membership list)
+    {
+        if (list.Quorum.Version <= _newestVersion)
+        {
+            return false;
+        }
+
+        _newestVersion = list.Quorum.Version;
+        Current = [.. list.Quorum.Members.Select(m => Machines[m.Id.Value - 1] with { Role = m.Role })];
+        EverVoted.UnionWith(list.Quorum.Participants);
+        return true;
+    }
+
+    /// <summary>The list in the file of a new server: the present one, and the server itself as an observer.</summary>
+    public QuorumConfiguration FileOf(ServerId server) => new MembershipList(
+        Zxid.Zero,
+        [.. Current.UnionBy([Machines[server.Value - 1] with { Role = MemberRole.Observer }], s => s.Id)]).ToQuorum();
 
     private static bool Follows(PairServer server, ReplicaStatus leader) =>
         server is { IsAwake: true, Status: { Phase: ZabPhase.Broadcast } own }
@@ -136,6 +173,7 @@ public sealed class PairServer : VirtualServer
     private ReplicaStatus? _status;
     private Membership? _membership;
     private TreesMonitor? _trees;
+    private QuorumConfiguration _configured;
     private bool _isHeld;
     private bool _lacksTreeList;
 
@@ -161,7 +199,7 @@ public sealed class PairServer : VirtualServer
     private PairServer(ServerId id, PairEnsemble ensemble, PairSimulation world, VirtualDisk disk, ServerClock clock)
         : base(id, world.Loop, clock, disk, world.Random.Fork())
     {
-        (_ensemble, _world, _disk, _clock) = (ensemble, world, disk, clock);
+        (_ensemble, _world, _disk, _clock, _configured) = (ensemble, world, disk, clock, ensemble.FileOf(id));
         (Roles, Acceptor) = (new TreeRoleHost(this, world), new AcceptorHost(this, world));
     }
 
@@ -187,7 +225,13 @@ public sealed class PairServer : VirtualServer
     public IReadOnlyList<PairServer> Replicas => OtherTree is null ? [this] : [this, OtherTree];
 
     /// <summary>For the root tree: the newest configuration that the server knows to be committed.</summary>
-    public QuorumConfiguration Quorum => _membership?.Quorum ?? _ensemble.Configuration;
+    public QuorumConfiguration Quorum => _membership?.Quorum ?? _configured;
+
+    /// <summary>The configuration that its replica uses; null while it is down.</summary>
+    public QuorumConfiguration? ReplicaQuorum => (Replica as Adapter)?.Quorum;
+
+    /// <summary>For the root tree: the other trees that it lists.</summary>
+    public IReadOnlyList<ListedTree> ListedTrees { get; private set; } = [];
 
     /// <summary>The server that it assumes to lead its tree, or null.</summary>
     public PairServer? KnownLeader => Status?.Leader is { } leader ? _ensemble.Servers[leader.Value - 1] : null;
@@ -279,6 +323,7 @@ public sealed class PairServer : VirtualServer
         }
 
         (Acceptor.Log, Acceptor.Horizon, _membership, _lacksTreeList) = ([], AcceptorHorizon.Unknown, null, true);
+        _configured = _ensemble.FileOf(Id);
     }
 
     /// <summary>Ends the process, and keeps it down until <see cref="Release"/>.</summary>
@@ -479,7 +524,22 @@ public sealed class PairServer : VirtualServer
         switch (effect)
         {
             case ReplicaEffect.AskRemote ask:
-                _world.Network.Ask(this, _ensemble.Other.Servers[ask.Server], ask);
+                if (RootState.Record?.Remote.Servers is { } remote && ask.Server < remote.Count)
+                {
+                    _world.Network.Ask(this, _ensemble.Other.Servers[remote[ask.Server].Id.Value - 1], ask);
+                }
+
+                break;
+            case ReplicaEffect.TreesListed listed:
+                ListedTrees = listed.Trees;
+                break;
+            case ReplicaEffect.DescribeLedTrees(var asker, var number):
+                LedTree[] led = [.. ListedTrees.Select(t => (OtherTree?.Replica as Adapter)?.Led(t)).OfType<LedTree>()];
+                var described = new ReplicaInput.LedTreesDescribed(asker, number, led);
+                _world.Loop.After(_world.Random.Between(0, 20 * EventLoop.Millisecond), () => Post(described));
+                break;
+            case ReplicaEffect.ReconfigurationRefused refused:
+                _world.Trace.Write(Name, $"keeps the server list: {refused.Reason}");
                 break;
             case ReplicaEffect.AnswerRemote answer:
                 _world.Network.Answer(this, answer);
@@ -547,7 +607,22 @@ public sealed class PairServer : VirtualServer
         {
             _world.Trace.Write(Name, $"learns that {string.Join(", ", membership.Quorum.Participants)} vote");
             _membership = membership;
+            if (_ensemble.NoteList(membership))
+            {
+                ServerListChecker.Check(_world, _ensemble, membership.Quorum);
+            }
+
             Reconfigure(membership.Quorum);
+            var delay = _world.IsFaulty && _world.Random.Chance(0.1) ? EventLoop.Second : 5 * EventLoop.Millisecond;
+            _world.Loop.After(_world.Random.Between(0, delay), () => OtherTree?.Adopt(_membership));
+        }
+    }
+
+    private void Adopt(Membership? stored)
+    {
+        if (stored is not null)
+        {
+            Reconfigure(stored.Quorum, new ReplicaInput.ServerListChanged(stored));
         }
     }
 
@@ -604,6 +679,10 @@ public sealed class PairServer : VirtualServer
         public IReadOnlyList<UnfinishedTransaction> Unfinished =>
             Core.Report(ReplicaReportParts.UnfinishedTransactions, int.MaxValue).UnfinishedTransactions;
 
+        public QuorumConfiguration Quorum => Core.Peer.Configuration;
+
         public bool Has(TransactionDependency dependency) => Core.Has(dependency);
+
+        public LedTree? Led(ListedTree tree) => Core.DescribeLeadership(tree.Created);
     }
 }

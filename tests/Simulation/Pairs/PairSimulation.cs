@@ -67,9 +67,11 @@ public sealed class PairSimulation
         ClockDrift = Random.Pick([0, 0, 50_000]);
         var standbys = seed % 3 == 2 ? 1 : 3;
         var servers = Has(Features.Witness) ? Random.Pick([3, 5]) : 3;
-        Ensembles = [new("a", null, this, servers, snapshots), new("b", null, this, standbys, snapshots)];
+        var spares = Has(Features.Reconfiguration) && !Has(Features.Witness) ? Random.Pick([0, 1, 1, 2]) : 0;
+        Ensembles = [new("a", null, this, servers, snapshots, spares), new("b", null, this, standbys, snapshots)];
         Trees = !Has(Features.Trees) ? [Ensembles]
-            : [Ensembles, [.. Ensembles.Select(e => new PairEnsemble(e.Name, e, this, e.Servers.Count, snapshots))]];
+            : [Ensembles, [.. Ensembles.Select(e => new PairEnsemble(
+                e.Name, e, this, e.List.Count, snapshots, e.Servers.Count - e.List.Count))]];
         KnownTrees = [.. Trees.Select(tree => new[] { tree[0] })];
         foreach (var tree in Trees)
         {
@@ -316,7 +318,7 @@ public sealed class PairSimulation
             PairOperator.StopAll(Ensembles[1]);
         }
 
-        (CalmUntil, EndsAt, _reconfigurer.IsWorking) = (0, Loop.Now + FaultyTime, !IsPaired);
+        (CalmUntil, EndsAt, _reconfigurer.IsWorking) = (0, Loop.Now + FaultyTime, true);
         while (Loop.Now < EndsAt)
         {
             // A disaster postpones the end.

@@ -28,8 +28,8 @@ public sealed class TreesProcedureHost(PairSimulation world, PairServer server, 
     /// <summary>Whether the procedure and its server still run.</summary>
     public bool IsRunning => !_hasEnded && server.Running && server.Incarnation == _incarnation;
 
-    /// <summary>Returns the trees other than the root tree.</summary>
-    public static ListedTree[] OtherTrees(PairServer server) =>
+    /// <summary>Returns the other trees. The root tree lists them only in runs that change servers.</summary>
+    public static ListedTree[] OtherTrees(PairServer server) => server.ListedTrees.Count > 0 ? [.. server.ListedTrees] :
         [.. server.Replicas.Skip(1).Select(replica => new ListedTree(replica.Home.Options.Tree, Zxid.Zero))];
 
     /// <summary>Starts the procedure.</summary>

@@ -261,4 +261,10 @@ internal enum ForwardingMessageKind : byte
     /// Leader to learner, in a standby: the age of the copy, and the time of the active ensemble's last response. See <c>CopyAges</c>.
     /// </summary>
     Copied = 9,
+
+    /// <summary>Leader of the root tree to learner: requests <see cref="LedTrees"/>. See <c>TreeSurvey</c>.</summary>
+    SurveyTrees = 32,
+
+    /// <summary>Learner to leader: the reports of the trees that the learner's server leads.</summary>
+    LedTrees = 33,
 }

@@ -3,6 +3,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.Forwarding;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
@@ -38,6 +39,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private readonly ProposalFlowControl _proposals;
     private readonly PendingReadConfirmations _confirmations;
     private readonly ReconfigurationRules _membership;
+    private readonly ServerChangeGuard _serverChanges;
     private readonly SessionRequestValidator _guard;
     private readonly TreeResourceManager _resourceManager;
     private readonly LockWaitQueue _waiters;
@@ -53,7 +55,8 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private Zxid _lastTrim;
 
     public LeaderRequestProcessor(
-        ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ILeaderResponseHandler clients, ReplicaHostInfo host, int servers, ulong seed, Now now)
+        ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ILeaderResponseHandler clients,
+        ReplicaHostInfo host, ServerChangeGuard serverChanges, int servers, ulong seed, Now now)
     {
         _host = host;
         _state = state;
@@ -64,8 +67,10 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         // that it is cut off from the leader. So a session must not expire until two thirds of its timeout after that server has stopped serving. A
         // session without a known owner may still be attached to a server of the previous epoch, which may serve until earlierEpochEnd.
         // If two servers are absent, they may be the old leader and its learner, which notice the loss in turn.
+        // After a reconfiguration, one of the two may be a removed server.
         var members = peer.Configuration.Members.Count;
-        var periods = members - 1 - peer.Learners.Count >= 2 ? 2L : 1L;
+        var absent = members - 1 - peer.Learners.Count(l => peer.Configuration.Contains(l.Server));
+        var periods = absent + (peer.Configuration.Version == Zxid.Zero ? 0 : 1) >= 2 ? 2L : 1L;
         var detection = options.Zab.SyncTimeout + options.Zab.HeartbeatInterval;
         long? earlierEpochEnd = members > 1 ? _since + (periods * detection) : null;
         _sessions = new SessionTracker(options.TickTime)
@@ -78,7 +83,10 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         ForwardedRequests = new ForwardedRequestHandler(self, peer, clients, seed);
         _confirmations = new PendingReadConfirmations(peer, ForwardedRequests);
         _changes = new OutstandingChanges(() => state.Tree, seed);
-        _membership = new ReconfigurationRules(self, options, state, peer, _changes, ForwardedRequests, host);
+        _serverChanges = serverChanges;
+        serverChanges.BeginLeadership();
+        _membership = new ReconfigurationRules(
+            self, options, state, peer, _changes, ForwardedRequests, host, serverChanges);
         _preparer = new RequestPreparer(
             _changes, new RequestPreparerOptions(options.TtlNodes, options.SkipAcl, options.Tree == SystemPaths.RootTree, options.EnforceQuota, options.Reconfiguration, options.MaxTxnBytes), _membership, host.DataCapacity, seed);
         _preparer.HasAdministrator = options is not
@@ -114,7 +122,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 
     /// <summary>Monotonic ms at which <see cref="Tick"/> is due.</summary>
     public long NextDeadline => Math.Min(
-        Math.Min(_collector.NextDeadline, _expiry.NextDeadline),
+        Math.Min(Math.Min(_collector.NextDeadline, _expiry.NextDeadline), _serverChanges.NextDeadline),
         Math.Min(_proposals.NextDeadline, Math.Min(_waiters.NextDeadline, _resourceManager.NextDeadline)));
 
     /// <summary>Whether a request becomes a proposal at once, because none waits before it.</summary>
@@ -319,6 +327,11 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     public void ProposeWaiting()
     {
         TransactionLogWriter.ProposeWaiting();
+        if (_serverChanges.TakeEnded(_proposals.Now.Monotonic))
+        {
+            _waiters.RetryAll();
+        }
+
         if (_proposals.Pause.IsOn)
         {
             return;
@@ -436,6 +449,13 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 
         if (MustWait(held))
         {
+            return;
+        }
+
+        if (request.Type == OpCode.Reconfig && held.Origin is not null
+            && _membership.MustWait(_proposals.Now.Monotonic) && !_waiters.IsOutOfTime(held))
+        {
+            _waiters.Postpone(held);
             return;
         }
 

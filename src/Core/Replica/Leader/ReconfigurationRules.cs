@@ -1,5 +1,7 @@
 using System.Text;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Zab;
@@ -14,23 +16,25 @@ internal sealed class ReconfigurationRules(
     ZabPeer peer,
     OutstandingChanges changes,
     ForwardedRequestHandler servers,
-    ReplicaHostInfo host) : IReconfigurationContext
+    ReplicaHostInfo host,
+    ServerChangeGuard guard) : IReconfigurationContext
 {
     private Zxid _lastListChange;
 
     public bool IsReconfigurationPending => peer.IsReconfiguring || _lastListChange > state.LastApplied;
 
-    public bool HasOtherTrees => changes.TryGet(SystemPaths.Trees, out var trees) && trees.Children > 0;
-
     public MembershipList? Current
     {
         get
         {
-            if (state.Standby is not null)
+            if (state is { Standby: not null, LatestMembership: { } own }
+                && state.Tree.TryFind(SystemPaths.Config, out var published)
+                && VariantOf(own, published.Data) is null)
             {
-                // An ensemble in an active/standby pair cannot be reconfigured, because majorities of fixed sets of servers decide which ensemble is
-                // active.
-                return null;
+                // After a switch, the leader has published the list again, and clients know it by that version.
+                var list = VariantOf(own, options.StoredMembership.Span)
+                    ?? MembershipListFormat.Parse(Encoding.UTF8.GetString(own.Text.Span));
+                return list with { Version = new Zxid(published.Stat.Mzxid) };
             }
 
             if (state.LatestMembership is { } latest)
@@ -52,6 +56,19 @@ internal sealed class ReconfigurationRules(
 
     public bool CanAddTree => host.InUse.CanAddTree;
 
+    /// <summary>Whether other trees or a standby depend on the server list.</summary>
+    private bool IsListShared => options.Tree == SystemPaths.RootTree
+        && (state.Standby is not null || (changes.TryGet(SystemPaths.Trees, out var trees) && trees.Children > 0));
+
+    private bool AreTreesChanging =>
+        changes.TryGet(SystemPaths.Trees, out var trees) && trees.Pzxid > state.LastApplied.Value;
+
+    /// <summary>Whether a client's reconfiguration must wait for the answers of other trees or the standby.</summary>
+    public bool MustWait(long now) => options.Reconfiguration && IsListShared && guard.MustWait(now);
+
+    public ErrorCode CheckDependents(QuorumConfiguration next) =>
+        IsListShared ? guard.Check(next, AreTreesChanging) : ErrorCode.Ok;
+
     public bool IsQuorumSynced(QuorumConfiguration next) => next.IsQuorum([self, .. servers.Learners]);
 
     public string? AddressOf(ServerId server) => host.Addresses.Find(server)?.ToString();
@@ -71,7 +88,7 @@ internal sealed class ReconfigurationRules(
     public ReadOnlyMemory<byte>? FindListToPublish()
     {
         // Before the first reconfiguration, the list comes from the configuration files.
-        var list = options.Membership;
+        var list = host.AdoptedList.IsEmpty ? options.Membership : host.AdoptedList;
         if (state.LatestMembership is { } latest)
         {
             var stored = VariantOf(latest, options.StoredMembership.Span) is null ? default : options.StoredMembership;

@@ -17,8 +17,15 @@ internal sealed class ReplicaHostInfo
     /// <summary>The connected servers that do not know the operations of ClickHouse Keeper.</summary>
     public IReadOnlyCollection<ServerId> OutdatedServers { get; set; } = [];
 
+    /// <summary>In a tree other than the root tree: the server list, if it has changed since the load.</summary>
+    public ReadOnlyMemory<byte> AdoptedList { get; private set; }
+
     /// <summary>How much more data is accepted.</summary>
     public DataCapacityTracker DataCapacity { get; } = new();
+
+    /// <summary>Sets <see cref="AdoptedList"/>, without the version, which is a zxid of the root tree.</summary>
+    public void Adopt(ReadOnlySpan<byte> list) => AdoptedList = Encoding.UTF8.GetBytes(
+        MembershipListFormat.Format(MembershipListFormat.Parse(Encoding.UTF8.GetString(list)).Servers));
 }
 
 /// <summary>The addresses of the servers, as the host knows them, for a reconfiguration that does not state them.</summary>

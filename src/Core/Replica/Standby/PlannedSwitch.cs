@@ -44,7 +44,7 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
             return problem;
         }
 
-        if (pair.IsChanging)
+        if (pair.IsChanging || peer.IsReconfiguring || !record.HasVoters(peer.Configuration))
         {
             return "another change is in progress";
         }

@@ -75,8 +75,12 @@ internal sealed class StandbyCoordinator
         _lineage = new LineageKeeper(state, peer, _isRoot);
         _roles = new PairRoleMachine(this, state, peer, host, _commands, _lineage, new LeaseRelease(this, _calls));
         _reconfiguration = new DetachedReconfiguration(options, state, peer, host, _commands);
+        ServerLists = new PairServerLists(this, state, peer, _calls);
         _knownRecord = state.Standby;
     }
+
+    /// <summary>The rules for changes of the active ensemble's servers.</summary>
+    public PairServerLists ServerLists { get; }
 
     /// <summary>Proposes a transaction on the leader.</summary>
     public required Action<ReadOnlyMemory<byte>> Propose { get; init; }
@@ -393,6 +397,7 @@ internal sealed class StandbyCoordinator
         DropCopier();
         _calls.Forget();
         _permission.ForgetPair();
+        ServerLists.Forget();
         _source?.End(_effects);
         (_source, _remoteEpoch) = (null, Epoch.None);
     }
@@ -459,6 +464,11 @@ internal sealed class StandbyCoordinator
         else if (record.IsDetached)
         {
             Refuse(ticket, StandbyAnswer.DescribeDetached(record.Own));
+        }
+        else if (question is StandbyQuestion.Servers servers)
+        {
+            ServerLists.OnReported(record, servers, isServing);
+            AnswerPermission(ticket, null);
         }
         else if (_source is null || !IsLeader)
         {
@@ -731,6 +741,11 @@ internal sealed class StandbyCoordinator
         _copier ??= new StandbyCopier(_tree, _rangeBytes, _state, _peer, _calls);
         _copier.Continue(record, Generation, _treesCopied && _copier.IsCaughtUp, _now, _effects);
         _ages.Update(_copier);
+        if (_isRoot)
+        {
+            ServerLists.ContinueStandby(record);
+        }
+
         _permission.HigherGeneration = Math.Max(_permission.HigherGeneration, _copier.HigherGeneration);
         _remoteEpoch = Epoch.Max(_remoteEpoch, _copier.RemoteEpoch);
         _stepDownReason ??= _copier.MustStepDown;
@@ -785,6 +800,11 @@ internal sealed class StandbyCoordinator
                 // The departure has failed, and this ensemble has obeyed the lease throughout.
                 ProposeRecord(record with { IsEnding = false }, 0);
             }
+        }
+
+        if (_isRoot)
+        {
+            ServerLists.ContinueActive(record, _source!.StandbyCommitted);
         }
 
         _switch.Continue(record, _source!.StandbyCommitted, _now.Monotonic);
@@ -875,6 +895,7 @@ internal sealed class StandbyCoordinator
         _roles.End(PendingCommands.Interrupted);
         _lineage.EndLeadership();
         _permission.EndLeadership();
+        ServerLists.Forget();
         _calls.Forget();
         _source?.End(_effects);
         (_source, _copier, _treesCopied, _wasServing, HasMissedRequests) = (null, null, false, false, false);

@@ -234,6 +234,7 @@ internal sealed class StandbyPermission(StandbyCoordinator pair, ZabPeer peer, R
         // Late responses to earlier requests count too, because a server never withdraws a permission that it has
         // granted. A new leadership ignores responses to the requests of earlier leaderships.
         if (isPermitted && Record?.Generation == record.Generation && pair.Generation == record.Generation
+            && Record.Remote.Servers.SequenceEqual(record.Remote.Servers)
             && _permittedBy.Add(server) && _permittedBy.Count > record.Remote.Servers.Count / 2 && !IsHeld)
         {
             Problem = string.Empty;

@@ -19,4 +19,8 @@ public static class AcceptorCount
         var count = Math.Min(wanted, Math.Min(voters.Count, TransactionDescriptor.MaxAcceptors));
         return count % 2 == 1 ? count : count - 1;
     }
+
+    /// <summary>Whether a list has a majority of a transaction's acceptors, so that it can be decided.</summary>
+    public static bool HasMajority(QuorumConfiguration ensemble, IReadOnlyCollection<ServerId> acceptors) =>
+        acceptors.Count(ensemble.Contains) > acceptors.Count / 2;
 }

@@ -1,0 +1,252 @@
+using System.Buffers;
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Tests.Reconfiguration;
+
+/// <summary>
+/// Changes the servers of a root tree and a second tree. The test decides when a server passes the list to the second
+/// tree. Most tests run a sequence that loses a write or the tree's quorum if one rule is missing.
+/// </summary>
+public class ChangeWithTreesTests
+{
+    private readonly TestEnsemble _root = ServerChanges.Start(ServerChanges.Options);
+    private readonly TestClient _administrator;
+    private TestEnsemble _tree = ServerChanges.Start(ServerChanges.Options with { Tree = "t" });
+
+    public ChangeWithTreesTests()
+    {
+        _administrator = new TestClient(_root[2]).Connect(40_000);
+        var created = new Zxid(_administrator.Ask(OpCode.Create, Frames.Create("/zookeeper/trees/t", "", 0)).Zxid);
+        foreach (var server in _root.Servers)
+        {
+            server.LedTrees = () =>
+                _tree[server.Id.Value] is { IsDown: false } own && own.Core.DescribeLeadership(created) is { } led
+                    ? [led]
+                    : [];
+        }
+    }
+
+    [Fact]
+    public void Tree_keeps_its_nodes_and_shows_the_list_when_a_server_is_replaced()
+    {
+        Write(1, "/before");
+
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        Adopt(1, 2, 3, 4, 5);
+        Assert.True(_tree.TryElect(2, 1, 3, 4));
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 4));
+        Adopt(1, 2, 4);
+
+        Assert.True(_tree.TryElect(4, 2));
+        var client = new TestClient(_tree[4]).Connect();
+        Assert.Equal(ErrorCode.Ok, client.Exists("/before").Error);
+        var lines = client.Get("/zookeeper/config").Data.Split('\n');
+        Assert.Equal(ServerChanges.Lines(1, 2, 4), string.Join(',', lines[..^1]));
+    }
+
+    [Fact]
+    public void Lists_with_disjoint_quorums_are_refused()
+    {
+        var answer = _administrator.Change(1, 2, 3, 4, 5);
+        Adopt(3, 4, 5);
+
+        var leads = _tree.TryElect(3, 4, 5);
+
+        Write(1, "/x");
+        Assert.False(leads, "two leaders serve");
+        AssertRefused(ErrorCode.Unimplemented, answer, "one voter at a time");
+    }
+
+    [Theory]
+    [InlineData("1 1 1", "1 1 1 1", true)]
+    [InlineData("1 1 1 1", "0 1 1 1 1", true)]
+    [InlineData("1 1 1", "0 1 1 1", false)]
+    [InlineData("2 1 1", "2 1 1 1", true)]
+    [InlineData("1 1 1", "1 1 1 2", false)]
+    [InlineData("1 1 1 1 1 1 1 1 1 1 1 1 1", "1 1 1 1 1 1 1 1 1 1 1 1 1 1", true)]
+    [InlineData("1 1 1 1 1 1 1 1 1 1 1 1 1", "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1", false)]
+    public void Overlap_of_quorums_depends_on_the_weights(string one, string other, bool overlaps)
+    {
+        Assert.Equal(overlaps, QuorumOverlap.IsCertain(Weighted(one), Weighted(other)));
+
+        static QuorumConfiguration Weighted(string weights) => new(Zxid.Zero, weights.Split(' ')
+            .Select((weight, i) => new Member(new ServerId(i), MemberRole.Participant, weight[0] - '0')));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Server_that_has_missed_two_changes_cannot_lead(bool reportsOrigins)
+    {
+        _tree = reportsOrigins ? _tree : ServerChanges.Start(ServerChanges.Options with { Tree = "t", Zab = new() });
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        Adopt(2, 3, 4, 5);
+        Assert.True(_tree.TryElect(3, 1, 2, 4, 5));
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4, 5));
+        Adopt(3, 4, 5);
+        Assert.True(_tree.TryElect(3, 4, 5));
+        Write(3, "/x");
+
+        Assert.False(_tree.TryElect(1, 2), "two leaders serve");
+    }
+
+    [Fact]
+    public void Next_change_waits_until_the_tree_has_an_epoch_under_the_present_list()
+    {
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        WriteOnFirstTwoServers("/x");
+
+        var answer = _administrator.Change(1, 2, 3, 4, 5);
+
+        _tree.Kill(_tree[1]);
+        _tree.Kill(_tree[2]);
+        Adopt(3, 4, 5);
+        Assert.False(_tree.TryElect(3, 4, 5), "a leader without /x serves");
+        AssertRefused(ErrorCode.ReconfigInProgress, answer, "tree t has no leader under the present list");
+    }
+
+    [Fact]
+    public void Change_needs_a_synchronized_quorum_of_the_new_list_in_every_tree()
+    {
+        _tree.Kill(_tree[3]);
+        _tree.Kill(_tree[4]);
+
+        var answer = _administrator.Change(1, 2, 3, 4);
+
+        Adopt(1, 2);
+        Assert.True(_tree.TryElect(1, 2), "the tree has lost its quorum");
+        AssertRefused(ErrorCode.NewConfigNoQuorum, answer, "have tree t");
+    }
+
+    [Fact]
+    public void Emptied_voter_does_not_complete_the_first_quorum_of_a_new_list()
+    {
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        WriteOnFirstTwoServers("/x");
+        _tree.Kill(_tree[1]);
+        _tree.Kill(_tree[2]);
+        _tree[2].Empty(EmptyReason.JoinedLater);
+        _tree[2].Restart();
+        Adopt(2, 3, 4);
+
+        Assert.False(_tree.TryElect(3, 2, 4), "a leader without /x serves");
+
+        _tree[1].Restart();
+        Adopt(1);
+        Assert.True(_tree.TryElect(1, 2, 3, 4));
+        Assert.Equal(ErrorCode.Ok, new TestClient(_tree[3]).Connect().Exists("/x").Error);
+    }
+
+    [Fact]
+    public void Removal_waits_for_a_transaction_that_would_lose_the_majority_of_its_acceptors()
+    {
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        Adopt(1, 2, 3, 4);
+        Assert.True(_tree.TryElect(2, 1, 3, 4));
+        var participant = new ParticipantId("db.x");
+        var terms = new TransactionDescriptor(CommitProtocol.PaxosCommit, [participant], 3) { Sites = [3, 4, 9] };
+        var key = new TransactionRoleKey(new TransactionId("t", 1, 1), TransactionRole.Of(participant));
+        var entry = new ArrayBufferWriter<byte>();
+        var prepared = new TransactionRecord.Prepared(terms, default, default);
+        TransactionRecordCodec.Encode(entry, new KeyedTransactionRecord(key.Id, key.Role, prepared));
+        _tree[2].State.TransactionRecordTable.Append(key, entry.WrittenMemory);
+
+        AssertRefused(ErrorCode.ReconfigInProgress, _administrator.Change(1, 2, 4), "the servers 3, 4, 9");
+
+        _tree[2].State.TransactionRecordTable.Remove(key);
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 4));
+    }
+
+    [Fact]
+    public void Change_waits_for_a_tree_whose_creation_is_not_applied_yet()
+    {
+        _root.Servers.ForEach(s => s.ConfirmsWrites = false);
+        _administrator.Send(OpCode.Create, Frames.Create("/zookeeper/trees/u", "", 0));
+        var xid = _administrator.Send(OpCode.Reconfig, ServerChanges.Request(ServerChanges.Lines(1, 2, 3, 4)));
+        _root.Run();
+        _root.Advance(100);
+        _root.Servers.ForEach(s => s.ConfirmsWrites = true);
+        _root.Advance(100);
+
+        AssertRefused(ErrorCode.ReconfigInProgress, _administrator.Received.Single(r => r.Xid == xid).Error, "created");
+        AssertRefused(ErrorCode.ReconfigInProgress, _administrator.Change(1, 2, 3, 4), "tree u has no leader");
+        Assert.Equal(ErrorCode.Ok, _administrator.Error(OpCode.Delete, Frames.PathVersion("/zookeeper/trees/u")));
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+    }
+
+    [Fact]
+    public void Change_is_refused_while_a_server_of_an_earlier_version_is_connected()
+    {
+        _root.Kill(_root[3]);
+        _root[3].Options = _root.Options with { Zab = new ZabOptions() };
+        _root[3].Restart();
+        _root[3].LedTrees = () => throw new InvalidOperationException("an earlier version cannot read this request");
+        _root[3].Step(new ReplicaInput.Zab(new ZabInput.Elected(_root[1].Id)));
+        _root.Run();
+
+        AssertRefused(ErrorCode.Unimplemented, _administrator.Change(1, 2, 3, 4), "server 3 runs 0.3.0");
+
+        _root.Kill(_root[3]);
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+    }
+
+    [Fact]
+    public void Change_does_not_wait_forever_for_a_silent_server()
+    {
+        _root[3].LedTrees = null;
+        var xid = _administrator.Send(OpCode.Reconfig, ServerChanges.Request(ServerChanges.Lines(1, 2, 3, 4)));
+        _root.Run();
+
+        _root.Advance(2_100);
+
+        Assert.Equal(ErrorCode.Ok, _administrator.Received.Single(r => r.Xid == xid).Error);
+    }
+
+    [Fact]
+    public void Learner_that_gets_the_list_after_its_leader_joins_without_another_election()
+    {
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        Adopt(1, 2);
+        Assert.False(_tree.TryElect(1, 2, 4));
+
+        Adopt(4);
+
+        Assert.True(_tree[4].Core.Status is { Role: ReplicaRole.Following, Serving: true });
+    }
+
+    private void AssertRefused(ErrorCode expected, ErrorCode answer, string reason)
+    {
+        Assert.Equal(expected, answer);
+        Assert.Contains(reason, _root[1].RefusedChanges[^1], StringComparison.Ordinal);
+    }
+
+    /// <summary>Passes the root tree's list to the second tree of some servers, as their hosts do.</summary>
+    private void Adopt(params int[] servers)
+    {
+        if (_root[1].State.LatestMembership is not { } list)
+        {
+            return;
+        }
+
+        foreach (var id in servers)
+        {
+            _tree[id].Committed = list.Quorum;
+            _tree[id].Step(new ReplicaInput.ServerListChanged(list));
+        }
+
+        _tree.Run();
+    }
+
+    private void Write(int server, string path) => new TestClient(_tree[server]).Connect().Create(path);
+
+    private void WriteOnFirstTwoServers(string path)
+    {
+        _tree.Servers[2..].ForEach(s => _tree.Hold(_tree[1], s));
+        Write(1, path);
+    }
+}
