@@ -4,6 +4,7 @@ using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica;
 
@@ -116,7 +117,15 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Ticket">Identifies the answer.</param>
     /// <param name="Server">The index of the other ensemble's server in the <c>StandbyRecord</c>.</param>
     /// <param name="Question">The encoded request.</param>
-    public sealed record AskRemote(long Ticket, int Server, ReadOnlyMemory<byte> Question) : ReplicaEffect;
+    public sealed record AskRemote(long Ticket, int Server, ReadOnlyMemory<byte> Question) : ReplicaEffect
+    {
+        /// <summary>The receiver, if the record does not list it yet. The index is then ignored.</summary>
+        public StandbyServer? Unlisted { get; init; }
+
+        /// <summary>Returns the receiver; null if the record has changed, and has no server with the index.</summary>
+        public StandbyServer? FindReceiver(StandbyRecord record) =>
+            Unlisted ?? ((uint)Server < record.Remote.Servers.Count ? record.Remote.Servers[Server] : null);
+    }
 
     /// <summary>Send the response to a request from the other ensemble of an active/standby pair.</summary>
     /// <param name="Ticket">The ticket of <see cref="ReplicaInput.RemoteAsked"/>.</param>

@@ -50,12 +50,18 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     public sealed record Servers(long Pair, int Generation, IReadOnlyList<StandbyServer> Voters)
         : StandbyQuestion(Pair, Generation);
 
+    /// <summary>Asks any server for the address of a voter that the sender's record lacks.</summary>
+    /// <param name="Pair">The number that identifies the pair of ensembles.</param>
+    /// <param name="Generation">The highest generation that the sender knows.</param>
+    /// <param name="Server">The voter.</param>
+    public sealed record FindServer(long Pair, int Generation, ServerId Server) : StandbyQuestion(Pair, Generation);
+
     /// <summary>Encodes the request.</summary>
     public byte[] Encode()
     {
         var output = new ArrayBufferWriter<byte>(48);
         var writer = new CompactWriter(output);
-        writer.Byte(this switch { Fetch => 1, Copy => 2, Position => 3, Servers => 32, _ => 4 });
+        writer.Byte(this switch { Fetch => 1, Copy => 2, Position => 3, Servers => 32, FindServer => 33, _ => 4 });
         writer.Fixed64(Pair);
         writer.Unsigned((uint)Generation);
         switch (this)
@@ -71,6 +77,9 @@ public abstract record StandbyQuestion(long Pair, int Generation)
                 writer.Fixed64(copy.CopyId);
                 writer.Unsigned((uint)copy.Index);
                 writer.Fixed64(copy.Last.Value);
+                break;
+            case FindServer find:
+                writer.Signed(find.Server.Value);
                 break;
             case Servers servers:
                 StandbyRecord.Encode(writer, servers.Voters);
@@ -101,6 +110,7 @@ public abstract record StandbyQuestion(long Pair, int Generation)
             3 => new Position(pair, generation),
             4 => new Permission(pair, generation, Zxid(ref reader), Number(ref reader, "promotion")),
             32 => new Servers(pair, generation, StandbyRecord.DecodeServers(ref reader)),
+            33 => new FindServer(pair, generation, new ServerId(reader.Signed32("server"))),
             _ => throw new FormatException($"request type {kind} of another ensemble is not known: run the same version in both ensembles"),
         };
         reader.ExpectEnd("a request of another ensemble");
@@ -158,6 +168,10 @@ public abstract record StandbyAnswer
     /// <summary>This server permits the requester to acknowledge writes.</summary>
     public sealed record Permitted : StandbyAnswer;
 
+    /// <summary>The answer to <see cref="StandbyQuestion.FindServer"/>.</summary>
+    /// <param name="Address">The server's client address.</param>
+    public sealed record Found(string Address) : StandbyAnswer;
+
     /// <summary>Encodes the response.</summary>
     public byte[] Encode()
     {
@@ -196,6 +210,10 @@ public abstract record StandbyAnswer
                 writer.Byte(slice.IsLast ? (byte)1 : (byte)0);
                 writer.Bytes(slice.Data.Span);
                 break;
+            case Found found:
+                writer.Byte(32);
+                writer.Text(found.Address);
+                break;
             case Reached reached:
                 writer.Byte(5);
                 writer.Fixed64(reached.Zxid.Value);
@@ -222,6 +240,7 @@ public abstract record StandbyAnswer
             4 => ReadSlice(ref reader, input),
             5 => new Reached(new Zxid(reader.Fixed64("zxid"))),
             6 => new Permitted(),
+            32 => new Found(reader.Text("address")),
             _ => throw new FormatException($"answer {kind} of another ensemble is not known: run the same version in both ensembles"),
         };
         reader.ExpectEnd("an answer of another ensemble");

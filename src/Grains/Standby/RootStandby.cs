@@ -109,10 +109,10 @@ internal sealed class RootStandby
         var answer = default(ReadOnlyMemory<byte>);
         try
         {
-            if (_state.Record is { } record && Remote is not null && question.Server < record.Remote.Servers.Count)
+            if (_state.Record is { } record && Remote is not null && question.FindReceiver(record) is { } server)
             {
                 var signed = StandbyEnvelope.Seal(record.Key.Span, tree.PairIdentity, question.Question.Span);
-                var raw = await Remote.AskAsync(record.Remote, record.Remote.Servers[question.Server], tree.Tree, signed).ConfigureAwait(false);
+                var raw = await Remote.AskAsync(record.Remote, server, tree.Tree, signed).ConfigureAwait(false);
                 answer = StandbyEnvelope.OpenAnswer(record.Key.Span, signed, raw) ?? throw new IOException("the answer is not signed with the key of the pair");
             }
         }

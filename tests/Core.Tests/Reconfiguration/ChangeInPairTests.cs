@@ -112,6 +112,38 @@ public class ChangeInPairTests
         Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
     }
 
+    [Fact]
+    public void Standby_copies_from_a_new_leader_that_its_record_lacks()
+    {
+        Assert.Equal(ErrorCode.Ok, Change(ServerChanges.Lines(1, 2, 3, 4)));
+        Assert.True(_active.TryElect(4, 1, 2, 3));
+        var standby = new TestEnsemble(1).Leader;
+        var stale = Record.WithServers(Servers("eu", 1, 2, 3), Record.Remote.Servers) with { IsSecond = true };
+        standby.Step(new ReplicaInput.StandbyCommanded(1, new StandbyCommand.SetRecord(stale)));
+        standby.Ensemble.Run();
+        standby.Ensemble.TryElect(1);
+
+        List<string> asked = [];
+        for (var round = 0; round < 10; round++)
+        {
+            standby.Ensemble.Advance(100);
+            var asks = standby.StandbyEffects.OfType<ReplicaEffect.AskRemote>().ToList();
+            standby.StandbyEffects.Clear();
+            foreach (var ask in asks)
+            {
+                var receiver = ask.FindReceiver(stale)!.Value;
+                asked.Add(receiver.Address);
+                var server = _active[receiver.Id.Value];
+                server.StandbyEffects.Clear();
+                server.Step(new ReplicaInput.RemoteAsked(ask.Ticket, ask.Question));
+                server.StandbyEffects.OfType<ReplicaEffect.AnswerRemote>().ToList()
+                    .ForEach(answer => standby.Step(new ReplicaInput.RemoteAnswered(answer.Ticket, answer.Answer)));
+            }
+        }
+
+        Assert.Contains("h4:3", asked);
+    }
+
     private static StandbyServer[] Servers(string name, params int[] ids) =>
         [.. ids.Select(id => new StandbyServer(new ServerId(id), $"{name}{id}:3"))];
 

@@ -524,9 +524,9 @@ public sealed class PairServer : VirtualServer
         switch (effect)
         {
             case ReplicaEffect.AskRemote ask:
-                if (RootState.Record?.Remote.Servers is { } remote && ask.Server < remote.Count)
+                if (RootState.Record is { } record && ask.FindReceiver(record) is { } receiver)
                 {
-                    _world.Network.Ask(this, _ensemble.Other.Servers[remote[ask.Server].Id.Value - 1], ask);
+                    _world.Network.Ask(this, _ensemble.Other.Servers[receiver.Id.Value - 1], ask);
                 }
 
                 break;

@@ -6,6 +6,9 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <param name="first">The starting value for tickets. Tickets of earlier cores must be lower, so that late responses to their requests are ignored.</param>
 internal sealed class RemoteCalls(long first)
 {
+    /// <summary>The index that stands for <see cref="Unlisted"/>.</summary>
+    public const int UnlistedIndex = -1;
+
     /// <summary>The request timeout in ms. A response over a slow network link may take seconds.</summary>
     private const int Timeout = 10_000;
 
@@ -28,6 +31,12 @@ internal sealed class RemoteCalls(long first)
         }
     }
 
+    /// <summary>
+    /// A leader that the active ensemble has added, and that this ensemble's record does not list yet. The record can
+    /// arrive only after transactions that must be fetched from that leader.
+    /// </summary>
+    public StandbyServer? Unlisted { get; set; }
+
     /// <summary>Returns a number that no earlier core or leadership has used.</summary>
     public long NewTicket() => ++_last;
 
@@ -39,7 +48,10 @@ internal sealed class RemoteCalls(long first)
     public void Ask(int server, StandbyQuestion question, long now, Action<StandbyAnswer?> answered)
     {
         _pending.Add(++_last, (now + Timeout, answered));
-        _effects.Add(new ReplicaEffect.AskRemote(_last, server, question.Encode()));
+        _effects.Add(new ReplicaEffect.AskRemote(_last, server, question.Encode())
+        {
+            Unlisted = server == UnlistedIndex ? Unlisted : null,
+        });
     }
 
     /// <summary>Delivers a response to its callback. An empty response means that the server is unreachable.</summary>

@@ -465,6 +465,13 @@ internal sealed class StandbyCoordinator
         {
             Refuse(ticket, StandbyAnswer.DescribeDetached(record.Own));
         }
+        else if (question is StandbyQuestion.FindServer find)
+        {
+            StandbyAnswer answer = record.Own.Servers.FirstOrDefault(s => s.Id == find.Server).Address is { } address
+                ? new StandbyAnswer.Found(address)
+                : new StandbyAnswer.Refused(Generation, null, $"server {find.Server} is not recorded yet");
+            _effects.Add(new ReplicaEffect.AnswerRemote(ticket, answer.Encode()));
+        }
         else if (question is StandbyQuestion.Servers servers)
         {
             ServerLists.OnReported(record, servers, isServing);

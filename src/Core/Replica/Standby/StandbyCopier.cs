@@ -280,7 +280,8 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         }
         else
         {
-            Problem = $"{_record!.Remote.Servers[_server].Address} does not answer";
+            var isUnlisted = _server == RemoteCalls.UnlistedIndex;
+            Problem = $"{(isUnlisted ? calls.Unlisted : _record!.Remote.Servers[_server])?.Address} does not answer";
         }
 
         ChooseServer(answer);
@@ -296,7 +297,28 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
             leader = servers[i].Id == named ? i : leader;
         }
 
+        if (leader < 0 && answer is StandbyAnswer.Refused { Leader: { } added } && TryChooseUnlisted(added))
+        {
+            return;
+        }
+
+        // An unlisted server that does not answer may have another address by now.
+        calls.Unlisted = answer is null && _server == RemoteCalls.UnlistedIndex ? null : calls.Unlisted;
         _server = leader >= 0 ? leader : (_server + 1) % servers.Count;
+    }
+
+    /// <summary>Chooses a leader that the record lacks. If its address is unknown, this asks for it instead.</summary>
+    private bool TryChooseUnlisted(ServerId leader)
+    {
+        if (calls.Unlisted?.Id == leader)
+        {
+            _server = RemoteCalls.UnlistedIndex;
+            return true;
+        }
+
+        calls.Ask(_server, new StandbyQuestion.FindServer(_record!.Pair, _generation, leader), _now.Monotonic, answer =>
+            calls.Unlisted = answer is StandbyAnswer.Found(var address) ? new(leader, address) : calls.Unlisted);
+        return false;
     }
 
     private void Receive(StandbyAnswer.Transactions answer, TransactionFetcher.Range range)
