@@ -17,6 +17,20 @@ public sealed class ServerListChangeTests
         Assert.Equal([4, 5], change.GetAddedServers(_present).Select(s => s.Value));
     }
 
+    [Theory]
+    [InlineData("server.4=d:1:2;3", "4", true)]
+    [InlineData("server.4=d:1:2;3", "3,4", false)]
+    [InlineData("server.4=d:1:2;3\nweight.4=2", "4", false)]
+    [InlineData("server.4=d:1:2:observer;3", "3", false)]
+    [InlineData("server.4=d:1:2:observer;3", "4", false)]
+    [InlineData("server.4=d:1:2;3\nserver.5=e:1:2;3", "5", false)]
+    public void Voter_is_spare_only_if_as_many_servers_may_fail_without_it(string more, string leaving, bool isSpare)
+    {
+        var present = MembershipListFormat.Parse($"server.1=a:1:2;3\nserver.2=b:1:2;3\nserver.3=c:1:2;3\n{more}");
+
+        Assert.Equal(isSpare, ServerListChange.Parse([], [leaving], null).RemovesSpareVoter(present));
+    }
+
     [Fact]
     public void Server_that_changes_only_its_role_is_neither_added_nor_removed()
     {

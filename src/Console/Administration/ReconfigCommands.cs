@@ -95,8 +95,14 @@ internal static class ReconfigCommands
         NodeData? present = null;
         await context.LimitAsync(parsed, async limited => present = await client.GetConfigurationAsync(limited), token);
         var before = Read(present!);
+        var isSure = reconfigArguments.IsSure
+            || (context.Terminal.Ask is null && reconfigArguments.Change.RemovesSpareVoter(before));
         if (reconfigArguments.Change.GetRemovedServers(before) is { Count: > 0 } lost
-            && !await Confirmation.AskAsync(context.Terminal, reconfigArguments.IsSure, $"this removes {NamesOf(lost)} from the ensemble of {before.Servers.Count}", token))
+            && !await Confirmation.AskAsync(
+                context.Terminal,
+                isSure,
+                $"this removes {NamesOf(lost)} from the ensemble of {before.Servers.Count}",
+                token))
         {
             return ExitCode.Failed;
         }
@@ -259,6 +265,18 @@ internal sealed record ServerListChange(IReadOnlyList<ServerEntry> Joining, IRea
     /// <summary>Returns the servers that the change removes from the ensemble.</summary>
     internal IReadOnlyList<ServerId> GetRemovedServers(MembershipList present) =>
         [.. present.Servers.Select(s => s.Id).Where(id => Members is null ? Leaving.Contains(id) && Joining.All(j => j.Id != id) : Members.Find(id) is null)];
+
+    /// <summary>
+    /// Whether the change only removes one of an even number of equal voters, as the last step of a replacement does.
+    /// The ensemble then survives as many failures as before.
+    /// </summary>
+    internal bool RemovesSpareVoter(MembershipList present)
+    {
+        var voters = present.Servers.Where(s => s.Role != MemberRole.Observer).ToList();
+        return Members is null && Joining.Count == 0 && Leaving.Count == 1 && voters.Exists(v => Leaving.Contains(v.Id))
+            && voters.Count >= 4 && voters.Count % 2 == 0
+            && voters.TrueForAll(v => v is { Role: MemberRole.Participant, Weight: 1, Group: null });
+    }
 
     /// <summary>Returns the servers that the change adds to the ensemble.</summary>
     internal IReadOnlyList<ServerId> GetAddedServers(MembershipList present) => [.. (Members?.Servers ?? Joining).Select(s => s.Id).Where(id => present.Find(id) is null)];
