@@ -71,6 +71,7 @@ internal sealed class ReplicaCopy(string source, string target)
     }
 
     private static bool IsOther(string name) => name is not (FileNames.Lock or FileNames.Install)
+        && !name.EndsWith("." + FileNames.Lock, StringComparison.Ordinal)
         && !name.EndsWith(FileNames.TemporarySuffix, StringComparison.Ordinal)
         && !name.EndsWith(FileNames.DamagedSuffix, StringComparison.Ordinal)
         && !name.StartsWith("damaged-", StringComparison.Ordinal)

@@ -24,6 +24,9 @@ public sealed class DataCopyTests
         var cluster = bank.Cluster;
         var data = cluster.ConfigurationOf(Copied).DataDirectory;
         int before;
+
+        // A server process holds this file.
+        await using (File.Open(Path.Combine(data, "server.lock"), FileMode.Create, FileAccess.Write, FileShare.None))
         await using (var client = await cluster.ConnectAsync(cluster.Ids))
         {
             using var enough = new CancellationTokenSource();
