@@ -41,6 +41,19 @@ public sealed class TransactionClientTests
     }
 
     [Fact]
+    public async Task Client_leaves_a_standby_whose_servers_name_a_leader_that_accepts_nothing()
+    {
+        _servers.Leader = 3;
+        var allotted = TransactionAnswer.Of(TransactionStatus.Allotted, "root:7:1");
+        _servers.Coordinators[2].Allocate = () => Task.FromResult(allotted);
+
+        var transaction = await Client.BeginAsync();
+
+        Assert.Equal("root:7:1", transaction.Id);
+        Assert.Equal(["discard 1", "connect 2", "root/2"], _servers.Log.TakeLast(3));
+    }
+
+    [Fact]
     public async Task Client_follows_the_redirect_to_the_leader_and_submits_all_settings()
     {
         var leader = _servers.SetLeader(2);

@@ -135,7 +135,8 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         if (answer is { Status: TransactionStatus.NotLeader, KnownLeader: { } leader } && leader != server)
         {
             // During a change of leaders two servers may name each other. The client follows only the first hint at once.
-            (_leader, _leaderlessSince) = (leader, null);
+            // A hint does not end the leaderless time, because a standby names a leader that accepts nothing.
+            _leader = leader;
             (_retriesImmediately, _isSent) = (!_isSent, true);
         }
         else if (answer.Status == TransactionStatus.NotLeader)
