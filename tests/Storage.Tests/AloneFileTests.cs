@@ -38,6 +38,11 @@ public sealed class AloneFileTests : IDisposable
         var (second, _) = await AloneFile.WriteAsync(storage, _directory.Path, "root", StorageHarness.Z(1, 2), StorageHarness.Z(1, 3), () => throw new InvalidOperationException("nothing was purged"));
         Assert.Equal("alone-root-2.jsonl", Path.GetFileName(second));
 
+        // The same writes are not saved twice.
+        var (again, _) = await AloneFile.WriteAsync(
+            storage, _directory.Path, "root", StorageHarness.Z(1, 1), StorageHarness.Z(1, 3), () => null!);
+        Assert.Equal((path, 2), (again, Directory.GetFiles(_directory.Path).Length));
+
         string? Text(int line, string name) => lines[line].GetProperty(name).GetString();
     }
 

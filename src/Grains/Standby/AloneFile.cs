@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Security.Cryptography;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
@@ -64,7 +65,17 @@ internal static class AloneFile
             output.Flush(flushToDisk: true);
         }
 
-        File.Move(path + ".tmp", path);
+        if (FindEqual(path + ".tmp", directory, tree) is { } earlier)
+        {
+            // An interrupted copy has saved the same writes. A second file could make the operator apply them twice.
+            File.Delete(path + ".tmp");
+            path = earlier;
+        }
+        else
+        {
+            File.Move(path + ".tmp", path);
+        }
+
         DiskFileSystem.Instance.FlushDirectory(directory);
         return (path, wasPurged);
     }
@@ -97,6 +108,22 @@ internal static class AloneFile
             json.Flush();
             output.WriteByte((byte)'\n');
             json.Reset();
+        }
+    }
+
+    /// <summary>Returns the tree's saved file that has the same content as a new one, or null.</summary>
+    private static string? FindEqual(string path, string directory, string tree)
+    {
+        var length = new FileInfo(path).Length;
+        return Directory.EnumerateFiles(directory, $"alone-{tree}-*.jsonl").FirstOrDefault(other =>
+            Path.GetFileNameWithoutExtension(other)[$"alone-{tree}-".Length..].All(char.IsAsciiDigit)
+            && new FileInfo(other).Length == length
+            && Hash(other).SequenceEqual(Hash(path)));
+
+        static byte[] Hash(string file)
+        {
+            using var stream = File.OpenRead(file);
+            return SHA256.HashData(stream);
         }
     }
 
