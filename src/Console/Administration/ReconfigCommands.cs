@@ -165,9 +165,10 @@ internal static class ReconfigCommands
             catch (UnimplementedException)
             {
                 throw new UnimplementedException(
-                    "reconfig: the server list of a standalone server cannot be changed. With trees other than root or "
-                    + "with a standby, add or remove one voter at a time, and first upgrade all running servers to "
-                    + "0.4.0. A pair has no groups, weights or witness. The log of root's leader names the obstacle");
+                    "reconfig: this change is not possible; the log of root's leader names the obstacle. With trees "
+                    + "other than root or with a standby, add or remove one voter at a time, and first upgrade all "
+                    + "running servers to 0.4.0. A pair has no groups, weights or witness. The list of a standalone "
+                    + "server cannot be changed");
             }
             catch (BadVersionException)
             {

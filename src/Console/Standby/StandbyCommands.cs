@@ -162,6 +162,8 @@ internal static class StandbyCommands
         var to = report.IsActive ? report.RemoteName : report.Name;
         var state = report.IsActive ? report.IsStandbyConnected ? "the standby is copying, but does not answer this command" : "the standby does not answer"
             : !report.IsComplete ? "the first copy is in progress"
+            : report is { ContactAge: < 0 or > 2 * MaxDelay, CompleteUntil: 0 }
+                ? $"no contact since {Time(report.LastContact)}; it is unknown which writes are missing here"
             : report.ContactAge is < 0 or > 2 * MaxDelay ? $"no contact since {Time(report.LastContact)}; everything acknowledged before {Time(report.CompleteUntil)} is here"
             : report.Delay < 0 ? "the standby begins to copy"
             : string.Create(CultureInfo.InvariantCulture, $"{report.Delay} ms behind, at 0x{report.LastCommitted:x}");
