@@ -262,7 +262,7 @@ internal enum ForwardingMessageKind : byte
     /// </summary>
     Copied = 9,
 
-    /// <summary>Leader of the root tree to learner: requests <see cref="LedTrees"/>. See <c>TreeSurvey</c>.</summary>
+    /// <summary>Leader of the root tree to learner: requests <see cref="LedTrees"/>. See <c>LeaderSurvey</c>.</summary>
     SurveyTrees = 32,
 
     /// <summary>Learner to leader: the reports of the trees that the learner's server leads.</summary>

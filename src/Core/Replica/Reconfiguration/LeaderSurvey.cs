@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.Replica.Reconfiguration;
 /// </summary>
 /// <param name="peer">This server in the root tree.</param>
 /// <param name="number">Not below the number of any survey of this server's earlier cores.</param>
-internal sealed class TreeSurvey(ZabPeer peer, long number)
+internal sealed class LeaderSurvey(ZabPeer peer, long number)
 {
     private readonly HashSet<ServerId> _awaited = [];
     private readonly List<LedTree> _trees = [];

@@ -23,7 +23,7 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
     private string? _reported;
 
     /// <summary>Asks the leaders of the other trees, and answers for this server.</summary>
-    public TreeSurvey Survey { get; } = new(peer, firstSurvey);
+    public LeaderSurvey Survey { get; } = new(peer, firstSurvey);
 
     /// <summary>Monotonic ms at which <see cref="TakeEnded"/> is due.</summary>
     public long NextDeadline => _begunAt + SurveyTime ?? long.MaxValue;
