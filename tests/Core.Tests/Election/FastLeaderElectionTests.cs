@@ -22,6 +22,18 @@ public sealed class FastLeaderElectionTests
         Assert.Null(probe.Elected);
     }
 
+    [Theory]
+    [InlineData(8, ReplicaRole.Leading)]
+    [InlineData(7, ReplicaRole.Looking)]
+    public void Only_a_named_successor_leads_without_waiting_for_the_other_votes(int zxidOfVote, ReplicaRole state)
+    {
+        var probe = new ElectionProbe(2, Three).StartLooking(zxid: 7, epoch: 1);
+
+        probe.Receive(1, VoteFor(2, zxidOfVote, 1), 1);
+
+        Assert.Equal(state, probe.Election.State);
+    }
+
     [Fact]
     public void Election_sends_nothing_and_has_no_deadline_before_its_first_start()
     {

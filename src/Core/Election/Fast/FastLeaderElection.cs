@@ -132,6 +132,10 @@ public sealed class FastLeaderElection : IElection
         ? new Vote(successor, _start.LastZxid.Next(), _start.CurrentEpoch)
         : _configuration.InitialVote(Self, _start.LastZxid, _start.CurrentEpoch);
 
+    /// <summary>Whether the last leader has named this server. None of its followers can have a better vote.</summary>
+    private bool IsSuccessor => CurrentVote.Leader == Self
+        && CurrentVote > new Vote(Self, _start.LastZxid, _start.CurrentEpoch);
+
     private bool Looks => _started && State == ReplicaRole.Looking;
 
     /// <summary>The monotonic time in ms at which an undecided round is replaced by another one, or null.</summary>
@@ -438,7 +442,7 @@ public sealed class FastLeaderElection : IElection
         }
 
         _finalizeAt ??= now.Monotonic + _options.FinalizeWait;
-        if (now.Monotonic >= _finalizeAt || IsNoBetterVotePossible(backers))
+        if (now.Monotonic >= _finalizeAt || IsSuccessor || IsNoBetterVotePossible(backers))
         {
             Become(CurrentVote, Round, effects);
         }
