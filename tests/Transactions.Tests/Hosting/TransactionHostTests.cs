@@ -387,14 +387,26 @@ public sealed class TransactionHostTests
         await Eventually.Is(() => hosts.All(name => rig[name].RoleCount == 0), () => "the transaction is still remembered");
         rig.DropsMessage = _ => true;
         rig.Replace("home");
-        await rig.Home.Submissions.SubmitAsync(id, request, 0);
-        await Eventually.Is(async () => (await rig.Home.ShowAsync(id)).Any(line => line.What.Contains("stops:", StringComparison.Ordinal)), () => "the coordinator does not stop");
+        await Eventually.Is(HasStoppedAsync, () => "the coordinator does not stop");
         rig.DropsMessage = null;
 
         var answer = await rig.RunAsync(id, request);
 
         Assert.Equal(TransactionStatus.Refused, answer.Status);
         await Eventually.Is(() => rig.Home.RoleCount == 0, () => "the coordinator is not forgotten");
+
+        // The old host removes a role before its records, so the new one may remember the commit for a while.
+        async Task<bool> HasStoppedAsync()
+        {
+            var lines = await rig.Home.ShowAsync(id);
+            var hasStopped = lines.Any(line => line.What.Contains("stops:", StringComparison.Ordinal));
+            if (!hasStopped && rig.Home.RoleCount == 0)
+            {
+                await rig.Home.Submissions.SubmitAsync(id, request, 0);
+            }
+
+            return hasStopped;
+        }
     }
 
     [Fact]
