@@ -35,6 +35,19 @@ public sealed class FastLeaderElectionTests
     }
 
     [Fact]
+    public void Server_follows_a_leader_that_has_just_won_an_earlier_round()
+    {
+        var probe = new ElectionProbe(3, Three).StartLooking(zxid: 7, epoch: 1);
+        probe.Receive(1, VoteFor(1, 7, 1), 2);
+        probe.Receive(2, VoteFor(2, 8, 1), 1);
+
+        var victory = new VoteNotification(VoteFor(2, 8, 1), 1, ReplicaRole.Leading);
+        probe.Step(new ElectionInput.MessageReceived(new ServerId(2), victory));
+
+        Assert.Equal((ReplicaRole.Following, 2), (probe.Election.State, probe.Election.CurrentVote.Leader.Value));
+    }
+
+    [Fact]
     public void Election_sends_nothing_and_has_no_deadline_before_its_first_start()
     {
         var probe = new ElectionProbe(1, Three);

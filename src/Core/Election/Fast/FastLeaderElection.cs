@@ -318,13 +318,14 @@ public sealed class FastLeaderElection : IElection
             return;
         }
 
+        // The sender may win an earlier round before it learns of this one.
+        _seenLookingAt[from] = now.Monotonic;
         if (notification.Round < Round)
         {
             Answer(from, effects);
             return;
         }
 
-        _seenLookingAt[from] = now.Monotonic;
         var isNewRound = notification.Round > Round;
         if (isNewRound)
         {
