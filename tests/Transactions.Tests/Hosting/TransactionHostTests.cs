@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Standby;
@@ -156,6 +157,39 @@ public sealed class TransactionHostTests
         rig.Replace("home");
 
         Assert.Equal(status, (await rig.RunAsync(id, request, isSecond ? -1 : 120_000)).Status);
+    }
+
+    [Theory]
+    [InlineData(CommitProtocol.ThreePhase)]
+    [InlineData(CommitProtocol.PaxosCommit)]
+    public async Task Undecided_request_that_a_pair_ran_by_two_phase_commit_aborts_when_it_is_repeated(
+        CommitProtocol requested)
+    {
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts);
+        var id = await rig.AllotAsync();
+        var votes = new ConcurrentDictionary<TransactionRole, bool>();
+        rig.DropsMessage = m =>
+        {
+            if (m.Envelope.Message is TransactionMessage.Voted)
+            {
+                votes[m.Envelope.From] = true;
+            }
+
+            return m.Envelope.To == TransactionRole.Coordinator;
+        };
+        await rig.RunAsync(id, TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)), -1);
+        await Eventually.Is(() => votes.Count == 2, () => "the participants have not voted");
+        rig.Replace("home");
+        var request = TransactionHostHarness.Request(requested, ("a", -30), ("b", 30));
+        await rig.RunAsync(id, request, -1);
+
+        rig.DropsMessage = null;
+
+        Assert.Equal(TransactionStatus.Aborted, (await rig.RunAsync(id, request, 30_000)).Status);
+        await rig.WaitUntilIdleAsync(30_000);
+        Assert.Equal([100, 100, 100], TransactionHostHarness.Accounts.Select(a => rig.Account(a).Balance));
+        await Eventually.Is(
+            async () => (await rig.Home.ListAsync(100)).Single().Finished, () => "the coordinator does not end");
     }
 
     [Fact]

@@ -1,4 +1,5 @@
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Transactions;
@@ -31,6 +32,26 @@ public static class SubmissionRules
         {
             LockWait = request.LockWait,
             VoteTimeout = request.VoteTimeout,
+        };
+    }
+
+    /// <summary>
+    /// Returns the answer of a role to a message of another protocol, or null. Near the beginning and the end of a
+    /// pair, the id does not show that a transaction ran by 2PC. Without a record of the decision, a repeated
+    /// submission then creates a coordinator of the requested protocol. The transaction has aborted, and neither that
+    /// coordinator nor the participants may wait for each other.
+    /// </summary>
+    public static TransactionMessage? AnswerOtherProtocol(TransactionStateMachine? role, TransactionDelivery delivery)
+    {
+        var isAborted = role is TwoPhaseParticipant { State: ParticipantState.Aborted };
+        var presumesAbort = delivery.Protocol == CommitProtocol.TwoPhase
+            && role is CoordinatorStateMachine { Decision: not Decision.Commit, MayHaveLostRecords: false };
+        return delivery.Envelope.Message switch
+        {
+            TransactionMessage.Decide(Decision.Abort) when isAborted => new TransactionMessage.Ack(),
+            TransactionMessage.Inquiry or TransactionMessage.StateRequest when isAborted || presumesAbort =>
+                new TransactionMessage.Decide(Decision.Abort),
+            _ => null,
         };
     }
 

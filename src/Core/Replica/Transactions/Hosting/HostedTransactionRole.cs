@@ -207,6 +207,12 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
 
         if (Protocol != delivery.Protocol)
         {
+            if (SubmissionRules.AnswerOtherProtocol(Machine, delivery) is { } answer)
+            {
+                var envelope = new TransactionEnvelope(key.Id, key.Role, delivery.Envelope.From, answer);
+                Environment.Send(delivery with { Envelope = envelope }, Descriptor);
+            }
+
             return;
         }
 
