@@ -51,7 +51,9 @@ public sealed class PairSimulation
         Random = new SimRandom((ulong)seed);
         Trace = new Trace(Loop, listener);
         Network = new PairNetwork(Loop, Random.Fork(), this);
-        var snapshots = Random.Pick([30, 200, 10_000]);
+
+        // A run with a snapshot after every 30 transactions takes several times as long as the others.
+        var snapshots = Random.Pick([30, 200, 200, 200, 1_000, 1_000, 1_000, 10_000, 10_000, 10_000]);
 
         // Consecutive seeds cycle through the disasters, so a few seeds cover all of them.
         var disaster = _disasters[(ulong)(seed - 1) % (ulong)_disasters.Length];
