@@ -16,6 +16,11 @@ public sealed class FailoverTests
         Assert.True(pending > 3 * _seeds, $"only {pending} writes were pending during the changes");
     }
 
+    [Theory]
+    [InlineData(34)]
+    [InlineData(45)]
+    public void Stopping_leader_is_not_elected_again(long seed) => FailoverSimulation.RunPlain(seed);
+
     [Fact]
     public void Held_connections_are_safe_while_clients_move_and_servers_are_cut_off() =>
         ForEachSeed(seed => FailoverSimulation.RunRough(seed));

@@ -614,7 +614,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
         _connections.CloseAll("this server is shutting down");
         if (_peer.Role != ReplicaRole.Looking)
         {
-            _peer.Step(new ZabInput.StepDown("the server is shutting down"), _now, effects);
+            _peer.Step(new ZabInput.StepDown("the server is shutting down") { IsFinal = true }, _now, effects);
         }
     }
 

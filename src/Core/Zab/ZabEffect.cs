@@ -101,7 +101,9 @@ public abstract record ZabEffect : Effect
     /// <param name="CurrentEpoch">The current epoch.</param>
     /// <param name="LastLogged">The last zxid of the log.</param>
     /// <param name="Reason">The reason, for the server's log.</param>
-    /// <param name="FailedToLead">Whether this server was elected, but could not synchronize a quorum with its history although a quorum was connected.</param>
+    /// <param name="FailedToLead">
+    /// Whether another server should lead: this one is shutting down, or could not synchronize a connected quorum.
+    /// </param>
     public sealed record RoleChanged(
         ReplicaRole Role, ZabPhase Phase, ServerId? Leader, Epoch CurrentEpoch, Zxid LastLogged, string Reason,
         bool FailedToLead = false) : ZabEffect

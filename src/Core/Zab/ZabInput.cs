@@ -51,7 +51,11 @@ public abstract record ZabInput
 
     /// <summary>Ends the present role for a graceful shutdown. The server then looks for a leader. A leader informs its learners.</summary>
     /// <param name="Reason">The reason, for the server's log.</param>
-    public sealed record StepDown(string Reason) : ZabInput;
+    public sealed record StepDown(string Reason) : ZabInput
+    {
+        /// <summary>Whether the server ends soon, so that it should not be elected.</summary>
+        public bool IsFinal { get; init; }
+    }
 
     /// <summary>
     /// A peer has reported that a reconfiguration is committed. If the reconfiguration is in this server's log, the previous configuration is no longer in force.

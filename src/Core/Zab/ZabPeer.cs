@@ -446,7 +446,7 @@ public sealed class ZabPeer
 
     /// <summary>Ends the present role at the end of this step. The server then looks for another leader.</summary>
     /// <param name="reason">The reason, for the server's log.</param>
-    /// <param name="failedToLead">Whether this server was elected and had a quorum connected, but could not synchronize that quorum.</param>
+    /// <param name="failedToLead">See <see cref="ZabEffect.RoleChanged.FailedToLead"/>.</param>
     internal void Leave(string reason, bool failedToLead = false) => (_leaving, _failedToLead) = (_leaving ?? reason, _failedToLead || failedToLead);
 
     /// <summary>Ends the present role and takes no other, because the ensemble has another history.</summary>
@@ -556,7 +556,7 @@ public sealed class ZabPeer
             case ZabInput.StepDown stepDown:
                 if (_role is not LookingRole)
                 {
-                    Leave(stepDown.Reason);
+                    Leave(stepDown.Reason, failedToLead: stepDown.IsFinal);
                 }
 
                 break;
