@@ -116,6 +116,82 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
         Assert.Equal((false, false), await shop.FindAsync(_order));
     }
 
+    [Fact]
+    public async Task Statement_after_a_reader_that_has_outlasted_the_wait_of_a_timeout_does_not_commit()
+    {
+        var client = await ConnectAsync();
+        using var trap = new StatementTrap();
+        await using var source = new NpgsqlDataSourceBuilder(shop.TextOfPrimary("gk")).UseLoggerFactory(trap).Build();
+        await using var stock = source.CreateConnection();
+        await using var orders = shop.Orders.CreateConnection();
+        var ending = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var starting = new TaskCompletionSource();
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock, orders]);
+            await stock.OpenAsync();
+            await orders.OpenAsync();
+            await using var query = new NpgsqlCommand("SELECT 1", stock);
+            var reader = await query.ExecuteReaderAsync();
+            trap.BeforeClosing(() =>
+            {
+                ending.SetResult();
+                starting.Task.Wait();
+            });
+            var aborting = RollBackWithoutContextAsync(new TimeoutException());
+            await SoonAsync(ending.Task);
+            await reader.DisposeAsync();
+            trap.BeforeNextStatement(() =>
+            {
+                starting.SetResult();
+                aborting.Wait();
+            });
+            Assert.NotNull(await Record.ExceptionAsync(() => TakeAsync(stock)));
+            Assert.Equal(ConnectionState.Closed, stock.State);
+        }
+
+        Assert.Equal((false, false), await shop.FindAsync(_order));
+        await stock.OpenAsync();
+        await TakeAsync(stock);
+    }
+
+    [Theory]
+    [InlineData("LISTEN news", true, false)]
+    [InlineData("SELECT 1", false, true)]
+    public async Task Connection_keeps_its_settings_although_its_pool_is_full(
+        string statement, bool enlists, bool commits)
+    {
+        var client = await ConnectAsync();
+        var text = $"{shop.Orders.ConnectionString};Enlist={enlists};Maximum Pool Size=1;Timeout=0";
+        await using var orders = new NpgsqlConnection(text);
+        await using var stock = shop.Stock.CreateConnection();
+        await orders.OpenAsync();
+        await ShopDatabases.RunAsync(orders, "SET shop.tenant = 'seven'");
+        var waiting = UseAnotherConnectionAsync();
+        await Record.ExceptionAsync(() => SoonAsync(Task.Run(async () =>
+        {
+            using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+            await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await stock.OpenAsync();
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
+            await ShopDatabases.RunAsync(stock, statement);
+            scope.Complete();
+        })));
+        Assert.Equal((0, (commits, false)), (await shop.CountPreparedAsync(), await shop.FindAsync(_order)));
+        await using var query = new NpgsqlCommand("SHOW shop.tenant", orders);
+        Assert.Equal("seven", await query.ExecuteScalarAsync());
+
+        // A session that fails later must leave the pool, which it does only through its own connection.
+        await Record.ExceptionAsync(() => ShopDatabases.RunAsync(orders, "COPY (SELECT) TO STDOUT"));
+        await SoonAsync(waiting);
+
+        async Task UseAnotherConnectionAsync()
+        {
+            await using var other = new NpgsqlConnection(text);
+            await other.OpenAsync();
+        }
+    }
+
     [Theory]
     [InlineData("LISTEN news", true, false)]
     [InlineData("SELECT 1 / 0", true, false)]
@@ -213,8 +289,12 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
     private sealed class StatementTrap : ILoggerFactory, ILogger
     {
         private Action? _action;
+        private Action? _closing;
 
         public void BeforeNextStatement(Action action) => _action = action;
+
+        /// <summary>Sets another action, which runs while the connection is still usable.</summary>
+        public void BeforeClosing(Action action) => _closing = action;
 
         public void Log<TState>(
             LogLevel logLevel, EventId eventId, TState state, Exception? exception,
@@ -223,6 +303,10 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
             if (eventId.Name == "StartUserAction")
             {
                 Interlocked.Exchange(ref _action, null)?.Invoke();
+            }
+            else if (eventId.Name is "ClosingConnection" or "BreakingConnection")
+            {
+                Interlocked.Exchange(ref _closing, null)?.Invoke();
             }
         }
 

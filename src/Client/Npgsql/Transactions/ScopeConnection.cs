@@ -19,10 +19,6 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     // How long an abort waits for a running statement before it cancels it, and in total.
     private static readonly TimeSpan CancelDelay = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan BusyLimit = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
-
-    // A pool counts as full if it has no connection within this time.
-    private static readonly TimeSpan PoolLimit = TimeSpan.FromSeconds(2);
     private readonly Lock _lock = new();
     private readonly HashSet<int> _sessions = [];
     private readonly ConcurrentBag<int> _prepared = [];
@@ -31,6 +27,7 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     private bool _isEnlisted;
     private bool _isAborted;
     private bool _isParked;
+    private (NpgsqlSession Session, NpgsqlConnection StandIn)? _redirection;
 
     /// <summary>The backend process ids of all sessions that the connection had in the scope.</summary>
     public int[] Sessions
@@ -78,29 +75,44 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     }
 
     /// <summary>
-    /// Closes the connection, and refuses to open it within the scope. Call it before Npgsql rolls back, because each
-    /// later statement would commit by itself.
+    /// Ends the connection's session, and refuses to open it within the scope. Call it until it succeeds, before Npgsql
+    /// rolls back, because each later statement would commit by itself.
     /// </summary>
-    public void Abort()
+    /// <param name="waited">The time since the first call.</param>
+    /// <returns>False if the connection is busy, for at most five seconds.</returns>
+    public bool TryAbort(TimeSpan waited)
     {
-        var began = Stopwatch.GetTimestamp();
-        while (MarkAborted() && Stopwatch.GetElapsedTime(began) < BusyLimit && !TryBreak())
-        {
-            if (Stopwatch.GetElapsedTime(began) < CancelDelay)
-            {
-                Thread.Sleep(1);
-                continue;
-            }
-
-            CancelStatement();
-            Thread.Sleep(Pause);
-        }
-
         if (MarkAborted())
         {
-            // The program has left a reader open. A statement that is just starting must precede the rollback.
-            connection.Close();
-            Thread.Sleep(Pause);
+            ProvokeProtocolViolation();
+        }
+
+        if (!MarkAborted())
+        {
+            return true;
+        }
+
+        if (waited >= BusyLimit)
+        {
+            // The program has left a reader open, and may be waiting for this thread.
+            NpgsqlSession.Break(connection, new TransactionAbortedException());
+            return true;
+        }
+
+        if (waited >= CancelDelay)
+        {
+            CancelStatement();
+        }
+
+        return false;
+    }
+
+    /// <summary>Repeats <see cref="TryAbort"/> until it succeeds.</summary>
+    public void Abort()
+    {
+        for (var began = Stopwatch.GetTimestamp(); !TryAbort(Stopwatch.GetElapsedTime(began));)
+        {
+            Thread.Sleep(Stopwatch.GetElapsedTime(began) < CancelDelay ? 1 : 10);
         }
     }
 
@@ -115,35 +127,34 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     }
 
     /// <summary>
-    /// Parks a prepared connection if its pool is full. Npgsql would wait for a second connection from that pool, whose
-    /// users may all be doing the same. Call it after the decision, before Npgsql learns it.
+    /// Makes Npgsql finish a prepared connection through a separate pool. It would wait for a second connection from
+    /// the program's pool, whose users may all be doing the same. Call it after the decision, before Npgsql learns it.
     /// </summary>
     /// <param name="isCommitted">The decision. For a commit Npgsql uses the pool of <c>Enlist=false</c>.</param>
     public void ParkIfPoolIsFull(bool isCommitted)
     {
-        if (connection.FullState != ConnectionState.Open || !_prepared.Contains(connection.ProcessID)
-            || (isCommitted && enlistsItself) || !Task.Run(IsPoolFullAsync).GetAwaiter().GetResult())
+        if ((isCommitted && enlistsItself) || connection.FullState != ConnectionState.Open
+            || !_prepared.Contains(connection.ProcessID) || NpgsqlSession.Of(connection) is not { } session)
         {
             return;
         }
 
-        // Npgsql ends the enlistment when it prepares, so Close would return a session to the pool that it still uses.
-        // It accepts the enlistment again before .NET refuses it. A repeated call succeeds only if it has done so.
-        try
-        {
-            connection.EnlistTransaction(scope);
-        }
-        catch (TransactionException)
-        {
-            connection.EnlistTransaction(scope);
-        }
-
-        Park();
+        // The settings are those of the connections that observe the scope.
+        var settings = new NpgsqlConnectionStringBuilder(connection.ConnectionString) { Enlist = false };
+        settings.MaxPoolSize += settings.MaxPoolSize < int.MaxValue ? 1 : -1;
+        var standIn = connection.CloneWith(settings.ConnectionString);
+        _redirection = (session, standIn);
+        session.Owner = standIn;
     }
 
-    /// <summary>Opens the connection again if <see cref="Park"/> has closed it.</summary>
+    /// <summary>Undoes <see cref="ParkIfPoolIsFull"/> and <see cref="Park"/>.</summary>
     public void Unpark()
     {
+        if (_redirection is var (session, standIn) && session.Owner == standIn)
+        {
+            session.Owner = connection;
+        }
+
         if (_isParked)
         {
             using var outside = new TransactionScope(
@@ -166,34 +177,16 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     // excludes statements, and has no reader, which a concurrent Close would consume. The server answers the zero byte
     // with a protocol violation, even in a failed transaction, and Npgsql then ends the session. It does the same
     // after an export, in case a proxy drops that byte.
-    private bool TryBreak()
+    private void ProvokeProtocolViolation()
     {
         try
         {
             connection.BeginBinaryImport("COPY (SELECT) TO STDOUT\0").Dispose();
-            return true;
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            return e is not InvalidOperationException && connection.FullState == ConnectionState.Open;
-        }
-    }
-
-    private async Task<bool> IsPoolFullAsync()
-    {
-        using var outside = new TransactionScope(
-            TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
-        using var limit = new CancellationTokenSource(PoolLimit);
-        var second = (NpgsqlConnection)((ICloneable)connection).Clone();
-        await using var end = second.ConfigureAwait(false);
-        try
-        {
-            await second.OpenAsync(limit.Token).ConfigureAwait(false);
-            return false;
-        }
-        catch (Exception e) when (e is OperationCanceledException or NpgsqlException)
-        {
-            return e is OperationCanceledException or { InnerException: TimeoutException };
+            // Either the session has ended, or the connection is busy.
+            return;
         }
     }
 
