@@ -85,6 +85,27 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await AssertNothingRemainsAsync(client);
     }
 
+    [Fact]
+    public async Task Open_reader_aborts_all_and_leaves_no_transaction_on_its_connection()
+    {
+        var client = await ConnectAsync();
+        await using var transaction = Begin(client);
+        await using var orders = shop.Orders.CreateConnection();
+        await using var stock = shop.Stock.CreateConnection();
+        await OrderAsync(transaction, orders, stock);
+        await using var query = new NpgsqlCommand("SELECT 1", stock);
+        TransactionOutcome outcome;
+        await using (await query.ExecuteReaderAsync())
+        {
+            outcome = await transaction.CommitAsync();
+        }
+
+        await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({_order})");
+        Assert.Equal((false, true), await shop.FindAsync(_order));
+        Assert.Matches(@"^Aborted { Id = \S+, Reason = \S+/stock: a reader .* before the commit }$", $"{outcome}");
+        await AssertNothingRemainsAsync(client);
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

@@ -1,3 +1,4 @@
+using System.Text;
 using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Transactions;
@@ -14,7 +15,18 @@ public abstract record TransactionOutcome(string Id)
     /// <param name="Id">Its id.</param>
     /// <param name="Votes">The participants that voted No, with their reasons. Empty if none did: a participant did not answer in time, or the coordinator failed before it decided.</param>
     /// <param name="Reason">An explanation for users.</param>
-    public sealed record Aborted(string Id, IReadOnlyList<TransactionNo> Votes, string Reason) : TransactionOutcome(Id);
+    public sealed record Aborted(string Id, IReadOnlyList<TransactionNo> Votes, string Reason)
+        : TransactionOutcome(Id)
+    {
+        /// <summary>Prints the id and the reason. The list of votes would print only its type.</summary>
+        /// <param name="builder">Receives the text.</param>
+        protected override bool PrintMembers(StringBuilder builder)
+        {
+            base.PrintMembers(builder);
+            builder.Append(", Reason = ").Append(Reason);
+            return true;
+        }
+    }
 
     /// <summary>The outcome is not known yet. The transaction will be committed or aborted, consistently at all participants. Query it again by its id, or commit it again with the same ticket.</summary>
     /// <param name="Id">Its id.</param>

@@ -70,6 +70,12 @@ internal sealed class NpgsqlResource : ITransactionResource
                 cancellationToken).ConfigureAwait(false))[0][0];
             (_xid, begun, _hasStandby) = ((string)row[0], (string)row[1], (bool)row[2]);
         }
+        catch (NpgsqlOperationInProgressException e)
+        {
+            // Nothing was sent. Disposing of the local transaction also closes the reader.
+            _mayBePrepared = false;
+            throw new InvalidOperationException("a reader or statement is still open: end it before the commit", e);
+        }
         catch (NpgsqlException e)
         {
             throw new InvalidOperationException(PreparedTransactionCommands.Explain(e), e);
