@@ -140,6 +140,7 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
             });
             var aborting = RollBackWithoutContextAsync(new TimeoutException());
             await SoonAsync(ending.Task);
+            var other = orders.State;
             await reader.DisposeAsync();
             trap.BeforeNextStatement(() =>
             {
@@ -147,7 +148,7 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
                 aborting.Wait();
             });
             Assert.NotNull(await Record.ExceptionAsync(() => TakeAsync(stock)));
-            Assert.Equal(ConnectionState.Closed, stock.State);
+            Assert.Equal((ConnectionState.Closed, ConnectionState.Closed), (stock.State, other));
         }
 
         Assert.Equal((false, false), await shop.FindAsync(_order));

@@ -99,7 +99,9 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     // Whether a TransactionScope has created the transaction. Otherwise the program ends it, outside of any scope.
     private readonly bool _belongsToScope;
     private Guid _id;
-    private volatile bool _isPreparing;
+
+    // The thread that has begun to prepare; 0 before that. While it runs, the program does not use the connections.
+    private volatile int _preparingThread;
 
     // The transaction has aborted while the program was still within the scope.
     private volatile bool _isScopeAborted;
@@ -173,7 +175,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         _transaction.EnlistVolatile(
             new ScopeNotification(Park, Commit, Abort), EnlistmentOptions.EnlistDuringPrepareRequired);
         _transaction.EnlistVolatile(new ScopeNotification(BeginPreparing), EnlistmentOptions.None);
-        _transaction.TransactionCompleted += (_, _) => ForEach(_connections.Values, c => c.Unpark());
+        _transaction.TransactionCompleted += (_, _) => ForEach(_connections.Values, c => c.Restore());
     }
 
     public void Initialize() => _active[_transaction] = this;
@@ -224,27 +226,52 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 
     private void BeginPreparing()
     {
-        _isPreparing = true;
+        _preparingThread = Environment.CurrentManagedThreadId;
         ForEach(_connections.Values, c => c.Detach());
     }
 
-    private void Commit() => ForEach(_connections.Values, c => c.ParkIfPoolIsFull(isCommitted: true));
+    private void Commit() => AvoidOwnPools(isCommitted: true);
 
     private void Abort()
     {
-        var isDisposing = IsDisposingScope();
-        _isScopeAborted = !_isPreparing
-            && ((_belongsToScope && !isDisposing) || _connections.Values.Any(c => c.IsScopeActive) || HasTimedOut());
+        _isScopeAborted = _preparingThread == 0 && (_connections.Values.Any(c => c.IsScopeActive)
+            || (_belongsToScope ? !IsDisposingScope() : HasTimedOut()));
 
         // Do not wait for Npgsql's rollback, which may wait for a connection of a full pool.
         _ = AbandonAsync().AsTask();
         if (_isScopeAborted)
         {
-            ForEach(_connections.Values, c => c.Abort());
+            EndSessions();
         }
-        else if (isDisposing)
+        else
         {
-            ForEach(_connections.Values, c => c.ParkIfPoolIsFull(isCommitted: false));
+            AvoidOwnPools(isCommitted: false);
+        }
+    }
+
+    private void AvoidOwnPools(bool isCommitted)
+    {
+        if (_preparingThread == Environment.CurrentManagedThreadId)
+        {
+            ForEach(_connections.Values, c => c.AvoidOwnPool(isCommitted));
+        }
+    }
+
+    // Takes the connections in turn, so that a busy one does not keep the locks of the others.
+    private void EndSessions()
+    {
+        var (began, busy) = (Stopwatch.GetTimestamp(), _connections.Values.ToList());
+        while (true)
+        {
+            var (waited, tried) = (Stopwatch.GetElapsedTime(began), busy);
+            busy = [];
+            ForEach(tried, c => busy.AddRange(c.TryAbort(waited) ? [] : [c]));
+            if (busy.Count == 0)
+            {
+                return;
+            }
+
+            Thread.Sleep(waited < ScopeConnection.CancelDelay ? 1 : 10);
         }
     }
 

@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using System.Data;
-using System.Diagnostics;
 using System.Transactions;
 using Npgsql;
 
@@ -16,9 +15,12 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="enlistsItself">The connection's setting <c>Enlist</c>.</param>
 internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction scope, bool enlistsItself)
 {
-    // How long an abort waits for a running statement before it cancels it, and in total.
-    private static readonly TimeSpan CancelDelay = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan BusyLimit = TimeSpan.FromSeconds(5);
+    /// <summary>How long an abort waits for a running statement before it cancels it.</summary>
+    public static readonly TimeSpan CancelDelay = TimeSpan.FromMilliseconds(50);
+
+    // How long it waits in total for a reader and for a statement. This delays the timeouts of other scopes.
+    private static readonly TimeSpan ReaderLimit = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan StatementLimit = TimeSpan.FromSeconds(5);
     private readonly Lock _lock = new();
     private readonly HashSet<int> _sessions = [];
     private readonly ConcurrentBag<int> _prepared = [];
@@ -92,9 +94,9 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
             return true;
         }
 
-        if (waited >= BusyLimit)
+        // A program that has left a reader open may be waiting for this thread.
+        if (waited >= StatementLimit || (waited >= ReaderLimit && IsFetching()))
         {
-            // The program has left a reader open, and may be waiting for this thread.
             NpgsqlSession.Break(connection, new TransactionAbortedException());
             return true;
         }
@@ -105,15 +107,6 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         }
 
         return false;
-    }
-
-    /// <summary>Repeats <see cref="TryAbort"/> until it succeeds.</summary>
-    public void Abort()
-    {
-        for (var began = Stopwatch.GetTimestamp(); !TryAbort(Stopwatch.GetElapsedTime(began));)
-        {
-            Thread.Sleep(Stopwatch.GetElapsedTime(began) < CancelDelay ? 1 : 10);
-        }
     }
 
     /// <summary>Closes the connection for the commit. Npgsql then finishes the transaction in its session.</summary>
@@ -131,7 +124,7 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     /// the program's pool, whose users may all be doing the same. Call it after the decision, before Npgsql learns it.
     /// </summary>
     /// <param name="isCommitted">The decision. For a commit Npgsql uses the pool of <c>Enlist=false</c>.</param>
-    public void ParkIfPoolIsFull(bool isCommitted)
+    public void AvoidOwnPool(bool isCommitted)
     {
         if ((isCommitted && enlistsItself) || connection.FullState != ConnectionState.Open
             || !_prepared.Contains(connection.ProcessID) || NpgsqlSession.Of(connection) is not { } session)
@@ -147,8 +140,8 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         session.Owner = standIn;
     }
 
-    /// <summary>Undoes <see cref="ParkIfPoolIsFull"/> and <see cref="Park"/>.</summary>
-    public void Unpark()
+    /// <summary>Undoes <see cref="AvoidOwnPool"/> and <see cref="Park"/>.</summary>
+    public void Restore()
     {
         if (_redirection is var (session, standIn) && session.Owner == standIn)
         {
@@ -170,6 +163,19 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         {
             _isAborted = true;
             return _isEnlisted;
+        }
+    }
+
+    private bool IsFetching()
+    {
+        try
+        {
+            return connection.FullState.HasFlag(ConnectionState.Fetching);
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            // The property is not thread-safe, and the program is closing the connection.
+            return false;
         }
     }
 
