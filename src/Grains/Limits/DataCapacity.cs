@@ -302,7 +302,9 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         private Task StartAsync(CancellationToken cancellationToken)
         {
             capacity.Records.LimitForEarlierRelease(
-                options.Limits.GetRolesOfEarlierRelease(options.Replica), () => liveness.PeerWithoutPackedRoles);
+                options.Limits.GetRolesOfEarlierRelease(options.Replica),
+                () => liveness.PeerWithoutPackedRoles,
+                () => liveness.PeerOfUnknownVersion);
             capacity.MeasureNow = Measure;
             _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Measure(), null, TimeSpan.Zero, _interval);
             return Task.CompletedTask;

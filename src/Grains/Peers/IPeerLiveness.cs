@@ -33,6 +33,9 @@ public interface IPeerLiveness
     /// </summary>
     ServerId? PeerWithoutPackedRoles => null;
 
+    /// <summary>A server with trees that has announced no features since this server started, or null.</summary>
+    ServerId? PeerOfUnknownVersion => null;
+
     /// <summary>Whether the peer is up now. Always true for this server itself, false for an unknown server.</summary>
     bool IsUp(ServerId peer);
 

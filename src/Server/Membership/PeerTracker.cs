@@ -93,18 +93,11 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     }
 
     /// <inheritdoc/>
-    public ServerId? PeerWithoutPackedRoles
-    {
-        get
-        {
-            var members = Ensemble.Quorum.Members;
-            lock (_lock)
-            {
-                return members.Where(m => m.Role != MemberRole.Witness).Select(m => _peers.GetValueOrDefault(m.Id))
-                    .FirstOrDefault(p => p is { Flags: not 0 } && (p.Flags & HelloProtocol.PacksRoles) == 0)?.Id;
-            }
-        }
-    }
+    public ServerId? PeerWithoutPackedRoles =>
+        FindPeerWithTrees(static flags => flags != 0 && (flags & HelloProtocol.PacksRoles) == 0);
+
+    /// <inheritdoc/>
+    public ServerId? PeerOfUnknownVersion => FindPeerWithTrees(static flags => flags == 0);
 
     /// <inheritdoc/>
     public bool IsUp(ServerId peer)
@@ -430,6 +423,16 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
             {
                 LogHandlerFailed(e);
             }
+        }
+    }
+
+    private ServerId? FindPeerWithTrees(Func<byte, bool> hasFlags)
+    {
+        var members = Ensemble.Quorum.Members;
+        lock (_lock)
+        {
+            return members.Where(m => m.Id != _self && m.Role != MemberRole.Witness).Select(m => (ServerId?)m.Id)
+                .FirstOrDefault(id => hasFlags(_peers.GetValueOrDefault(id!.Value)?.Flags ?? 0));
         }
     }
 

@@ -48,14 +48,14 @@ public sealed class HelloSessionTests
         var (up, down) = Observe(peers);
         peers.SetSelfActive();
         var (session, peer, sent) = StartSession(peers);
-        Assert.Null(peers.PeerWithoutPackedRoles);
+        Assert.Equal((null, 2), (peers.PeerWithoutPackedRoles?.Value, peers.PeerOfUnknownVersion?.Value));
 
         await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version, flags }, CancellationToken.None);
         await up.Task.WaitAsync(Timeout);
         await sent.CompleteAsync();
         await down.Task.WaitAsync(Timeout);
 
-        Assert.Equal(expected, peers.PeerWithoutPackedRoles?.Value);
+        Assert.Equal((expected, 3), (peers.PeerWithoutPackedRoles?.Value, peers.PeerOfUnknownVersion?.Value));
         await session.WaitAsync(Timeout);
     }
 

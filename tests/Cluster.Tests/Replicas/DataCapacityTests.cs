@@ -97,7 +97,8 @@ public sealed class DataCapacityTests
         var limits = new ServerLimits { Heap = heap * Megabyte };
         _capacity.Transactions.Records!.LimitForEarlierRelease(
             limits.GetRolesOfEarlierRelease(replica with { MaxCommits = configured ?? replica.MaxCommits }),
-            () => earlier);
+            () => earlier,
+            () => null);
         TransactionStage[] stages = [TransactionStage.Begin, TransactionStage.Vote, TransactionStage.Finish];
 
         Assert.Equal([0, 1, 2, 0, 2], new[] { roles - 1, roles, roles / 4 * 5, 0, 2 * roles }.Select(CountRefused));
@@ -109,6 +110,25 @@ public sealed class DataCapacityTests
         {
             tree.SetRecords(new(present, 0, 0));
             return stages.Count(stage => Shortage(stage) is not null);
+        }
+    }
+
+    [Fact]
+    public void Server_of_unknown_version_limits_the_roles_unless_a_tree_is_already_far_above_the_limit()
+    {
+        var (tree, unknown) = (NewTree(), (ServerId?)new ServerId(3));
+        _capacity.Transactions.Records!.LimitForEarlierRelease(1_000, () => null, () => unknown);
+
+        Assert.Equal((null, null), (ShortageAt(999), ShortageAt(1_250)));
+        Assert.Matches("1000 roles .* while server 3 may run version 0.3.0", ShortageAt(1_000));
+        Assert.Null(Shortage(TransactionStage.Vote));
+        unknown = null;
+        Assert.Null(ShortageAt(1_000));
+
+        string? ShortageAt(int roles)
+        {
+            tree.SetRecords(new(roles, 0, 0));
+            return Shortage(TransactionStage.Begin);
         }
     }
 
