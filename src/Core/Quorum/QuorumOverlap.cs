@@ -29,6 +29,13 @@ internal static class QuorumOverlap
         ServerId[] Select(int bits) => [.. voters.Where((_, i) => ((bits >> i) & 1) != 0)];
     }
 
+    /// <summary>Whether a write on several servers of a quorum can be on only one voter of the next list.</summary>
+    public static bool CanLeaveOneCopy(QuorumConfiguration present, QuorumConfiguration next)
+    {
+        ServerId[] removed = [.. present.Participants.Except(next.Participants)];
+        return next.Participants.Any(kept => present.IsQuorum([kept, .. removed]) && !present.IsQuorum([kept]));
+    }
+
     /// <summary>Whether the quorums of a list are the majorities of its voters.</summary>
     public static bool HasEqualVotes(QuorumConfiguration list) =>
         list.Voters.All(m => m is { Weight: 1, Group: null });

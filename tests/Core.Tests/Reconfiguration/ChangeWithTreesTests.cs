@@ -143,22 +143,51 @@ public class ChangeWithTreesTests
     }
 
     [Fact]
-    public void Removal_waits_for_a_transaction_that_would_lose_the_majority_of_its_acceptors()
+    public void Change_from_three_voters_to_two_is_refused()
+    {
+        _tree.Hold(_tree[1], _tree[2]);
+        Write(1, "/x");
+
+        var answer = _administrator.Change(1, 2);
+
+        _tree.Kill(_tree[1]);
+        _tree[1].Empty(EmptyReason.JoinedLater);
+        _tree[1].Restart();
+        _tree.Release(_tree[1], _tree[2]);
+        Adopt(1, 2, 3);
+        Assert.False(_tree.TryElect(2, 1), "a leader without /x serves");
+        AssertRefused(ErrorCode.Unimplemented, answer, "keep three voters");
+    }
+
+    [Theory]
+    [InlineData(9, 0, ErrorCode.ReconfigInProgress)]
+    [InlineData(1, 2_000, ErrorCode.ReconfigInProgress)]
+    [InlineData(1, 0, ErrorCode.Ok)]
+    public void Root_alone_keeps_the_acceptors_of_a_transaction_that_is_slow_or_has_lost_one(
+        int third, int age, ErrorCode expected)
+    {
+        Assert.Equal(ErrorCode.Ok, _administrator.Error(OpCode.Delete, Frames.PathVersion("/zookeeper/trees/t")));
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        Prepare(_root[1], 3, 4, third);
+        _root.Advance(age);
+
+        Assert.Equal(expected, _administrator.Change(1, 2));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Removal_waits_for_a_transaction_that_would_lose_the_majority_of_its_acceptors(bool isInRoot)
     {
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
         Adopt(1, 2, 3, 4);
         Assert.True(_tree.TryElect(2, 1, 3, 4));
-        var participant = new ParticipantId("db.x");
-        var terms = new TransactionDescriptor(CommitProtocol.PaxosCommit, [participant], 3) { Sites = [3, 4, 9] };
-        var key = new TransactionRoleKey(new TransactionId("t", 1, 1), TransactionRole.Of(participant));
-        var entry = new ArrayBufferWriter<byte>();
-        var prepared = new TransactionRecord.Prepared(terms, default, default);
-        TransactionRecordCodec.Encode(entry, new KeyedTransactionRecord(key.Id, key.Role, prepared));
-        _tree[2].State.TransactionRecordTable.Append(key, entry.WrittenMemory);
+        var server = isInRoot ? _root[1] : _tree[2];
+        var key = Prepare(server, 3, 4, 9);
 
         AssertRefused(ErrorCode.ReconfigInProgress, _administrator.Change(1, 2, 4), "the servers 3, 4, 9");
 
-        _tree[2].State.TransactionRecordTable.Remove(key);
+        server.State.TransactionRecordTable.Remove(key);
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 4));
     }
 
@@ -217,6 +246,19 @@ public class ChangeWithTreesTests
         Adopt(4);
 
         Assert.True(_tree[4].Core.Status is { Role: ReplicaRole.Following, Serving: true });
+    }
+
+    /// <summary>Adds a prepared participant of Paxos Commit to the state of one server.</summary>
+    private static TransactionRoleKey Prepare(TestServer server, params int[] acceptors)
+    {
+        var participant = new ParticipantId("db.x");
+        var terms = new TransactionDescriptor(CommitProtocol.PaxosCommit, [participant], 3) { Sites = [.. acceptors] };
+        var key = new TransactionRoleKey(new TransactionId("t", 1, 1), TransactionRole.Of(participant));
+        var entry = new ArrayBufferWriter<byte>();
+        var prepared = new TransactionRecord.Prepared(terms, default, default);
+        TransactionRecordCodec.Encode(entry, new KeyedTransactionRecord(key.Id, key.Role, prepared));
+        server.State.TransactionRecordTable.Append(key, entry.WrittenMemory, server.Ensemble.Now.Wall);
+        return key;
     }
 
     private void AssertRefused(ErrorCode expected, ErrorCode answer, string reason)

@@ -145,7 +145,7 @@ public class ReconfigurationTests
         var ensemble = new TestEnsemble(3, Enabled);
         var super = Super(ensemble.Leader);
         super.Create("/zookeeper/trees/other");
-        Assert.Equal(ErrorCode.ReconfigInProgress, Ask(super, leaving: "1").Error);
+        Assert.Equal(ErrorCode.ReconfigInProgress, Ask(super, joining: Fourth).Error);
         Assert.Equal(ErrorCode.Ok, super.Error(OpCode.Delete, Frames.PathVersion("/zookeeper/trees/other")));
         Assert.Equal(ErrorCode.Ok, Ask(super, leaving: "1").Error);
     }

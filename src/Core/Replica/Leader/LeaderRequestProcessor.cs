@@ -86,7 +86,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _serverChanges = serverChanges;
         serverChanges.BeginLeadership();
         _membership = new ReconfigurationRules(
-            self, options, state, peer, _changes, ForwardedRequests, host, serverChanges);
+            self, options, state, peer, _changes, ForwardedRequests, host, serverChanges, () => _proposals.Now.Wall);
         _preparer = new RequestPreparer(
             _changes, new RequestPreparerOptions(options.TtlNodes, options.SkipAcl, options.Tree == SystemPaths.RootTree, options.EnforceQuota, options.Reconfiguration, options.MaxTxnBytes), _membership, host.DataCapacity, seed);
         _preparer.HasAdministrator = options is not

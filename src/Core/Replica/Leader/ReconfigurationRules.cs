@@ -17,7 +17,8 @@ internal sealed class ReconfigurationRules(
     OutstandingChanges changes,
     ForwardedRequestHandler servers,
     ReplicaHostInfo host,
-    ServerChangeGuard guard) : IReconfigurationContext
+    ServerChangeGuard guard,
+    Func<long> wallClock) : IReconfigurationContext
 {
     private Zxid _lastListChange;
 
@@ -67,7 +68,7 @@ internal sealed class ReconfigurationRules(
     public bool MustWait(long now) => options.Reconfiguration && IsListShared && guard.MustWait(now);
 
     public ErrorCode CheckDependents(QuorumConfiguration next) =>
-        IsListShared ? guard.Check(next, AreTreesChanging) : ErrorCode.Ok;
+        IsListShared ? guard.Check(next, AreTreesChanging) : guard.CheckAlone(next, wallClock());
 
     public bool IsQuorumSynced(QuorumConfiguration next) => next.IsQuorum([self, .. servers.Learners]);
 

@@ -24,10 +24,12 @@ public sealed record LedTree(
             created,
             peer.Configuration.Version,
             [peer.Self, .. peer.Learners.Where(l => l.IsSynchronized).Select(l => l.Server)],
-            [
-                .. state.TransactionRecordTable.Unsettled.Where(role => role.IsOpen).Select(SitesOf)
-                    .Where(sites => sites.Length > 0).DistinctBy(sites => string.Join(',', sites)),
-            ]);
+            [.. AcceptorsOf(state.TransactionRecordTable.Unsettled)]);
+
+    /// <summary>Returns the different sets of acceptors that the unfinished roles name.</summary>
+    internal static IEnumerable<IReadOnlyList<ServerId>> AcceptorsOf(IEnumerable<TransactionRecordSet> roles) => roles
+        .Where(role => role.IsOpen).Select(SitesOf)
+        .Where(sites => sites.Length > 0).DistinctBy(sites => string.Join(',', sites));
 
     /// <exception cref="FormatException">The bytes are not a report.</exception>
     internal static LedTree Read(ref CompactReader reader)

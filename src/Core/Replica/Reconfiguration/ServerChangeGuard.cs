@@ -3,6 +3,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Reconfiguration;
@@ -16,6 +17,9 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
 {
     /// <summary>Milliseconds for which a request waits for answers, and for which they are used afterwards.</summary>
     private const int SurveyTime = 2_000;
+
+    /// <summary>Milliseconds after which an unfinished transaction is not expected to end by itself soon.</summary>
+    private const int TransactionTime = 2_000;
 
     private long? _begunAt;
     private long? _endedAt;
@@ -61,14 +65,25 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
     /// <summary>Checks a new list. <see cref="Flush"/> reports the reason of a refusal.</summary>
     /// <param name="next">The new list.</param>
     /// <param name="areTreesChanging">Whether the creation or deletion of a tree is proposed, but not applied.</param>
-    public ErrorCode Check(QuorumConfiguration next, bool areTreesChanging)
+    public ErrorCode Check(QuorumConfiguration next, bool areTreesChanging) => Answer(FindUnsupported(next)
+        ?? (areTreesChanging ? Refusal.Wait("a tree is being created or deleted") : null)
+        ?? TreeList.Of(state).Select(tree => FindObstacle(tree, next)).FirstOrDefault(r => r is not null)
+        ?? FindEndangered(SystemPaths.RootTree, LedTree.AcceptorsOf(state.TransactionRecordTable.Unsettled), next)
+        ?? pair.FindObstacle(next));
+
+    /// <summary>
+    /// The same if only the root tree depends on the list. One request may then remove many servers, and must succeed
+    /// while new transactions begin all the time. Removed servers remain acceptors until they are stopped. So a
+    /// transaction is an obstacle only if it is slow, or has lost an acceptor in an earlier change.
+    /// </summary>
+    /// <param name="next">The new list.</param>
+    /// <param name="time">The wall-clock time.</param>
+    public ErrorCode CheckAlone(QuorumConfiguration next, long time)
     {
-        var refusal = FindUnsupported(next)
-            ?? (areTreesChanging ? Refusal.Wait("a tree is being created or deleted") : null)
-            ?? TreeList.Of(state).Select(tree => FindObstacle(tree, next)).FirstOrDefault(r => r is not null)
-            ?? pair.FindObstacle(next);
-        (_refusal, _reported) = (refusal?.Reason, refusal is null ? null : _reported);
-        return refusal?.Code ?? ErrorCode.Ok;
+        var roles = state.TransactionRecordTable.Unsettled;
+        var slow = LedTree.AcceptorsOf(roles.Where(role => Math.Abs(time - role.Since) >= TransactionTime));
+        var reduced = LedTree.AcceptorsOf(roles).Where(sites => !sites.All(peer.Configuration.Contains));
+        return Answer(FindEndangered(SystemPaths.RootTree, slow.Concat(reduced), next));
     }
 
     /// <summary>Ends a step. A reason is reported once, because clients repeat their requests.</summary>
@@ -81,6 +96,12 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
         }
 
         _refusal = null;
+    }
+
+    private ErrorCode Answer(Refusal? refusal)
+    {
+        (_refusal, _reported) = (refusal?.Reason, refusal is null ? null : _reported);
+        return refusal?.Code ?? ErrorCode.Ok;
     }
 
     private Refusal? FindUnsupported(QuorumConfiguration next)
@@ -98,6 +119,12 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
     private Refusal? FindObstacle(ListedTree tree, QuorumConfiguration next)
     {
         var present = peer.Configuration;
+        if (QuorumOverlap.CanLeaveOneCopy(present, next))
+        {
+            return Refusal.Unsupported("only one voter of the new list could have the last writes of tree "
+                + $"{tree.Name}: keep three voters, and add a new server before you remove the old one");
+        }
+
         var reports = Survey.Trees.Where(t => t.Created == tree.Created && t.ListVersion == present.Version).ToList();
         if (reports.Count == 0)
         {
@@ -109,10 +136,17 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
             return new Refusal(ErrorCode.NewConfigNoQuorum, $"too few servers of the new list have tree {tree.Name}");
         }
 
-        var endangered = reports.SelectMany(t => t.Acceptors).FirstOrDefault(sites =>
+        return FindEndangered(tree.Name, reports.SelectMany(t => t.Acceptors), next);
+    }
+
+    private Refusal? FindEndangered(
+        string tree, IEnumerable<IReadOnlyList<ServerId>> acceptors, QuorumConfiguration next)
+    {
+        var present = peer.Configuration;
+        var endangered = acceptors.FirstOrDefault(sites =>
             sites.Any(s => present.Contains(s) && !next.Contains(s)) && !AcceptorCount.HasMajority(next, sites));
         return endangered is null ? null : Refusal.Wait(
-            $"an unfinished Paxos Commit transaction in tree {tree.Name} needs a majority of the servers "
+            $"an unfinished Paxos Commit transaction in tree {tree} needs a majority of the servers "
             + $"{string.Join(", ", endangered)}: see 'gk tx list'");
     }
 }
