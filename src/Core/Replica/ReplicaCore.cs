@@ -42,7 +42,7 @@ namespace GrainKeeper.Core.Replica;
 /// when it stops serving. When ZAB asks for a restart, this core ends, and the host builds another one from the disk.
 /// </para>
 /// </remarks>
-public sealed class ReplicaCore : IZabApplication, IRestorableApplication
+public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOriginApplication
 {
     // Session ids must not repeat after a restart. The first id is firstChannel * 8, and the host sets firstChannel to 8,192 * the start time
     // in milliseconds. So each start has 65,536 ids for every millisecond until the next start.
@@ -262,6 +262,8 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication
     Epoch IZabApplication.ChooseEpoch(Epoch next) => _standby.ChooseEpoch(next);
 
     Epoch IRestorableApplication.FindEpochAfterLoss() => _standby.FindEpochAfterLoss();
+
+    OriginEvidence IOriginApplication.FindEvidence() => OriginNote.Read(_state);
 
     bool IZabApplication.MayPromise(Epoch epoch) => _standby.MayPromise(epoch);
 

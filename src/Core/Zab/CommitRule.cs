@@ -48,6 +48,15 @@ internal sealed class CommitRule(
         return true;
     }
 
+    /// <summary>Establishes the first epoch, if it has waited only for another disk with the identity.</summary>
+    public void OnIdentityStored(Now now, List<Effect> effects)
+    {
+        if (peer.Phase == ZabPhase.Synchronization && origins.HasCreatedFirstIdentity)
+        {
+            AdvanceCommit(now, effects);
+        }
+    }
+
     /// <summary>Records that a learner has acknowledged everything up to a zxid.</summary>
     public void OnDurable(LearnerProgress link, Zxid upTo, Now now, List<Effect> effects)
     {
@@ -107,6 +116,11 @@ internal sealed class CommitRule(
                 return;
             }
 
+            if (!origins.TryCreateFirstIdentity(effects))
+            {
+                return;
+            }
+
             Establish(now, effects);
         }
 
@@ -135,7 +149,6 @@ internal sealed class CommitRule(
     private void Establish(Now now, List<Effect> effects)
     {
         synchronizer.IsEstablished = true;
-        origins.OnEstablished(effects);
         History.Commit(synchronizer.InitialEnd, now, effects);
         peer.Advance(ZabPhase.Broadcast, $"a quorum has the history of epoch {History.AcceptedEpoch}", now, effects);
         for (var i = 0; i < learners.Count; i++)

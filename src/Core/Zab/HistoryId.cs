@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;
 
@@ -24,7 +25,7 @@ public readonly record struct HistoryId
 
     /// <summary>
     /// Whether the history has had this identity since before its first transaction. Transactions without an identity,
-    /// such as those of version 0.3.0, then belong to another history.
+    /// such as those of version 0.3.0, then belong to another history, unless <see cref="OriginEvidence"/> exists.
     /// </summary>
     public bool IsOriginal => (Value & OriginalFlag) != 0;
 
@@ -50,6 +51,9 @@ public readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, 
     /// <summary>The first words of the problem that a server reports if its state has diverged.</summary>
     internal const string Mismatch = "its data differs from that of the majority";
 
+    /// <summary>Only for transactions without an identity: a value of <see cref="OriginEvidence"/>, if any.</summary>
+    public HistoryId Evidence { get; init; }
+
     /// <summary>
     /// Whether the problem in a server's status is data of another origin or diverged data, which no leader repairs.
     /// </summary>
@@ -60,8 +64,31 @@ public readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, 
     public static bool IsMismatch(string problem) => problem.StartsWith(Mismatch, StringComparison.Ordinal);
 
     /// <summary>Whether the server has transactions of another history than the given one.</summary>
-    public bool ConflictsWith(HistoryId other) =>
-        HasTransactions && (Id != HistoryId.None || other.IsOriginal) && other != HistoryId.None && Id != other;
+    public bool ConflictsWith(HistoryId other) => HasTransactions && other != HistoryId.None && Id != other
+        && (Id != HistoryId.None || (other.IsOriginal && other != Evidence));
+}
+
+/// <summary>
+/// What the replicated state shows of its origin. Version 0.3.0 stores no identity, but keeps this state. So a server
+/// that has received an original history with that version can prove it after its upgrade.
+/// </summary>
+/// <param name="Noted">The identity that a leader has written into the tree for a learner of 0.3.0.</param>
+/// <param name="Witness">A witness that has followed with 0.3.0. It has no tree, so the leader vouches for it.</param>
+internal readonly record struct OriginEvidence(HistoryId Noted, ServerId? Witness)
+{
+    /// <summary>Identifies this ensemble in its pair, if any. A standby cannot write into its tree.</summary>
+    public HistoryId OfPair { get; init; }
+
+    /// <summary>On the leader: whether a learner without an identity has this history.</summary>
+    public bool Covers(ServerId learner, bool isWitness, HistoryOrigin origin) => origin.Id == HistoryId.None
+        && (isWitness ? learner == Witness : OfPair != HistoryId.None && origin.Evidence == OfPair);
+}
+
+/// <summary>An application that keeps <see cref="OriginEvidence"/> in its state.</summary>
+internal interface IOriginApplication
+{
+    /// <summary>Reads the evidence from the applied state.</summary>
+    OriginEvidence FindEvidence();
 }
 
 /// <summary>Why a replica has never entered an epoch. The values are sent between servers.</summary>

@@ -188,6 +188,7 @@ internal sealed class LeaderRole : PeerRole
             _learnerHealth.NoteProgress(now);
         }
 
+        Commits.OnIdentityStored(now, effects);
         AdmitEmptyVoters(now, effects);
     }
 
@@ -271,6 +272,10 @@ internal sealed class LeaderRole : PeerRole
                 break;
             case ZabMessage.Ack m when link.HasAcknowledgedEpoch && m.UpTo <= link.Sent:
                 Commits.OnDurable(link, m.UpTo, now, effects);
+                break;
+            case ZabMessage.AckHistoryInfo:
+                link.HasStoredIdentity = true;
+                Commits.OnIdentityStored(now, effects);
                 break;
             case ZabMessage.Pong m:
                 link.LogStart = m.LogStart;

@@ -53,6 +53,9 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>The origin of the learner's data when it joined; null if it runs 0.3.0 or earlier.</summary>
     public HistoryOrigin? Origin { get; } = info.Origin;
 
+    /// <summary>Whether the learner has sent <see cref="ZabMessage.AckHistoryInfo"/>.</summary>
+    public bool HasStoredIdentity { get; set; }
+
     /// <summary>
     /// For an empty voter that joins after discovery: the confirmation round that must end before it is synchronized,
     /// or 0 until that round is requested. Null for a learner that need not wait.

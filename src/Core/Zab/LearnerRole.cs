@@ -27,6 +27,7 @@ internal sealed class LearnerRole : PeerRole
     private ReplicaRole _label;
     private bool _newlyAccepted;
     private long _awaitedToken;
+    private long _identityToken = long.MaxValue;
     private SnapshotReceiver? _snapshot;
     private Zxid _historyEnd;
     private Zxid _committed;
@@ -81,7 +82,7 @@ internal sealed class LearnerRole : PeerRole
         _nextTick = now.Monotonic + Options.HeartbeatInterval;
         var info = new ZabMessage.FollowerInfo(
             History.AcceptedEpoch, _label == ReplicaRole.Observing, Peer.Configuration.Version, Options.IsWitness);
-        Send(Options.ChecksOrigin ? info with { Origin = History.Origin } : info, effects);
+        Send(Options.ChecksOrigin ? info with { Origin = History.ReportedOrigin } : info, effects);
     }
 
     public override void Exit(string reason, List<Effect> effects)
@@ -155,6 +156,12 @@ internal sealed class LearnerRole : PeerRole
     public override void Persisted(Now now, List<Effect> effects)
     {
         _progressAt = now.Monotonic;
+        if (History.IsDurable(_identityToken))
+        {
+            _identityToken = long.MaxValue;
+            Send(new ZabMessage.AckHistoryInfo(), effects);
+        }
+
         if (Options.IsWitness && _stage is Stage.ReceivingLog or Stage.MakingHistoryDurable && History.RecentLog.Bytes > Options.RecentBytes)
         {
             History.ApplyUncommitted(_stage == Stage.ReceivingLog ? History.LastLogged : _historyEnd, now, effects);
@@ -350,7 +357,7 @@ internal sealed class LearnerRole : PeerRole
             case ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot or ZabMessage.SnapshotChunk
                 or ZabMessage.Proposals or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Commit or ZabMessage.Application
                 or ZabMessage.FollowerInfo or ZabMessage.AckEpoch or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Pong
-                or ZabMessage.ConfigurationInfo
+                or ZabMessage.ConfigurationInfo or ZabMessage.AckHistoryInfo
                 or ZabMessage.HashRequest or ZabMessage.HashReport or ZabMessage.HashMismatch
                 or ZabMessage.SnapshotChunkReceived or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
                 LeaveForFault($"{message.GetType().Name} is out of place in {_stage}", effects);
@@ -362,9 +369,10 @@ internal sealed class LearnerRole : PeerRole
 
     private void OnHistoryInfo(ZabMessage.HistoryInfo m, List<Effect> effects)
     {
-        if (!History.Origin.ConflictsWith(m.Id))
+        if (History.MayAdopt(m.Id, m.IsProven))
         {
-            History.Identify(m.Id, effects);
+            History.Identify(m.Id, effects, m.IsProven);
+            _identityToken = m is { Id.IsOriginal: true, IsEstablished: false } ? History.LastToken : long.MaxValue;
         }
         else if (m.IsEstablished)
         {

@@ -16,7 +16,11 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
     private readonly HashSet<ServerId> _foreign = [];
     private HistoryId _id = peer.History.Id;
     private bool _isFirstEpoch;
+    private long? _firstToken;
     private long? _creationToken;
+
+    /// <summary>Whether this leader has created the identity in the first epoch.</summary>
+    public bool HasCreatedFirstIdentity => _firstToken is not null;
 
     private ZabHistory History => peer.History;
 
@@ -25,13 +29,14 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
     public bool TryAdmit(ServerId learner, ZabEnvelope first, List<Effect> effects)
     {
         _foreign.Remove(learner);
-        if (!peer.Options.ChecksOrigin || first.Message is not ZabMessage.FollowerInfo { Origin: { } origin })
+        if (!peer.Options.ChecksOrigin || first.Message is not ZabMessage.FollowerInfo { Origin: { } origin } info)
         {
             return true;
         }
 
-        var own = _isFirstEpoch ? peer.Options.NewHistoryId : _id;
-        if (origin.ConflictsWith(own) || (origin.HasTransactions && History.Origin.ConflictsWith(origin.Id)))
+        var own = _isFirstEpoch && _firstToken is null ? peer.Options.NewHistoryId : _id;
+        if ((origin.ConflictsWith(own) && !History.Evidence.Covers(learner, info.Witness, origin))
+            || (origin.HasTransactions && History.Origin.ConflictsWith(origin.Id)))
         {
             // A leader without an identity names the one that it would create, which the learner cannot have.
             var named = own == HistoryId.None ? peer.Options.NewHistoryId.WithOriginal(false) : own;
@@ -49,7 +54,7 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
         if (own == HistoryId.None && origin.Id != HistoryId.None)
         {
             // The learner has no transactions if its identity is original, and this leader's are older than that.
-            Publish(History.Origin.HasTransactions ? origin.Id.WithOriginal(false) : origin.Id, effects);
+            Publish(History.Origin.ConflictsWith(origin.Id) ? origin.Id.WithOriginal(false) : origin.Id, effects);
         }
 
         return true;
@@ -61,7 +66,8 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
         if (peer.Options.ChecksOrigin && _id != HistoryId.None && _creationToken is null
             && link.Origin is { } origin && origin.Id != _id)
         {
-            link.Channel.Send(new ZabMessage.HistoryInfo(_id, peer.Phase == ZabPhase.Broadcast), effects);
+            var isProven = origin.ConflictsWith(_id) && History.Evidence.Covers(link.Id, link.IsWitness, origin);
+            link.Channel.Send(new ZabMessage.HistoryInfo(_id, peer.Phase == ZabPhase.Broadcast, isProven), effects);
         }
     }
 
@@ -74,16 +80,32 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
         History.Identify(_id, effects);
     }
 
-    /// <summary>Must precede the first proposal, so that each disk has the identity before a transaction.</summary>
-    public void OnEstablished(List<Effect> effects)
+    /// <summary>
+    /// Creates the identity of a new history, when a quorum has entered its first epoch. A quorum must store an
+    /// original identity before the first transaction. Otherwise a crash could leave both on a minority, and the other
+    /// servers would continue without the identity, and look like another history.
+    /// </summary>
+    /// <returns>Whether the epoch may be established.</returns>
+    public bool TryCreateFirstIdentity(List<Effect> effects)
     {
-        if (_isFirstEpoch)
+        if (!_isFirstEpoch)
+        {
+            return true;
+        }
+
+        var links = Enumerable.Range(0, learners.Count).Select(i => learners[i]);
+        if (_firstToken is null)
         {
             // A learner of 0.3.0 receives the transactions without the identity.
-            var isKnownToAll = Enumerable.Range(0, learners.Count).All(i => learners[i].Origin is not null);
             var id = peer.Options.NewHistoryId;
-            Publish(id.WithOriginal(id.IsOriginal && isKnownToAll), effects);
+            Publish(id.WithOriginal(id.IsOriginal && links.All(l => l.Origin is not null)), effects);
+            _firstToken = History.LastToken;
         }
+
+        // A learner that joins again reports the identity. It acknowledges the epoch only when that is durable.
+        var stored = links.Where(l => l.HasStoredIdentity || (l.HasAcknowledgedEpoch && l.Origin?.Id == _id));
+        return !_id.IsOriginal || (History.IsDurable(_firstToken.Value)
+            && History.Configurations.IsQuorum([peer.Self, .. stored.Select(l => l.Id)]));
     }
 
     /// <summary>Gives an existing history its identity once all voters have reported that they have none.</summary>

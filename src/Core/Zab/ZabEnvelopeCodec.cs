@@ -25,6 +25,7 @@ public static class ZabEnvelopeCodec
     private const int OriginMarkShift = 56;
     private const long EmptyReasonMask = 3;
     private const long TransactionsFlag = 4;
+    private const long EvidenceFlag = 16;
 
     /// <summary>The maximum length of a reason in characters. Longer ones are truncated.</summary>
     public const int MaxReasonLength = 200;
@@ -58,6 +59,7 @@ public static class ZabEnvelopeCodec
         HashReport = 25,
         HashMismatch = 26,
         ConfigurationInfo = 27,
+        AckHistoryInfo = 28,
     }
 
     /// <summary>Appends the bytes of an envelope.</summary>
@@ -80,6 +82,10 @@ public static class ZabEnvelopeCodec
                 w.Header(envelope, Tag.HistoryInfo);
                 w.Long(m.Id.Value);
                 w.Bool(m.IsEstablished);
+                w.Bool(m.IsProven);
+                break;
+            case ZabMessage.AckHistoryInfo:
+                w.Header(envelope, Tag.AckHistoryInfo);
                 break;
             case ZabMessage.ConfigurationInfo m:
                 w.Header(envelope, Tag.ConfigurationInfo);
@@ -253,7 +259,8 @@ public static class ZabEnvelopeCodec
             Tag.Confirmed => new ZabMessage.LeadershipConfirmed(r.Long("round")),
             Tag.HistoryRequest => new ZabMessage.HistoryRequest(r.Zxid()),
             Tag.HistoryPart => DecodeHistoryPart(ref r),
-            Tag.HistoryInfo => new ZabMessage.HistoryInfo(r.Identity(), r.Bool("established")),
+            Tag.HistoryInfo => new ZabMessage.HistoryInfo(r.Identity(), r.Bool("established"), r.Bool("proven")),
+            Tag.AckHistoryInfo => new ZabMessage.AckHistoryInfo(),
             Tag.HashRequest => new ZabMessage.HashRequest(r.Zxid()),
             Tag.HashReport => new ZabMessage.HashReport(r.Zxid(), r.Bool("hasHash") ? r.Hash() : null),
             Tag.HashMismatch => new ZabMessage.HashMismatch(r.Zxid(), r.Hash(), r.Hash()),
@@ -279,6 +286,7 @@ public static class ZabEnvelopeCodec
         var bits = packed >> HistoryId.Bits;
         var reason = (EmptyReason)(bits & EmptyReasonMask);
         var origin = new HistoryOrigin(new HistoryId(packed), (bits & TransactionsFlag) != 0, reason);
+        origin = (bits & EvidenceFlag) == 0 ? origin : origin with { Id = HistoryId.None, Evidence = origin.Id };
         return Pack(origin) == packed
             ? info with { ConfigurationVersion = default, Origin = origin }
             : throw r.CreateError("origin", $"0x{packed:x} has unknown flags");
@@ -287,6 +295,8 @@ public static class ZabEnvelopeCodec
     private static long Pack(HistoryOrigin origin) =>
         (OriginMark << OriginMarkShift)
         | (((long)origin.EmptyReason | (origin.HasTransactions ? TransactionsFlag : 0)) << HistoryId.Bits)
+        | (origin.Evidence == HistoryId.None ? 0 : EvidenceFlag << HistoryId.Bits)
+        | origin.Evidence.Value
         | origin.Id.Value;
 
     private static HistoryId Identity(this ref FixedWidthReader r)

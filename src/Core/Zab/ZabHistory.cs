@@ -50,7 +50,17 @@ internal sealed class ZabHistory
     public HistoryId Id { get; private set; }
 
     public HistoryOrigin Origin =>
-        new(Id, LastLogged != Zxid.Zero, CurrentEpoch == Epoch.None ? _emptyReason : EmptyReason.Unknown);
+        new(Id, LastLogged != Zxid.Zero, CurrentEpoch == Epoch.None ? _emptyReason : EmptyReason.Unknown)
+        {
+            Evidence = LacksIdentity ? Evidence.Noted : HistoryId.None,
+        };
+
+    /// <summary>The origin for a leader. In a pair, the tree may name the identity of the other ensemble.</summary>
+    public HistoryOrigin ReportedOrigin => LacksIdentity && Evidence.OfPair is var ofPair && ofPair != HistoryId.None
+        ? Origin with { Evidence = ofPair }
+        : Origin;
+
+    public OriginEvidence Evidence => (_application as IOriginApplication)?.FindEvidence() ?? default;
 
     public Zxid LastLogged => RecentLog.Last;
 
@@ -78,6 +88,8 @@ internal sealed class ZabHistory
 
     /// <summary>Whether unapplied transactions are only on disk. Then only a restart can apply them.</summary>
     public bool IsReloadNeeded => RecentLog.Before > LastApplied;
+
+    private bool LacksIdentity => Id == HistoryId.None && LastLogged != Zxid.Zero;
 
     public bool IsDurable(long token) => _disk.Persisted >= token;
 
@@ -170,15 +182,21 @@ internal sealed class ZabHistory
     }
 
     /// <summary>Stores the identity of the history, unless this server has it already.</summary>
-    public void Identify(HistoryId id, List<Effect> effects)
+    /// <param name="id">The identity.</param>
+    /// <param name="effects">Receives the effects.</param>
+    /// <param name="isProven">Whether the leader knows that transactions without an identity belong to it.</param>
+    public void Identify(HistoryId id, List<Effect> effects, bool isProven = false)
     {
-        Invariant.That(!Origin.ConflictsWith(id), $"transactions of history {Id} would become part of history {id}");
+        Invariant.That(MayAdopt(id, isProven), $"transactions of history {Id} would become part of history {id}");
         if (id != Id)
         {
             Id = id;
             effects.Add(new ZabEffect.WriteHistoryId(id, _disk.Issue(LastLogged)));
         }
     }
+
+    /// <summary>Whether <see cref="Identify"/> is permitted.</summary>
+    public bool MayAdopt(HistoryId id, bool isProven) => (isProven && LacksIdentity) || !Origin.ConflictsWith(id);
 
     public long AcceptEpoch(Epoch epoch, List<Effect> effects)
     {

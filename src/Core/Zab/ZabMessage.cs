@@ -32,7 +32,11 @@ public abstract record ZabMessage
     /// </summary>
     /// <param name="Id">The identity.</param>
     /// <param name="IsEstablished">Whether a quorum follows the leader.</param>
-    public sealed record HistoryInfo(HistoryId Id, bool IsEstablished) : ZabMessage;
+    /// <param name="IsProven">Whether the leader knows that the learner has this history without its identity.</param>
+    public sealed record HistoryInfo(HistoryId Id, bool IsEstablished, bool IsProven = false) : ZabMessage;
+
+    /// <summary>Learner to leader: the original identity of a history that is not established is on its disk.</summary>
+    public sealed record AckHistoryInfo : ZabMessage;
 
     /// <summary>
     /// Phase 1, in a tree other than the root tree: the leader's server list. It precedes LEADERINFO for a learner that

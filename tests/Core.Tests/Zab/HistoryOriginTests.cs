@@ -164,6 +164,44 @@ public sealed class HistoryOriginTests
     }
 
     [Fact]
+    public void Server_rejoins_the_first_leader_of_an_ensemble_that_an_earlier_version_helped_to_form()
+    {
+        var net = new ZabNetwork(3);
+        net[2].NewHistoryId = new HistoryId(2).WithOriginal(true);
+        net[3].NewHistoryId = new HistoryId(3).WithOriginal(true);
+        net.StartAll().Lead(3).Propose("kept");
+        net.Settle();
+        net.Crash(2);
+        net[2].Start();
+
+        net.Lead(3, 2);
+
+        Assert.Equal((new Epoch(1), ZabPhase.Broadcast), (net[2].Peer.CurrentEpoch, net[2].Peer.Phase));
+    }
+
+    [Fact]
+    public void Crash_during_the_first_write_excludes_no_server()
+    {
+        var net = Start(3, isOriginal: true);
+        Empty(net, 2, EmptyReason.NothingToRecover);
+        net.Elect(3, 1, 3);
+
+        // The follower receives nothing that the leader sends after it has established the epoch.
+        net.Settle(except: (_, _) => net[3].Peer.Phase == ZabPhase.Broadcast);
+        net[3].Propose("first");
+        net[3].FlushDisk();
+        net.Crash(3);
+        net.Lead(1, 1, 2).Propose("second");
+        net.Settle();
+        net[3].Start();
+
+        net.Lead(1, 3);
+
+        Assert.All(net.Nodes.Values, n => Assert.Equal(["second"], n.Application.Applied.Select(Text)));
+        Assert.All(Identities(net), id => Assert.Equal(net[3].NewHistoryId.Value, id));
+    }
+
+    [Fact]
     public void Existing_history_gets_its_identity_when_the_last_voter_is_upgraded()
     {
         var net = new ZabNetwork(3).StartAll();

@@ -32,9 +32,33 @@ internal sealed class LineageKeeper(ReplicaState state, ZabPeer peer, bool isRoo
     /// <summary>Whether this leader's epoch shows that the tree of an active ensemble was restored.</summary>
     public bool IsRestoredInPair => state.Standby?.ShowsRestore(state.LastApplied.Epoch, peer.CurrentEpoch) == true;
 
+    /// <summary>
+    /// Whether this leader of a promoted ensemble has moved into the epochs of a later generation. The replaced
+    /// ensemble may have served in the skipped epochs after a promotion of its own, even a failed one.
+    /// </summary>
+    public bool SkipsLostEpochs => isRoot && state.Standby is { IsActive: true, AwaitsReturn: true } record
+        && record.PromotedGenerationOf(peer.CurrentEpoch) is null
+        && record.GenerationOf(peer.CurrentEpoch)
+            > Math.Max(record.Generation, record.GenerationOf(state.LastApplied.Epoch));
+
     /// <summary>A restore skips many epochs. So every leader recognizes it, until one has stored the lineage.</summary>
     private bool IsRestored =>
-        peer.CurrentEpoch >= Lineage.EpochAfterRestore(state.LastApplied.Epoch) || IsRestoredInPair;
+        peer.CurrentEpoch >= Lineage.EpochAfterRestore(state.LastApplied.Epoch) || IsRestoredInPair || SkipsLostEpochs;
+
+    /// <summary>Whether a learner has joined an original history since the last <see cref="NoteOrigin"/>.</summary>
+    public bool MustCheckOrigin { get; set; }
+
+    /// <summary>On the serving leader: proposes the <see cref="OriginNote"/>, if a learner needs it.</summary>
+    public void NoteOrigin(Action<ReadOnlyMemory<byte>> propose, long time)
+    {
+        MustCheckOrigin = IsStoring;
+        if (!IsStoring && OriginNote.FindMissing(state, peer) is { } origin)
+        {
+            var tree = state.Tree;
+            _proposed = peer.NextZxid;
+            propose(LineageNode.Write(tree, LineageNode.Read(tree), LineageNode.ReadGaps(tree), time, origin));
+        }
+    }
 
     /// <summary>Reads the stored lineage again.</summary>
     public void Refresh()

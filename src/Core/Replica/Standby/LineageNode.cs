@@ -32,11 +32,22 @@ internal static class LineageNode
         ? [.. Encoding.ASCII.GetString(node.Data).Split(' ').Select(ParseGap).OfType<HistoryGap>()]
         : [];
 
-    /// <summary>Encodes the transaction that stores a lineage. Earlier ones must be applied to the tree.</summary>
-    public static byte[] Write(DataTree tree, Lineage lineage, IEnumerable<HistoryGap> gaps, long time)
+    /// <summary>Returns the field of <see cref="OriginNote"/>, or null.</summary>
+    public static string? ReadOrigin(DataTree tree) => tree.TryFind(_stored, out var node)
+        ? Encoding.ASCII.GetString(node.Data).Split(' ')
+            .FirstOrDefault(field => field.StartsWith(OriginNote.Prefix, StringComparison.Ordinal))
+        : null;
+
+    /// <summary>
+    /// Encodes the transaction that stores a lineage. Earlier ones must be applied to the tree. The stored origin stays
+    /// unless another one is given.
+    /// </summary>
+    public static byte[] Write(
+        DataTree tree, Lineage lineage, IEnumerable<HistoryGap> gaps, long time, string? origin = null)
     {
         var list = string.Concat(gaps.OrderBy(g => g.Next).TakeLast(MaxGaps)
             .Select(g => string.Create(CultureInfo.InvariantCulture, $" {g.Last.Value}:{g.Next.Value}")));
+        list += (origin ?? ReadOrigin(tree)) is { } field ? $" {field}" : string.Empty;
         byte[] data = [.. lineage.Encode(), .. Encoding.ASCII.GetBytes(list)];
         var output = new ArrayBufferWriter<byte>();
         var writer = new TxnWriter(output);

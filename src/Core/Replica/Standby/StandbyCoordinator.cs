@@ -323,7 +323,11 @@ internal sealed class StandbyCoordinator
     public void OnRequestMissed() => HasMissedRequests = true;
 
     /// <summary>Schedules an immediate message to the learners, because a newly synchronized learner needs permission before it serves clients.</summary>
-    public void OnLearnerJoined() => _nextMessage = _now.Monotonic;
+    public void OnLearnerJoined()
+    {
+        _nextMessage = _now.Monotonic;
+        _lineage.MustCheckOrigin = _peer.HistoryId.IsOriginal;
+    }
 
     /// <summary>Handles an applied transaction.</summary>
     public void OnApplied(OpCode type)
@@ -611,6 +615,11 @@ internal sealed class StandbyCoordinator
     /// <param name="effects">Receives the effects.</param>
     public void Finish(bool isServing, List<Effect> effects)
     {
+        if (_lineage.MustCheckOrigin && isServing && IsLeader && CanPropose && !IsHolding && _stepDownReason is null)
+        {
+            _lineage.NoteOrigin(Propose, _now.Wall);
+        }
+
         _wasPaired |= IsPaired || Lineage != default || MustStoreLineage;
         if (!_wasPaired && _reported is null && _commands.IsIdle && (_isRoot || _state.Standby is null))
         {
