@@ -213,12 +213,17 @@ internal static class StandbyCommands
     {
         var stopped = new Option<string?>("--stopped") { Description = "States that all servers of the named ensemble are stopped, or cut off from clients until they follow this one; for scripts" };
         var command = new Command("promote", "Make this standby active after the loss of the other ensemble. Shows which writes may be missing, then asks for confirmation") { stopped };
+        var mixed = MixedTreesOption();
+        command.Add(mixed);
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
             var leader = RequirePair(own);
             await using var other = CreateRemote(context, parsed, leader);
-            var procedure = new PromoteProcedure(NewNumber(), isStated: parsed.GetValue(stopped) is not null);
+            var procedure = new PromoteProcedure(NewNumber(), isStated: parsed.GetValue(stopped) is not null)
+            {
+                AcceptsMixedHistories = parsed.GetValue(mixed),
+            };
             async Task<bool> ConfirmAsync()
             {
                 DescribeLoss(context.Terminal, own.Leader!);
@@ -243,6 +248,11 @@ internal static class StandbyCommands
         });
         return command;
     }
+
+    private static Option<bool> MixedTreesOption() => new("--accept-mixed-trees")
+    {
+        Description = "Serve even if only some trees have copied the ensemble that had replaced this one",
+    };
 
     /// <summary>Prints which writes a promotion may lose.</summary>
     private static void DescribeLoss(Terminal terminal, StandbyReport leader)
@@ -293,13 +303,17 @@ internal static class StandbyCommands
         {
             Description = "With a lease: states that all servers of the named standby are stopped; for scripts",
         };
-        var command = new Command("detach", Description) { closed, stopped, yes };
+        var mixed = MixedTreesOption();
+        var command = new Command("detach", Description) { closed, stopped, mixed, yes };
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
             var leader = RequirePair(own);
             await using var other = CreateRemote(context, parsed, leader);
-            var procedure = new DetachProcedure(parsed.GetValue(closed));
+            var procedure = new DetachProcedure(parsed.GetValue(closed))
+            {
+                AcceptsMixedHistories = parsed.GetValue(mixed),
+            };
             async Task<bool> ConfirmAsync()
             {
                 if (procedure.NeedsStatement)

@@ -284,9 +284,15 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             Role = standby.Role,
             LeaseWait = standby.LeaseWait,
         };
-        return tree != TreeName.Root || !report.Leads || report.Serves ? report
+        if (tree != TreeName.Root || report.Serves)
+        {
+            return report;
+        }
+
+        report = !report.Leads ? report
             : report.IsActive ? await AddReplacedTreesAsync(report)
             : await AddTreesAsync(report);
+        return report with { Inconsistency = MixedHistories.Find(_trees.Standby.Statuses()) ?? report.Inconsistency };
     }
 
     /// <summary>Adds whether an ensemble that was active last has already replaced some of its trees.</summary>

@@ -45,7 +45,7 @@ public class SuccessivePairsTests
         tree.Run(new ReplicaInput.RootStandbyChanged(new RootStandbyState(own, 1, 0)));
 
         var (ofRoot, ofTree) = (root.Core.Status.Standby!, tree.Core.Status.Standby!);
-        Assert.StartsWith("tree 'shop' has already copied the data of us", ofTree.Inconsistency);
+        Assert.Contains("tree 'shop' has already copied the data of us", ofTree.Inconsistency);
         Assert.Equal((3, 5), (ofRoot.NextGeneration, ofRoot.FindNextGeneration([ofTree, null])));
     }
 

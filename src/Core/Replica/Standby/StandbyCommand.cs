@@ -159,8 +159,7 @@ public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool 
     public string ServerListProblem { get; init; } = string.Empty;
 
     /// <summary>
-    /// In another tree: a warning for a promotion if the tree has the history of the ensemble that replaced this one,
-    /// while the root tree still has its own; otherwise empty.
+    /// In another tree: a description if it and the root tree have <see cref="MixedHistories"/>; otherwise empty.
     /// </summary>
     public string Inconsistency { get; init; } = string.Empty;
 

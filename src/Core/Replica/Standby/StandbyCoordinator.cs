@@ -172,10 +172,7 @@ internal sealed class StandbyCoordinator
         IsStandbyConnected = _source?.LastQuestionAt is { } at && _now.Monotonic - at < PermissionInterval,
         ServerListProblem = _isRoot ? record.FindServerListProblem(_peer.Configuration) ?? string.Empty : string.Empty,
         Problem = _copier?.Problem ?? _permission.Problem,
-        Inconsistency = OwnGeneration > record.Generation && record.IsActive
-            ? $"tree '{_tree}' has already copied the data of {record.Remote.Name}, but tree 'root' has not: the tree "
-                + $"lacks the last writes of {record.Own.Name}, and transactions over trees may be partially applied"
-            : string.Empty,
+        Inconsistency = MixedHistories.Describe(_tree, _state.Standby, record),
     };
 
     public StandbyRecord? Record => _isRoot ? _state.Standby : _root.Record;

@@ -84,6 +84,11 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
             yield return new PairStep.End($"server {own.Id} ({own.Host}) does not know --closed: upgrade it first");
         }
 
+        if (!staysClosed && FindMixedHistories() is { } mixed)
+        {
+            yield return new PairStep.End(mixed);
+        }
+
         if (Partner is not null)
         {
             yield return ToLeader(PairSide.Other, null);

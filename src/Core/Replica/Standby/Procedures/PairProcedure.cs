@@ -21,6 +21,9 @@ public abstract class PairProcedure
     /// <summary>The other ensemble, as it was last read.</summary>
     private protected PairView Other { get; private set; } = PairView.Unreachable;
 
+    /// <summary>Whether the operator accepts that trees with <see cref="MixedHistories"/> begin to serve.</summary>
+    public bool AcceptsMixedHistories { get; init; }
+
     /// <summary>Why the last step failed; null if it succeeded.</summary>
     private protected string? Problem { get; private set; }
 
@@ -59,6 +62,15 @@ public abstract class PairProcedure
             ? new StandbyCommand.LeavePair(leader.Pair, from ?? leader.Role, to, isStated)
             : new StandbyCommand.SetRecord(null));
     }
+
+    /// <summary>
+    /// Returns why this ensemble must not begin to serve with its trees; null if it may. Each server compares its own
+    /// replicas, so this needs no leaders in the other trees.
+    /// </summary>
+    private protected string? FindMixedHistories() => AcceptsMixedHistories
+        || Own.Servers.FirstOrDefault(s => MixedHistories.IsDescribedBy(s.Inconsistency)) is not { } server ? null
+        : $"{server.Inconsistency}. Nothing has changed. Let this ensemble finish its copy; "
+            + "if the other one is lost permanently, add --accept-mixed-trees";
 
     /// <summary>Returns why a command for a member of a pair cannot run in this ensemble; null if it can.</summary>
     private protected string? FindMissingPair() => Own.Leader switch

@@ -32,6 +32,11 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
                 ?? $"a server of {leader.RemoteName} answers: use 'gk standby switch', or stop its servers first");
         }
 
+        if (FindMixedHistories() is { } mixed)
+        {
+            yield return new PairStep.End(mixed);
+        }
+
         // The tickets precede the statement, so that a start of the other ensemble after it invalidates them.
         var (ready, refusal) = (new List<PairServerView>(), string.Empty);
         foreach (var server in Own.Servers.Where(s => s.Problem is null))
@@ -55,7 +60,7 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
         }
 
         yield return new PairStep.Read(PairSide.Own);
-        if ((FindMissingPair() ?? FindNewInconsistency(leader)) is { } change)
+        if ((FindMissingPair() ?? FindMixedHistories() ?? FindNewInconsistency(leader)) is { } change)
         {
             yield return new PairStep.End(change);
         }

@@ -1,0 +1,42 @@
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Replica.Standby;
+
+/// <summary>
+/// An ensemble that a promotion has replaced copies its trees one by one. Until it has finished, some trees have its
+/// own last writes, and others those of the promoted ensemble. Such trees may serve only if the operator accepts that.
+/// </summary>
+public static class MixedHistories
+{
+    /// <summary>The start of <see cref="StandbyStatus.Inconsistency"/> in this case. Part of the protocol.</summary>
+    private const string Prefix = "the trees have different histories: ";
+
+    /// <summary>Whether an inconsistency is of this kind.</summary>
+    public static bool IsDescribedBy(string? inconsistency) =>
+        inconsistency?.StartsWith(Prefix, StringComparison.Ordinal) == true;
+
+    /// <summary>Returns the first such inconsistency among one server's replicas, or null.</summary>
+    public static string? Find(IEnumerable<StandbyStatus?> trees) =>
+        trees.Select(t => t?.Inconsistency).FirstOrDefault(IsDescribedBy);
+
+    /// <summary>Compares the record of a tree with that of the root tree. Empty if they have one history.</summary>
+    internal static string Describe(string tree, StandbyRecord? own, StandbyRecord root)
+    {
+        if (own?.Pair != root.Pair)
+        {
+            return string.Empty;
+        }
+
+        return own.LastPromotion > root.LastPromotion && IsRemote(own) && (root.IsActive || root.IsDetached)
+                ? Format(tree, "root")
+            : root.LastPromotion > own.Generation && IsRemote(root) && own.IsActive ? Format("root", tree)
+            : string.Empty;
+
+        bool IsRemote(StandbyRecord record) => root.NextOwnGeneration(record.LastPromotion - 1) != record.LastPromotion;
+
+        string Format(string copied, string kept) =>
+            $"{Prefix}tree '{copied}' has already copied the data of {root.Remote.Name}, but tree '{kept}' has not. "
+            + $"'{copied}' lacks the last writes of {root.Own.Name}, '{kept}' lacks all writes since the promotion of "
+            + $"{root.Remote.Name}, and transactions over trees may be partially applied";
+    }
+}
