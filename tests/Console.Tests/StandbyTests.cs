@@ -132,6 +132,32 @@ public sealed class StandbyTests
         Assert.Contains("no pair", await SucceedAsync(first, "status"), StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task Commands_that_name_both_ensembles_address_the_active_one()
+    {
+        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        await using var first = await starting[0];
+        await using var second = await starting[1];
+        var (eu, us) = ($"localhost:{first.GatewayPort}", $"localhost:{second.GatewayPort}");
+        await SucceedAsync(second, "follow", eu);
+        var both = first.ClientOptions with { Servers = ConnectString.Parse($"{us},{eu}") };
+        await Eventually.Is(
+            async () => (await ActiveEnsemble.FindAsync(both, CancellationToken.None))?.ToString() == eu,
+            "the active ensemble to be found");
+
+        // A server without processor time can miss the search. A random choice rarely hits 12 times in a row.
+        string[] options = ["--server", $"{us},{eu}", "--cluster", both.ClusterId, "--auth", TestSilo.Administrator];
+        var (hits, error) = (0, string.Empty);
+        await Eventually.Is(
+            async () =>
+            {
+                (_, var output, error) = await Gk.RunAsync([.. options, "tx", "list"]);
+                hits = output.Length > 0 && !error.Contains("standby", StringComparison.Ordinal) ? hits + 1 : 0;
+                return hits == 12;
+            },
+            () => error);
+    }
+
     [Theory]
     [InlineData("root")]
     [InlineData("kept")]

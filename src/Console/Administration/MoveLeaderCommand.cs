@@ -26,6 +26,7 @@ internal static class MoveLeaderCommand
         command.SetAction(async (parsed, token) =>
         {
             var moves = new List<CompletedTransfer>();
+            await context.SelectActiveAsync(parsed, token);
             var before = await EnsembleStatusPoller.ReadAsync(context, parsed, allTrees: parsed.GetValue(from) is not null, token);
             var trees = Led(before, parsed.GetValue(from));
             await context.WithClientAsync(

@@ -53,6 +53,7 @@ internal static class BackupCommand
     private static async Task<(IReadOnlyList<BackupTreeEntry> Trees, long Nodes, List<string> NotKept)> WriteAsync(
         CommandContext context, ParseResult parsed, OutputFile target, CancellationToken token)
     {
+        await context.SelectActiveAsync(parsed, token);
         var options = context.ClientOptions(parsed);
         var backups = new List<TreeBackup>();
         try

@@ -87,6 +87,7 @@ internal static class CopyDataCommand
     private static async Task<BackupTreeEntry[]> CopyAsync(
         CommandContext context, ParseResult parsed, string from, string to, CancellationToken token)
     {
+        await context.SelectActiveAsync(parsed, token);
         var options = BackupCommand.WithoutChroot(context.ClientOptions(parsed), TreeName.Root);
         await using var root = await context.ConnectAsync(parsed, options, token);
         var names = await new TreeDirectory(root).ListAsync(token);

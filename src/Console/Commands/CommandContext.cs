@@ -1,10 +1,12 @@
 using System.CommandLine;
 using System.CommandLine.Completions;
 using System.Diagnostics;
+using System.Runtime.CompilerServices;
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Shell;
+using GrainKeeper.Console.Standby;
 using GrainKeeper.Contracts;
 
 namespace GrainKeeper.Console.Commands;
@@ -27,6 +29,7 @@ internal sealed class CommandContext
     private readonly Option<string?> _auth;
     private readonly Option<int> _maxFrame;
     private readonly TlsOptions _tls;
+    private readonly ConditionalWeakTable<ParseResult, ConnectString> _activeServers = [];
 
     internal CommandContext(Terminal terminal)
     {
@@ -115,6 +118,20 @@ internal sealed class CommandContext
 
     internal string Resolve(string path) => Shell?.Resolve(path) ?? path;
 
+    /// <summary>
+    /// If the command line names both ensembles of a pair, limits <see cref="ClientOptions"/> to the active one. A
+    /// command calls this before it sends requests without a session.
+    /// </summary>
+    internal async Task SelectActiveAsync(ParseResult parsed, CancellationToken token)
+    {
+        var options = ClientOptions(parsed);
+        if (await ActiveEnsemble.FindAsync(options, token) is { } active
+            && active.Servers.Count < options.Servers.Servers.Count)
+        {
+            _activeServers.AddOrUpdate(parsed, active);
+        }
+    }
+
     /// <summary>Returns the options of a client.</summary>
     /// <exception cref="UsageException">The server list is not valid.</exception>
     /// <exception cref="ArgumentException">Another option is not valid.</exception>
@@ -126,7 +143,7 @@ internal sealed class CommandContext
             var timeout = TimeoutOf(parsed);
             var options = new GrainKeeperClientOptions
             {
-                Servers = ConnectString.Parse(servers),
+                Servers = _activeServers.TryGetValue(parsed, out var active) ? active : ConnectString.Parse(servers),
                 Tree = Tree(parsed),
                 ClusterId = Value(parsed, _cluster)!,
                 AttemptTimeout = timeout < TimeSpan.FromSeconds(5) ? timeout : TimeSpan.FromSeconds(5),
@@ -165,7 +182,8 @@ internal sealed class CommandContext
     internal async Task<int> WithClientAsync(
         ParseResult parsed, Func<GrainKeeperClient, Task<int>> action, CancellationToken token, Func<GrainKeeperClientOptions, GrainKeeperClientOptions>? adapt = null)
     {
-        if (Shell is not null && adapt is null && !NamesAnotherSession(parsed))
+        if (Shell is not null && adapt is null && !NamesAnotherSession(parsed)
+            && !_activeServers.TryGetValue(parsed, out _))
         {
             return await action(Shell.Client);
         }

@@ -25,6 +25,7 @@ internal static class TopCommand
         command.SetAction(async (parsed, token) =>
         {
             var seconds = parsed.GetValue(interval);
+            await context.SelectActiveAsync(parsed, token);
             var sampler = new TopSampler(context.ClientOptions(parsed), parsed.GetValue(all), context.TimeoutOf(parsed));
             if (parsed.GetValue(once) || OutputFormat.IsJson(parsed, output))
             {

@@ -30,9 +30,14 @@ internal sealed class StandbyConnection : IAsyncDisposable
     /// <summary>The leader's report; null without a leader.</summary>
     internal StandbyReport? Leader => Servers.Select(s => s.Report).Where(r => r?.Leads == true).MaxBy(r => r!.HighestEpoch);
 
-    /// <summary>Connects to the ensemble of the command line.</summary>
-    internal static async Task<StandbyConnection> OpenAsync(CommandContext context, ParseResult parsed, CancellationToken token) =>
-        await ReadAsync(new StandbyConnection(context.ClientOptions(parsed), context.Credentials(parsed)), token);
+    /// <summary>Connects to the ensemble of the command line; to the active one if it names both.</summary>
+    internal static async Task<StandbyConnection> OpenAsync(
+        CommandContext context, ParseResult parsed, CancellationToken token)
+    {
+        await context.SelectActiveAsync(parsed, token);
+        var connection = new StandbyConnection(context.ClientOptions(parsed), context.Credentials(parsed));
+        return await ReadAsync(connection, token);
+    }
 
     /// <summary>Connects to the ensemble of the command line if it is a detached standby; otherwise null.</summary>
     internal static async Task<StandbyConnection?> OpenDetachedAsync(

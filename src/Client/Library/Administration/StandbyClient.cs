@@ -30,6 +30,22 @@ internal sealed class StandbyClient : IAsyncDisposable
         _proofs = TransactionClient.ProofsOf(identities)();
     }
 
+    /// <summary>Returns the report of the server at an address; null if it gives none before the token ends.</summary>
+    public static async Task<StandbyReport?> TryReadAsync(
+        GrainKeeperClientOptions options, ServerEndpoint endpoint, CancellationToken limit)
+    {
+        try
+        {
+            var link = await new ServerDialer(options).OpenRpcClientAsync(endpoint, limit).ConfigureAwait(false);
+            await using var linkEnd = link.ConfigureAwait(false);
+            return await AskAsync(link, link.Info.Server, new(), ReportTimeout, limit).ConfigureAwait(false);
+        }
+        catch (Exception e) when (e is ServerConnectionException or TimeoutException or OperationCanceledException)
+        {
+            return null;
+        }
+    }
+
     /// <summary>Asks each server for its view of the root tree.</summary>
     /// <returns>All servers by id. A server that does not answer has no report, but a reason.</returns>
     /// <exception cref="ConnectionLossException">No server answers.</exception>
@@ -92,7 +108,9 @@ internal sealed class StandbyClient : IAsyncDisposable
     /// <inheritdoc/>
     public async ValueTask DisposeAsync() => await _servers.CloseAsync().ConfigureAwait(false);
 
-    private static async Task<StandbyReport> AskAsync(IRpcClientLease access, int server, StandbyRequest request, TimeSpan timeout, CancellationToken cancellationToken) =>
+    private static async Task<StandbyReport> AskAsync(
+        IServerRpcClient access, int server, StandbyRequest request, TimeSpan timeout,
+        CancellationToken cancellationToken) =>
         StandbyReport.Decode(await access.CallAdministrationAsync(server, TreeName.Root, a => a.ManageStandby(request.Encode()), timeout, cancellationToken).ConfigureAwait(false));
 }
 

@@ -41,6 +41,7 @@ internal static class TxDatabasesCommand
         command.SetAction(async (parsed, token) =>
         {
             DatabaseList? list = null;
+            await context.SelectActiveAsync(parsed, token);
             await using var client = TxCommand.Client(context, parsed);
             await context.LimitAsync(parsed, async limited => list = await client.ListDatabasesAsync(limited), token);
             if (TxCommand.IsJson(parsed, output))

@@ -22,6 +22,7 @@ internal static class TxListCommand
         command.SetAction(async (parsed, token) =>
         {
             TransactionList? list = null;
+            await context.SelectActiveAsync(parsed, token);
             await using var client = TxCommand.Client(context, parsed);
             await context.LimitAsync(parsed, async limited => list = await client.ListAsync(parsed.GetValue(limit), limited), token);
             var (enlisted, isEnlistedCut, isRead) = (default(IReadOnlyList<TransactionInfo>), false, true);

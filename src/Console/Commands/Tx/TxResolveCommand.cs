@@ -35,6 +35,7 @@ internal static class TxResolveCommand
             throw new UsageException($"'{resolveArguments.Id}' is not a transaction id: the format is tree:incarnation:sequence, for example root:7:42");
         }
 
+        await context.SelectActiveAsync(parsed, token);
         await using var client = TxCommand.Client(context, parsed);
         TransactionList? list = null;
         await context.LimitAsync(parsed, async limited => list = await client.ListAsync(10_000, limited), token);

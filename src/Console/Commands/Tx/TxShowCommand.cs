@@ -82,6 +82,7 @@ internal static class TxShowCommand
             id = transaction;
         }
 
+        await context.SelectActiveAsync(parsed, token);
         await using var client = TxCommand.Client(context, parsed);
         TransactionTimeline? timeline = null;
         var (isReached, outcome) = (false, default(TransactionOutcome));
