@@ -38,7 +38,18 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     /// <param name="Generation">The generation that the sender's ensemble has begun.</param>
     /// <param name="Last">The last transaction in the sender's log.</param>
     /// <param name="Promotion">The generation of the last promotion that the sender knows; 0 if it knows of no promotion. The sender need not have the transactions that this promotion replaced.</param>
-    public sealed record Permission(long Pair, int Generation, Zxid Last, int Promotion) : StandbyQuestion(Pair, Generation);
+    public sealed record Permission(long Pair, int Generation, Zxid Last, int Promotion)
+        : StandbyQuestion(Pair, Generation)
+    {
+        /// <summary>The start of the refusal of a server of 0.3.0 if <see cref="Epoch"/> is set.</summary>
+        internal const string UnknownEpoch = "request type 34 ";
+
+        /// <summary>
+        /// The sender's epoch, if a failed promotion has moved it into the range of a later generation. The receiver
+        /// must reach that range before it permits, so that its own promotion uses later epochs.
+        /// </summary>
+        public Epoch Epoch { get; init; }
+    }
 
     /// <summary>
     /// Reports the voters of the sender's ensemble. Every server since 0.4.0 answers
@@ -61,7 +72,16 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     {
         var output = new ArrayBufferWriter<byte>(48);
         var writer = new CompactWriter(output);
-        writer.Byte(this switch { Fetch => 1, Copy => 2, Position => 3, Servers => 32, FindServer => 33, _ => 4 });
+        writer.Byte(this switch
+        {
+            Fetch => 1,
+            Copy => 2,
+            Position => 3,
+            Servers => 32,
+            FindServer => 33,
+            Permission { Epoch.Value: > 0 } => 34,
+            _ => 4,
+        });
         writer.Fixed64(Pair);
         writer.Unsigned((uint)Generation);
         switch (this)
@@ -87,6 +107,11 @@ public abstract record StandbyQuestion(long Pair, int Generation)
             case Permission permission:
                 writer.Fixed64(permission.Last.Value);
                 writer.Unsigned((uint)permission.Promotion);
+                if (permission.Epoch != Epoch.None)
+                {
+                    writer.Unsigned((uint)permission.Epoch.Value);
+                }
+
                 break;
             default:
                 break;
@@ -111,6 +136,10 @@ public abstract record StandbyQuestion(long Pair, int Generation)
             4 => new Permission(pair, generation, Zxid(ref reader), Number(ref reader, "promotion")),
             32 => new Servers(pair, generation, StandbyRecord.DecodeServers(ref reader)),
             33 => new FindServer(pair, generation, new ServerId(reader.Signed32("server"))),
+            34 => new Permission(pair, generation, Zxid(ref reader), Number(ref reader, "promotion"))
+            {
+                Epoch = new Epoch(Number(ref reader, "epoch")),
+            },
             _ => throw new FormatException($"request type {kind} of another ensemble is not known: run the same version in both ensembles"),
         };
         reader.ExpectEnd("a request of another ensemble");

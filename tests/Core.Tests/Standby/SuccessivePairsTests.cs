@@ -1,8 +1,10 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
@@ -38,7 +40,7 @@ public class SuccessivePairsTests
         var own = root.CreateRecord();
         var copied = own.Promote(4, tree.Peer.LastLogged);
         root.Command(new StandbyCommand.SetRecord(own));
-        tree.Peer.Propose(Core.Zab.TxnKind.Application, StandbyTranslation.Encode(copied, 0));
+        tree.Peer.Propose(TxnKind.Application, StandbyTranslation.Encode(copied, 0));
         tree.Run(new ReplicaInput.RootStandbyChanged(new RootStandbyState(own, 4, 0)));
 
         // A restart makes the root tree forget generation 4.
@@ -62,6 +64,54 @@ public class SuccessivePairsTests
         server.Fetch(last);
 
         Assert.Equal((true, true), (server.Peer.CurrentEpoch > last.Epoch, server.Core.Status.Serving));
+    }
+
+    [Fact]
+    public void Promoted_ensemble_takes_no_missing_record_of_those_epochs_for_an_abort()
+    {
+        var server = new TestEnsemble(1).Leader;
+        var record = server.CreateRecord() with { IsSecond = true };
+        server.Command(new StandbyCommand.SetRecord(record));
+        server.Command(new StandbyCommand.GiveTicket(9));
+        server.Command(new StandbyCommand.Promote(9, 2, IsStated: true));
+        var lost = Zxid.Of(record.ActiveEpoch(3), 1);
+
+        server.Fetch(lost);
+
+        var started = server.TransactionLogEvents.OfType<TransactionLogEvent.LeadershipStarted>().Last();
+        Assert.True(server.Core.Status.Serving && server.State.IsCutOff(lost));
+        Assert.True(started.Lineage.MayHaveLost(lost.Epoch.Value));
+        Assert.False(started.Lineage.MayHaveLost(server.Peer.CurrentEpoch.Value));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Promotion_exceeds_the_epochs_in_which_the_active_ensemble_serves_after_a_failed_one(bool isUpgraded)
+    {
+        var (eu, us) = (new TestEnsemble(1).Leader, new TestEnsemble(1).Leader);
+        var record = eu.CreateRecord();
+        eu.Join(record);
+        us.Command(new StandbyCommand.SetRecord(record with { IsSecond = true }));
+        eu.Restart();
+        eu.Peer.NoteAcceptedEpoch(record.PromotionEpoch(3));
+        eu.StandbyEffects.Clear();
+        eu.Run(new ReplicaInput.Zab(new ZabInput.Elected(eu.Id)));
+
+        for (var ticket = 1; ticket < 5 && !eu.Core.Status.Serving; ticket++)
+        {
+            var asked = eu.StandbyEffects.OfType<ReplicaEffect.AskRemote>().Last();
+            var question = asked.Question.ToArray();
+            var isKnown = isUpgraded || question[0] <= 4;
+            us.Run(new ReplicaInput.RemoteAsked(ticket, question));
+            var answer = us.StandbyEffects.OfType<ReplicaEffect.AnswerRemote>().Last().Answer;
+            var unknown = new StandbyAnswer.Refused(1, null, $"request type {question[0]} of another ensemble is not");
+            eu.Run(new ReplicaInput.RemoteAnswered(asked.Ticket, isKnown ? answer : unknown.Encode()));
+            eu.Ensemble.Advance(isKnown ? 250 : 0);
+        }
+
+        Assert.Equal((true, 3), (eu.Core.Status.Serving, record.GenerationOf(eu.Peer.CurrentEpoch)));
+        Assert.Equal(4, us.Core.Status.Standby!.NextGeneration);
     }
 
     /// <summary>Forms and ends a pair. Returns a request that its standby has not answered.</summary>

@@ -196,7 +196,7 @@ internal sealed class StandbyCoordinator
         _peer.CurrentEpoch < Lineage.FirstEpoch && Mode is StandbyMode.None or StandbyMode.Active && IsLeader;
 
     private bool MustStoreLineage => IsLeader && (IsPaired
-        ? _lineage.IsRestoredInPair && Mode == StandbyMode.Active && HasPresentRecord
+        ? (_lineage.IsRestoredInPair || _lineage.SkipsLostEpochs) && Mode == StandbyMode.Active && HasPresentRecord
         : _lineage.HasNewGap);
 
     private long ServesUntil => _permission.ServesUntil;
@@ -273,6 +273,16 @@ internal sealed class StandbyCoordinator
     /// <summary>Requests a step-down at the end of this step: a leader stops leading, and a learner leaves its leader.</summary>
     public void Leave(string reason) => _stepDownReason ??= reason;
 
+    /// <summary>Makes the next epoch that this server chooses exceed one of the other ensemble.</summary>
+    public void MoveAbove(Epoch remote)
+    {
+        _remoteEpoch = Epoch.Max(_remoteEpoch, remote);
+        if (IsLeader)
+        {
+            Leave($"the other ensemble is in epoch {remote}: a later epoch is needed");
+        }
+    }
+
     /// <summary>Handles a change of the role or phase.</summary>
     public void OnRoleChanged(ZabPhase phase)
     {
@@ -282,7 +292,7 @@ internal sealed class StandbyCoordinator
         _permission.AwaitsLeader = IsPaired && phase == ZabPhase.Broadcast && _peer.Role != ReplicaRole.Leading;
         _nextMessage = _now.Monotonic;
         _permission.AskSoon();
-        if (IsPaired && MustStoreLineage)
+        if (IsPaired && MustStoreLineage && _lineage.IsRestoredInPair)
         {
             // This server may have kept running while the others lost their disks. The standby may have what they had.
             _permission.Revoke();

@@ -171,7 +171,7 @@ internal sealed class StandbyPermission(StandbyCoordinator pair, ZabPeer peer, R
             : record.FindServerListProblem(peer.Configuration) is { } changed ? changed
             : promotion.Obstructs(record, question.Generation) ? "this ensemble is being promoted"
             : record.IsDetached ? null
-            : FindMissing(question, record.Generation);
+            : FindMissing(question, record.Generation) ?? ReachEpoch(record, question.Epoch);
         if (problem is null)
         {
             promotion.Cancel();
@@ -194,6 +194,18 @@ internal sealed class StandbyPermission(StandbyCoordinator pair, ZabPeer peer, R
         : $"tree {pair.Tree} of the other ensemble ends with {question.Last}, but had been written up to "
             + $"{peer.LastLogged}: its data is older, so stop its servers and promote this ensemble";
 
+    /// <summary>Returns null if this server has accepted an epoch in that range. If not, it asks for one.</summary>
+    private string? ReachEpoch(StandbyRecord record, Epoch epoch)
+    {
+        if (record.GenerationOf(epoch) <= record.GenerationOf(peer.AcceptedEpoch))
+        {
+            return null;
+        }
+
+        pair.MoveAbove(epoch);
+        return $"the standby must first elect a leader with an epoch above {epoch}";
+    }
+
     private void NoteGeneration(StandbyRecord record, int generation) =>
         HigherGeneration = Math.Max(HigherGeneration, generation > record.Generation ? generation : 0);
 
@@ -211,12 +223,27 @@ internal sealed class StandbyPermission(StandbyCoordinator pair, ZabPeer peer, R
         _nextAsk = Now + AskInterval;
         _permittedBy.Clear();
         var ask = new StandbyQuestion.Permission(record.Pair, record.Generation, peer.LastLogged, record.LastPromotion);
+        var isAhead = pair.IsRoot && record.GenerationOf(peer.CurrentEpoch) > record.Generation;
         for (var i = 0; i < record.Remote.Servers.Count; i++)
         {
-            var server = i;
-            calls.Ask(server, ask, Now, answer => OnAnswered(answer, server, record));
+            Ask(i, isAhead ? ask with { Epoch = peer.CurrentEpoch } : ask, record);
         }
     }
+
+    private void Ask(int server, StandbyQuestion.Permission question, StandbyRecord record) =>
+        calls.Ask(server, question, Now, answer =>
+        {
+            if (question.Epoch != Epoch.None && answer is StandbyAnswer.Refused { Reason: var reason }
+                && reason.StartsWith(StandbyQuestion.Permission.UnknownEpoch, StringComparison.Ordinal)
+                && Record?.Remote.Servers.SequenceEqual(record.Remote.Servers) == true)
+            {
+                Ask(server, question with { Epoch = Epoch.None }, record);
+            }
+            else
+            {
+                OnAnswered(answer, server, record);
+            }
+        });
 
     private void OnAnswered(StandbyAnswer? answer, int server, StandbyRecord record)
     {
