@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
@@ -216,6 +217,83 @@ public sealed class TlsTests : IDisposable
         await using var server = await StartAsync(ClientCertificateRule.None, handshakeTimeout: 1_000);
         await using var client = await WireClient.DialAsync(server.SecurePort);
         await client.SendAsync(new byte[] { 22, 3, 1, 0 });
+        await client.ClosedAsync();
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    [Trait("Needs", "Linux")]
+    public async Task TLS_client_is_served_by_a_socket_thread(bool usesGateway)
+    {
+        await using var server = await StartAsync(ClientCertificateRule.None);
+        await using var client = await WireClient.DialSecureAsync(
+            usesGateway ? server.GatewayPort : server.SecurePort, certificate: null);
+        Assert.True(await client.TryConnectAsync(20_000));
+
+        // The thread that sends a reply reads this clock.
+        var threads = new ConcurrentBag<string?>();
+        server.Services.GetRequiredService<ClientMemoryLimiter>().Clock = () =>
+        {
+            threads.Add(Thread.CurrentThread.Name);
+            return 0;
+        };
+        await Eventually.Is(
+            async () =>
+            {
+                await client.GetDataAsync("/");
+                return threads.Contains("GK Sockets");
+            },
+            "a reply from a socket thread");
+    }
+
+    [Fact]
+    public async Task Large_replies_wait_for_a_TLS_client_and_one_that_never_reads_is_disconnected()
+    {
+        const int Count = 10;
+        await using var server = await StartAsync(ClientCertificateRule.None);
+        await using var slow = await WireClient.DialSecureAsync(server.SecurePort, certificate: null);
+        await using var deaf = await WireClient.DialSecureAsync(server.SecurePort, certificate: null, 4_096);
+        Assert.True(await slow.TryConnectAsync(20_000));
+        var data = new byte[900_000];
+        new Random(1).NextBytes(data);
+        await slow.CreateAsync("/large", data);
+        var requests = Enumerable.Range(1, Count).SelectMany(
+            xid => WireClient.RequestFrame(xid, OpCode.GetData, w => new PathWatchRequest("/large"u8, false).Write(w)));
+        Assert.True(await deaf.TryConnectAsync(2_000));
+        await deaf.SendAsync(requests.ToArray());
+        await slow.SendAsync(requests.ToArray());
+
+        for (var xid = 1; xid <= Count; xid++)
+        {
+            var reply = (await slow.TryReceiveAsync())!;
+            Assert.Equal(xid, WireClient.HeaderOf(reply).Xid);
+            Assert.True(reply.AsSpan(ReplyHeader.Size + sizeof(int), data.Length).SequenceEqual(data));
+        }
+
+        await Eventually.Is(
+            async () =>
+            {
+                await slow.PingAsync();
+                var counts = await FourLetterWordTests.AskAsync(server, "mntr");
+                return counts.Contains("zk_num_alive_connections\t2\n", StringComparison.Ordinal);
+            },
+            () => "the end of the connection that does not read",
+            WireClient.ResponseTimeout);
+    }
+
+    [Fact]
+    public async Task Native_TLS_client_receives_the_reason_for_closing()
+    {
+        await using var server = await StartAsync(ClientCertificateRule.None);
+        await using var client = await WireClient.DialSecureAsync(server.SecurePort, certificate: null);
+        var opening = new HandshakeRequest("endpoint", "root", "a test", 0);
+        await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => opening.Write(w))));
+        Assert.NotNull(await client.TryReceiveAsync());
+        await client.SendAsync(WireClient.Bytes(w => w.WriteInt(-5)));
+
+        var last = Encoding.UTF8.GetString((await client.TryReceiveAsync())!);
+        Assert.Contains("frame length -5", last, StringComparison.Ordinal);
         await client.ClosedAsync();
     }
 

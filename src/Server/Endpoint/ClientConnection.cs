@@ -116,7 +116,8 @@ internal sealed class ClientConnection(
     private long Progress => Socket?.Sent ?? _output!.Progress;
 
     /// <inheritdoc/>
-    public bool IsWaitingForServer => _output is { IsWaitingForClient: false } && (!_reads || transport.Input is SocketInput { HasUnread: true });
+    public bool IsWaitingForServer => _output is { IsWaitingForClient: false }
+        && (!_reads || TlsLayer.SocketInputOf(transport) is { HasUnread: true });
 
     /// <inheritdoc/>
     public void ReleaseAndClose(string reason)

@@ -3,7 +3,6 @@ using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Limits;
@@ -13,7 +12,6 @@ using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
-using Microsoft.AspNetCore.Server.Kestrel.Https;
 using Orleans.Configuration;
 
 namespace GrainKeeper.Silo.Endpoint;
@@ -24,11 +22,9 @@ public static class ClientEndpointExtensions
     // A client may request several nodes of the maximum size before it reads the first response.
     private const int MinPendingOutput = 16 * 1024 * 1024;
 
-    private static readonly object Secured = new();
-
     /// <summary>Registers the services that the ports need. <see cref="ListenForZooKeeperClients"/> opens the ports.</summary>
     public static IServiceCollection AddZooKeeperEndpoint(this IServiceCollection services, ClientEndpointOptions options, ServerConfiguration server) =>
-        services.AddDirectEndpoint((s, endpoint) => options.IsPlain(endpoint) ? s.GetRequiredService<ZooKeeperConnectionHandler>().OnConnectedAsync : null).AddClientConnections(options, server);
+        services.AddDirectEndpoint(options.HandlerOf).AddClientConnections(options, server);
 
     /// <summary>Makes the gateway port accept ZooKeeper and native clients in addition to Orleans clients.</summary>
     internal static ISiloBuilder ServeClientsAtGateway(this ISiloBuilder silo, ServerConfiguration server)
@@ -96,42 +92,13 @@ public static class ClientEndpointExtensions
 
         if (options.SecurePort is { } secure)
         {
-            var tls = options.Tls ?? throw new ArgumentException("a port for clients with TLS needs a certificate; set ssl.keyStore.location", nameof(options));
-            var certificates = kestrel.ApplicationServices.GetRequiredService<CertificateReloader<ClientCertificates>>();
-            kestrel.Listen(options.SecureAddress, secure, listen =>
-            {
-                listen.Protocols = HttpProtocols.None;
-                var refusals = kestrel.ApplicationServices.GetRequiredService<ZooKeeperConnectionHandler>().Refusals;
-                listen.Use(next => connection => ReportFailedHandshakeAsync(connection, next, refusals));
-                listen.UseHttps(new TlsHandshakeCallbackOptions
-                {
-                    HandshakeTimeout = TimeSpan.FromMilliseconds(options.HandshakeTimeout),
-                    OnConnection = c => ValueTask.FromResult(certificates.Current.Handshake(tls.ClientCertificate, c.Connection.RemoteEndPoint)),
-                });
-                listen.Use(next => connection =>
-                {
-                    connection.Items[Secured] = Secured;
-                    return next(connection);
-                });
-                listen.UseConnectionHandler<ZooKeeperConnectionHandler>();
-            });
+            _ = options.Tls ?? throw new ArgumentException(
+                "a port for clients with TLS needs a certificate; set ssl.keyStore.location", nameof(options));
+            var tls = new ClientTlsMiddleware(options, kestrel.ApplicationServices);
+            kestrel.Listen(options.SecureAddress, secure, listen => listen.Run(tls.OnConnectedAsync));
         }
 
         return kestrel;
-    }
-
-    // Kestrel reports failed handshakes only in its debug log.
-    private static async Task ReportFailedHandshakeAsync(
-        ConnectionContext connection, ConnectionDelegate next, RefusalLog refusals)
-    {
-        await next(connection);
-        if (!connection.Items.ContainsKey(Secured))
-        {
-            refusals.Add(
-                ZooKeeperConnectionHandler.AddressOf(connection),
-                "no TLS handshake on secureClientPort: check the client's use of TLS, cipher suites and certificates",
-                CloseCause.Unavailable);
-        }
     }
 }
 
@@ -195,8 +162,16 @@ public sealed record ClientEndpointOptions
     /// <summary>Whether a four-letter word is enabled.</summary>
     public bool Allows(string word) => FourLetterWords.Contains("*") || FourLetterWords.Contains(word);
 
-    /// <summary>Whether an endpoint is definitely the port without TLS.</summary>
-    internal bool IsPlain(EndPoint endpoint) => endpoint is IPEndPoint ip && ip.Port == Port && ip.Address.Equals(Address) && Port != SecurePort;
+    /// <summary>Returns the handler of an endpoint; null unless it is definitely one of the two ports.</summary>
+    internal ConnectionDelegate? HandlerOf(IServiceProvider services, EndPoint endpoint) => endpoint switch
+    {
+        _ when Port == SecurePort => null,
+        IPEndPoint ip when ip.Port == Port && ip.Address.Equals(Address) =>
+            services.GetRequiredService<ZooKeeperConnectionHandler>().OnConnectedAsync,
+        IPEndPoint ip when ip.Port == SecurePort && ip.Address.Equals(SecureAddress) && Tls is not null =>
+            new ClientTlsMiddleware(this, services).OnConnectedAsync,
+        _ => null,
+    };
 }
 
 /// <summary>
@@ -212,8 +187,8 @@ internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooK
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton(loggers);
         builder.Services.AddSingleton<IHostLifetime, NullHostLifetime>();
-        builder.WebHost.UseKestrelCore().UseKestrelHttpsConfiguration().ConfigureKestrel(k => k.ListenForZooKeeperClients(endpoint));
-        builder.Services.AddDirectEndpoint((_, end) => endpoint.IsPlain(end) ? handler.OnConnectedAsync : null);
+        builder.WebHost.UseKestrelCore().ConfigureKestrel(k => k.ListenForZooKeeperClients(endpoint));
+        builder.Services.AddDirectEndpoint(endpoint.HandlerOf);
         builder.Services.AddSingleton(handler);
         if (endpoint.Tls is not null)
         {

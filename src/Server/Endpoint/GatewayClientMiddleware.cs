@@ -1,16 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using System.IO.Pipelines;
-using System.Net.Security;
-using System.Security.Authentication;
-using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Grains.Clients;
-using GrainKeeper.Silo.Configuration;
-using GrainKeeper.Silo.Membership;
-using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Http.Features;
 
 namespace GrainKeeper.Silo.Endpoint;
 
@@ -25,9 +16,7 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
     // The start of a TLS handshake record, of any version.
     private const int TlsHandshake = 0x1603;
 
-    private readonly GatewayTls? _tls = options.Tls is { } tls
-        ? new GatewayTls(services.GetRequiredService<CertificateReloader<ClientCertificates>>(), tls.ClientCertificate, options.HandshakeTimeout)
-        : null;
+    private readonly ClientTlsMiddleware? _tls = options.Tls is null ? null : new(options, services);
     private readonly HandshakeLimiter _handshakeLimiter = new(options.MaxHandshakes, options.HandshakeTimeout);
 
     public Task RunAsync(ConnectionContext connection, ConnectionDelegate next) => RunAsync(connection, next, _tls);
@@ -35,7 +24,7 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
     /// <inheritdoc/>
     public void Dispose() => _handshakeLimiter.Dispose();
 
-    private async Task RunAsync(ConnectionContext connection, ConnectionDelegate next, GatewayTls? tls)
+    private async Task RunAsync(ConnectionContext connection, ConnectionDelegate next, ClientTlsMiddleware? tls)
     {
         var input = connection.Transport.Input;
         using var pendingHandshake = _handshakeLimiter.TryBegin(input);
@@ -52,7 +41,7 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
         pendingHandshake.End();
         if (first >> 16 == TlsHandshake && tls is not null)
         {
-            await tls.RunAsync(connection, secured => RunAsync(secured, next, tls: null), clients.Refusals);
+            await tls.RunAsync(connection, secured => RunAsync(secured, next, tls: null));
         }
         else if (first is null)
         {
@@ -94,42 +83,5 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
         Span<byte> first = stackalloc byte[sizeof(int)];
         buffer.Slice(0, sizeof(int)).CopyTo(first);
         return BinaryPrimitives.ReadInt32BigEndian(first);
-    }
-}
-
-/// <summary>Terminates TLS on the gateway port, with the certificates of <c>secureClientPort</c>.</summary>
-internal sealed class GatewayTls(CertificateReloader<ClientCertificates> certificates, ClientCertificateRule rule, int timeout)
-{
-    /// <summary>Performs the handshake, and serves the decrypted connection.</summary>
-    public async Task RunAsync(ConnectionContext connection, ConnectionDelegate next, RefusalLog refusals)
-    {
-        var plain = connection.Transport;
-        await using var stream = new SslStream(new DuplexPipeStream(plain), leaveInnerStreamOpen: false);
-        using (var limit = CancellationTokenSource.CreateLinkedTokenSource(connection.ConnectionClosed))
-        {
-            limit.CancelAfter(timeout);
-            try
-            {
-                await stream.AuthenticateAsServerAsync(certificates.Current.Handshake(rule, connection.RemoteEndPoint), limit.Token);
-            }
-            catch (Exception e) when (e is AuthenticationException or IOException or OperationCanceledException)
-            {
-                var reason = $"the TLS handshake has failed: {(e.InnerException ?? e).Message}";
-                refusals.Add(ZooKeeperConnectionHandler.AddressOf(connection), reason, CloseCause.Unavailable);
-                return;
-            }
-        }
-
-        connection.Features.Set<ITlsConnectionFeature>(new TlsConnectionFeature { ClientCertificate = stream.RemoteCertificate as X509Certificate2 });
-        connection.Transport = new DuplexPipe(
-            PipeReader.Create(stream, new StreamPipeReaderOptions(leaveOpen: true)), PipeWriter.Create(stream, new StreamPipeWriterOptions(leaveOpen: true)));
-        try
-        {
-            await next(connection);
-        }
-        finally
-        {
-            connection.Transport = plain;
-        }
     }
 }

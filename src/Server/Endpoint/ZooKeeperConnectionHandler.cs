@@ -105,7 +105,7 @@ internal sealed partial class ZooKeeperConnectionHandler(
         statistics.Add(record);
         try
         {
-            (input as SocketInput)?.RunContinuationsInline();
+            TlsLayer.SocketInputOf(connection.Transport)?.RunContinuationsInline();
 
             // The reads here and below need no cancellation token: closing the connection on this side ends them, and so does the handshake
             // timeout.

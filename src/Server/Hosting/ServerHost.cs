@@ -39,7 +39,7 @@ public static class ServerHost
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         Configure(builder, configuration, options);
         var endpoint = EndpointOf(configuration);
-        builder.WebHost.UseKestrelCore().UseKestrelHttpsConfiguration().ConfigureKestrel(k => k.ListenForZooKeeperClients(endpoint));
+        builder.WebHost.UseKestrelCore().ConfigureKestrel(k => k.ListenForZooKeeperClients(endpoint));
         builder.Services.AddZooKeeperEndpoint(endpoint, configuration);
         return builder.Build();
     }

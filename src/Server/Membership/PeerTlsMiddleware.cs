@@ -1,4 +1,3 @@
-using System.IO.Pipelines;
 using System.Net;
 using System.Net.Security;
 using System.Security.Authentication;
@@ -31,12 +30,14 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
     {
         string? problem = null;
         var certificates = files.Current;
-        await using var stream = Open(context, (_, certificate, chain, _) => (problem = ProblemOf(certificates, certificate, chain, hosts: null)) is null);
+        await using var tls = new TlsLayer(context);
         var options = new SslServerAuthenticationOptions { ServerCertificateContext = certificates.Own.Chain, ClientCertificateRequired = true, AllowTlsResume = false, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() };
         options.CipherSuitesPolicy = certificates.CipherSuites;
-        await AuthenticateAsync(context, token => stream.AuthenticateAsServerAsync(options, token), () => problem);
-        context.Items[Shown] = Fingerprint(stream.RemoteCertificate!);
-        await RunAsync(context, next, stream);
+        options.RemoteCertificateValidationCallback = (_, certificate, chain, _) =>
+            (problem = ProblemOf(certificates, certificate, chain, hosts: null)) is null;
+        await AuthenticateAsync(context, tls, (s, token) => s.AuthenticateAsServerAsync(options, token), () => problem);
+        context.Items[Shown] = Fingerprint(tls.RemoteCertificate!);
+        await next(context);
     }
 
     public async Task OutboundAsync(ConnectionContext context, ConnectionDelegate next)
@@ -44,21 +45,28 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         string? problem = null;
         var certificates = files.Current;
         var (hosts, known) = TargetOf(context);
-        await using var stream = Open(
-            context, (_, certificate, chain, _) => (problem = ProblemOf(certificates, certificate, chain, verifyHost && (known is null || certificate is null || Fingerprint(certificate) != known) ? hosts : null)) is null);
+        await using var tls = new TlsLayer(context);
         var options = certificates.HandshakeWith(hosts[0]);
-        await AuthenticateAsync(context, token => stream.AuthenticateAsClientAsync(options, token), () => problem);
-        await RunAsync(context, next, stream);
+        options.RemoteCertificateValidationCallback = (_, certificate, chain, _) =>
+        {
+            var checksName = verifyHost && (known is null || certificate is null || Fingerprint(certificate) != known);
+            return (problem = ProblemOf(certificates, certificate, chain, checksName ? hosts : null)) is null;
+        };
+        await AuthenticateAsync(context, tls, (s, token) => s.AuthenticateAsClientAsync(options, token), () => problem);
+        await next(context);
     }
 
-    private async Task AuthenticateAsync(ConnectionContext context, Func<CancellationToken, Task> authenticate, Func<string?> problem)
+    private async Task AuthenticateAsync(
+        ConnectionContext context,
+        TlsLayer tls,
+        Func<SslStream, CancellationToken, Task> authenticate,
+        Func<string?> problem)
     {
-        using var timeout = Timeout(context);
         try
         {
-            await authenticate(timeout.Token);
+            await tls.HandshakeAsync(authenticate, HelloProtocol.HandshakeTimeout);
         }
-        catch (Exception e) when (e is AuthenticationException or IOException or OperationCanceledException)
+        catch (Exception e) when (TlsLayer.IsHandshakeFailure(e))
         {
             // Logged here, because Orleans does not report the error. Otherwise the operator would see only that a server is missing.
             var remote = (context.RemoteEndPoint as IPEndPoint)?.Address.ToString() ?? string.Empty;
@@ -73,32 +81,6 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
             }
 
             throw;
-        }
-    }
-
-    private static SslStream Open(ConnectionContext context, RemoteCertificateValidationCallback judge) =>
-        new(new DuplexPipeStream(context.Transport), leaveInnerStreamOpen: false, judge);
-
-    private static CancellationTokenSource Timeout(ConnectionContext context)
-    {
-        var source = CancellationTokenSource.CreateLinkedTokenSource(context.ConnectionClosed);
-        source.CancelAfter(HelloProtocol.HandshakeTimeout);
-        return source;
-    }
-
-    private static async Task RunAsync(ConnectionContext context, ConnectionDelegate next, SslStream stream)
-    {
-        var plain = context.Transport;
-        context.Transport = new DuplexPipe(
-            PipeReader.Create(stream, new StreamPipeReaderOptions(leaveOpen: true)),
-            PipeWriter.Create(stream, new StreamPipeWriterOptions(leaveOpen: true)));
-        try
-        {
-            await next(context);
-        }
-        finally
-        {
-            context.Transport = plain;
         }
     }
 

@@ -4,7 +4,6 @@ using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Grains.Migration;
-using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 
 namespace GrainKeeper.Cluster.Tests.Migration;

@@ -1,13 +1,20 @@
 using System.Buffers;
 using System.IO.Pipelines;
+using System.Runtime.CompilerServices;
 
-namespace GrainKeeper.Silo.Membership;
+namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// A stream over both directions of a connection, for <see cref="System.Net.Security.SslStream"/>. Supports only asynchronous operations.
+/// A stream over both directions of a connection, for <see cref="System.Net.Security.SslStream"/>. Operations continue
+/// on the thread that completes them. Writes are collected until a flush, so that several records share a send.
 /// </summary>
 internal sealed class DuplexPipeStream(IDuplexPipe pipe) : Stream
 {
+    /// <summary>Limits the encrypted copy of a long message: it is flushed after this many bytes.</summary>
+    private const int MaxUnflushed = 60 * 1024;
+
+    private int _unflushed;
+
     public override bool CanRead => true;
 
     public override bool CanSeek => false;
@@ -22,9 +29,10 @@ internal sealed class DuplexPipeStream(IDuplexPipe pipe) : Stream
         set => throw new NotSupportedException();
     }
 
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        var result = await pipe.Input.ReadAsync(cancellationToken);
+        var result = await pipe.Input.ReadAsync(cancellationToken).ConfigureAwait(false);
         if (result.IsCanceled)
         {
             throw new OperationCanceledException("the connection is being closed");
@@ -40,19 +48,33 @@ internal sealed class DuplexPipeStream(IDuplexPipe pipe) : Stream
     public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
         ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
 
-    public override async ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
-        await pipe.Output.WriteAsync(buffer, cancellationToken);
+    public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
+    {
+        Write(buffer.Span);
+        return _unflushed < MaxUnflushed ? default : new ValueTask(FlushAsync(cancellationToken));
+    }
 
     public override Task WriteAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
         WriteAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
 
-    public override async Task FlushAsync(CancellationToken cancellationToken) => await pipe.Output.FlushAsync(cancellationToken);
+    public override async Task FlushAsync(CancellationToken cancellationToken)
+    {
+        _unflushed = 0;
+        await pipe.Output.FlushAsync(cancellationToken).ConfigureAwait(false);
+    }
 
     public override void Flush() => throw new NotSupportedException();
 
     public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException();
 
-    public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
+    public override void Write(byte[] buffer, int offset, int count) => Write(buffer.AsSpan(offset, count));
+
+    public override void Write(ReadOnlySpan<byte> buffer)
+    {
+        buffer.CopyTo(pipe.Output.GetSpan(buffer.Length));
+        pipe.Output.Advance(buffer.Length);
+        _unflushed += buffer.Length;
+    }
 
     public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
 
