@@ -105,6 +105,9 @@ public sealed class TxConsoleTests : IAsyncLifetime
         string[] past = ["begins in db1:5432/orders", "continues in db2:5432/st ock", "decides commit: all databases have prepared", "has finished, and holds no locks"];
         await ShowsAsync(transaction, [$"{committed} committed\n  db2:5432/st ock has not finished, and may hold locks", .. past]);
         await ShowsAsync(aborted + "/2", $"{aborted} aborted\n", "begins in db1:5432/orders, db2:5432/st ock", "can no longer commit: it has given up, or its session has ended");
+        var (code, _, refusal) = await GkAsync(["tx", "resolve", aborted + "/2", "abort"]);
+        Assert.Equal(2, code);
+        Assert.Matches($"{aborted} runs over a program's own connections.*AddGrainKeeperTransactions", refusal);
         await store.DeleteAsync(committed, -1, default);
         await ShowsAsync(transaction, [$"{committed} committed\n", .. past, "is removed: all databases have committed"]);
         Assert.Contains("no server knows transaction", (await GkAsync(["tx", "show", Guid.NewGuid().ToString()])).Error, StringComparison.Ordinal);

@@ -30,6 +30,13 @@ internal static class TxResolveCommand
 
     private static async Task<int> ResolveAsync(CommandContext context, ParseResult parsed, ResolveArguments resolveArguments, bool json, CancellationToken token)
     {
+        if (Guid.TryParseExact(resolveArguments.Id.Split('/')[0], "D", out var record))
+        {
+            throw new UsageException(
+                $"{record} runs over a program's own connections, which no server can finish: start a program with "
+                + "AddGrainKeeperTransactions. If it stays in doubt, finish it in the databases of 'gk tx show'");
+        }
+
         if (!TransactionId.TryParse(resolveArguments.Id, out var id))
         {
             throw new UsageException($"'{resolveArguments.Id}' is not a transaction id: the format is tree:incarnation:sequence, for example root:7:42");
