@@ -146,7 +146,7 @@ public abstract class VirtualRoleEnvironment : IRoleEnvironment
     {
         var unsettled = StoredTransactionRole.TakeUnsettled(records);
         Roles = create(records);
-        Deliver(() => Roles.Start(unsettled));
+        Roles.Start(unsettled);
     }
 
     /// <summary>Calls <see cref="Deliver"/> after a delay in virtual time.</summary>
