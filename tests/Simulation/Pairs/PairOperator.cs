@@ -210,7 +210,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private void Promote(PairEnsemble standby, PairEnsemble dead, bool isFalse = false, bool needsWord = false, Func<long>? stated = null)
     {
         _busyUntil = Loop.Now + (8 * Second);
-        var procedure = new PromoteProcedure(random.Between(1, long.MaxValue - 1), isStated: needsWord);
+        var procedure = new PromoteProcedure(random.Between(1, long.MaxValue - 1), isStated: needsWord)
+        {
+            AcceptsMixedHistories = random.Chance(0.5),
+        };
         var until = standby.Leader?.Status!.Standby is { Record.IsActive: false } ? world.Trees.Min(t => t[world.IndexOf(standby)].Leader?.CompleteUntil ?? 0) : 0;
         var (isWarned, isCalm, sent, accepted) = (IsWarned(), false, 0, 0);
         new PairProcedureHost(world, standby, procedure) { ReachesOther = false, Before = Before, Accepted = Accepted }

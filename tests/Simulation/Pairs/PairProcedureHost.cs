@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
@@ -98,6 +99,7 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
             HasEqualVotes = !server.Home.Servers[^1].IsWitness,
             HighestEpoch = server.Replicas.Max(r => r.Status?.AcceptedEpoch.Value ?? 0),
             NextGeneration = status.Standby?.FindNextGeneration(server.Replicas.Select(r => r.Status?.Standby)) ?? 0,
+            Inconsistency = MixedHistories.Find(server.Replicas.Select(r => r.Status?.Standby)) ?? string.Empty,
             Lease = world.Lease,
             LeaseWait = status.Standby?.LeaseWait ?? 0,
 

@@ -49,12 +49,6 @@ public sealed class PairReconfigurer(PairSimulation world, SimRandom random) : P
         var ensemble = ConnectedTo!.Home;
         _nextAt = World.Loop.Now + (!IsWorking || Random.Chance(0.3) ? Second / 10 : Random.Between(0, 4 * Second));
         _requested = !IsWorking ? Restore(ensemble) : Random.Chance(0.25) ? ChangeAny(ensemble) : ChangeOne(ensemble);
-        if (LosesDisks && _requested.Count(Votes) < 3)
-        {
-            // After a change to two voters, one of them may have the only copy of a write until the next epoch.
-            _requested = ensemble.Current;
-        }
-
         (IsPending, _isListCertain) = (true, false);
         if (World.IsPaired && Random.Chance(0.1))
         {

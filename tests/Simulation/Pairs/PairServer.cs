@@ -452,6 +452,8 @@ public sealed class PairServer : VirtualServer
         zab = HasLongSyncLimit ? zab with { SyncTimeout = 10_000 } : zab;
         var options = _ensemble.Options with { Zab = zab };
         options = options.WithNewHistoryId((_ensemble.Name[0] << 8) + (_root is null ? 0 : 16) + Id.Value, Core);
+        var newId = options.Zab.NewHistoryId.WithOriginal(_root is null);
+        options = options with { Zab = options.Zab with { NewHistoryId = newId } };
         return new Adapter(new ReplicaCore(Id, Process.Quorum, options, history, state, (long)Core << 20, Core), state);
     }
 
