@@ -607,10 +607,16 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
     {
         var name = Guid.NewGuid().ToString();
         await using var connection = new NpgsqlConnection($"{shop.Stock.ConnectionString};Application Name={name}");
-        await NpgsqlScopeResource.CreateAsync(connection, [], default);
+        var observers = new SeparateConnections(connection, ScopeSettings.Of(connection).OfObservers);
+        await using (await observers.OpenAsync(default))
+        await using (await observers.OpenAsync(default))
+        {
+            Assert.Equal(2, await shop.CountConnectionsAsync(name));
+        }
+
         await ShopDatabases.RunAsync(shop.Stock, $"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '{name}'");
         await Eventually.Is(async () => await shop.CountConnectionsAsync(name) == 0, "the end of the connection");
-        await NpgsqlScopeResource.CreateAsync(connection, [], default);
+        await NpgsqlScopeResource.CreateAsync(connection, new(), default);
     }
 
     [Fact]
@@ -623,7 +629,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         for (var scope = 0; scope < 3; scope++)
         {
             await using var connection = source.CreateConnection();
-            await NpgsqlScopeResource.CreateAsync(connection, [], default);
+            await NpgsqlScopeResource.CreateAsync(connection, new(), default);
         }
 
         Assert.Equal(1, await shop.CountConnectionsAsync(name));

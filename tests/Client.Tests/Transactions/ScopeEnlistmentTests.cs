@@ -121,6 +121,33 @@ public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
         await AssertOutcomeAsync(order, isCommitted: true);
     }
 
+    [Fact]
+    public async Task Concurrent_scopes_have_their_own_outcomes_and_finish_their_records()
+    {
+        var client = await ConnectAsync();
+        int[] numbers = [.. Enumerable.Range(0, 4).Select(_ => shop.NextOrder())];
+        await Task.WhenAll(numbers.Select((order, i) => Task.Run(async () =>
+        {
+            using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+            await using var orders = shop.Orders.CreateConnection();
+            await using var stock = shop.Stock.CreateConnection();
+            await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await orders.OpenAsync();
+            await stock.OpenAsync();
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order})");
+            await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({order})");
+            CompleteIf(scope, i > 0);
+        })));
+
+        await Eventually.Is(
+            async () => await client.EnlistedTransactions.ListAsync().AllAsync(t => t.IsFinished), "finished records");
+        Assert.Equal(0, await shop.CountPreparedAsync());
+        foreach (var order in numbers)
+        {
+            await AssertOutcomeAsync(order, isCommitted: order != numbers[0]);
+        }
+    }
+
     private static void CompleteIf(TransactionScope scope, bool completes)
     {
         if (completes)

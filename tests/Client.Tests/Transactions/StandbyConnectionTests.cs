@@ -20,7 +20,7 @@ public sealed class StandbyConnectionTests(ShopDatabases shop) : RecipeTest
         using var server = await ExternalStoreProcess.StartStandbyAsync(stock.Port, "max_prepared_transactions=50", "shared_buffers=2MB");
         var text = $"Host=127.0.0.1;Port={server.Port};Username=gk;Database=stock;Gss Encryption Mode=Disable";
         await using var copy = new NpgsqlConnection(text);
-        var scope = await NpgsqlScopeResource.CreateAsync(copy, [], default);
+        var scope = await NpgsqlScopeResource.CreateAsync(copy, new(), default);
         Assert.Contains("the server is a standby", (await Assert.ThrowsAsync<InvalidOperationException>(() => scope.CommitAsync(_id + "/1", default))).Message, StringComparison.Ordinal);
 
         await copy.OpenAsync();
@@ -48,7 +48,7 @@ public sealed class StandbyConnectionTests(ShopDatabases shop) : RecipeTest
         // Commits on this connection do not wait for the standby.
         await using var connection = new NpgsqlConnection(shop.Stock.ConnectionString + ";Options=-c synchronous_commit=local");
         await using var enlisted = await shop.Stock.OpenConnectionAsync();
-        var scope = await NpgsqlScopeResource.CreateAsync(connection, [], default);
+        var scope = await NpgsqlScopeResource.CreateAsync(connection, new(), default);
         await connection.OpenAsync();
         await ShopDatabases.RunAsync(connection, "BEGIN");
         await ShopDatabases.RunAsync(connection, $"INSERT INTO taken VALUES ({_order})");

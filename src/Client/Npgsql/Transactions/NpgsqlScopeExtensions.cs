@@ -94,7 +94,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     private readonly EnlistedTransactionCoordinator _coordinator;
     private readonly ConcurrentDictionary<NpgsqlConnection, ScopeConnection> _connections = new();
     private readonly ConcurrentQueue<ScopeConnection> _withNewPasswords = new();
-    private readonly HashSet<(string Server, string Database)> _named = [];
+    private readonly ScopeDatabases _named = new();
 
     // Whether a TransactionScope has created the transaction. Otherwise the program ends it, outside of any scope.
     private readonly bool _belongsToScope;
@@ -119,7 +119,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     public async Task AddAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
     {
         var observed = new ScopeConnection(
-            connection, _transaction, new NpgsqlConnectionStringBuilder(connection.ConnectionString).Enlist);
+            connection, _transaction, ScopeSettings.Of(connection).EnlistsItself);
         if (!_connections.TryAdd(connection, observed))
         {
             return;

@@ -12,35 +12,47 @@ namespace GrainKeeper.Client.Transactions;
 /// at each call. To limit the number of pools, this class reuses a password until the server refuses it, and requests a new one at most once a minute.
 /// </summary>
 /// <param name="original">A closed connection, which no other object uses.</param>
-/// <param name="settings">The settings.</param>
-internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConnectionStringBuilder settings)
+/// <param name="settings">The connection string, without the password.</param>
+internal sealed class SeparateConnections(NpgsqlConnection original, string settings)
 {
     private const string InvalidAuthorization = "28";
+
+    // The time in ms for which a password that was found unchanged is not requested again.
+    private const int PasswordCheckInterval = 100;
     private static readonly TimeSpan RenewalInterval = TimeSpan.FromMinutes(1);
     private static readonly ConcurrentDictionary<string, Template> _templates = new(StringComparer.Ordinal);
     private static readonly TimeSpan RotationInterval = TimeSpan.FromMinutes(10);
     private static readonly ConcurrentDictionary<string, PasswordHistory> _passwords = new(StringComparer.Ordinal);
-    private readonly string _text =
-        new NpgsqlConnectionStringBuilder(settings.ConnectionString) { Password = null }.ConnectionString;
+
+    /// <summary>Creates connections with settings that may contain a password.</summary>
+    public SeparateConnections(NpgsqlConnection original, NpgsqlConnectionStringBuilder settings)
+        : this(
+            original, new NpgsqlConnectionStringBuilder(settings.ConnectionString) { Password = null }.ConnectionString)
+    {
+    }
+
+    /// <summary>The connection string, without the password.</summary>
+    public string Settings { get; } = settings;
 
     /// <summary>
     /// Returns whether the password has ever changed twice within ten minutes, as with a token for each login.
     /// </summary>
     public async Task<bool> HasNewPasswordsAsync(CancellationToken cancellationToken)
     {
-        if (_passwords.GetValueOrDefault(_text) is { IsFrequent: true })
+        if (_passwords.GetValueOrDefault(Settings) is { } known
+            && (known.IsFrequent || Environment.TickCount64 < known.NextCheck))
         {
-            return true;
+            return known.IsFrequent;
         }
 
         // The connection string of a clone contains the current password.
-        using var clone = await original.CloneWithAsync(_text, cancellationToken).ConfigureAwait(false);
+        using var clone = await original.CloneWithAsync(Settings, cancellationToken).ConfigureAwait(false);
         var (text, now) = (clone.ConnectionString, Environment.TickCount64);
         return _passwords.AddOrUpdate(
-            _text,
+            Settings,
             new PasswordHistory(text, null, IsFrequent: false),
             (_, last) => last.Text == text || last.IsFrequent
-                ? last
+                ? last with { NextCheck = now + PasswordCheckInterval }
                 : new PasswordHistory(text, now, now - last.ChangedAt < RotationInterval.TotalMilliseconds)).IsFrequent;
     }
 
@@ -60,7 +72,9 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
             }
             catch (NpgsqlException) when (!isRepeated && connection.State != ConnectionState.Open)
             {
+                // Npgsql finds the pool by the connection string, which a clone may lack.
                 NpgsqlConnection.ClearPool(connection);
+                NpgsqlConnection.ClearPool(_templates[Settings].Connection);
             }
         }
     }
@@ -68,12 +82,13 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
     /// <summary>Opens a connection. It does not take part in a <see cref="TransactionScope"/>.</summary>
     public async Task<NpgsqlConnection> OpenAsync(CancellationToken cancellationToken)
     {
-        _templates.TryGetValue(_text, out var template);
+        _templates.TryGetValue(Settings, out var template);
         while (true)
         {
             if (template is null || (template.IsRefused && template.Age >= RenewalInterval))
             {
-                _templates[_text] = template = new Template(await original.CloneWithAsync(_text, cancellationToken).ConfigureAwait(false));
+                var renewed = await original.CloneWithAsync(Settings, cancellationToken).ConfigureAwait(false);
+                _templates[Settings] = template = new Template(renewed);
             }
 
             if (template.IsRefused)
@@ -84,7 +99,8 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
             try
             {
                 // The template's connection string still contains the password, because the template is never opened.
-                return await OpenAsync(template.Connection.CloneWith(template.Connection.ConnectionString), cancellationToken).ConfigureAwait(false);
+                var clone = (NpgsqlConnection)((ICloneable)template.Connection).Clone();
+                return await OpenAsync(clone, cancellationToken).ConfigureAwait(false);
             }
             catch (Exception e) when (IsRefused(e))
             {
@@ -131,7 +147,7 @@ internal sealed class SeparateConnections(NpgsqlConnection original, NpgsqlConne
     };
 
     /// <summary>The last connection string with a password, and the tick count of its last change.</summary>
-    private sealed record PasswordHistory(string Text, long? ChangedAt, bool IsFrequent);
+    private sealed record PasswordHistory(string Text, long? ChangedAt, bool IsFrequent, long NextCheck = 0);
 
     /// <summary>A connection that is never opened and is only cloned. Its connection string contains the password.</summary>
     private sealed class Template(NpgsqlConnection connection)
