@@ -6,11 +6,16 @@ namespace GrainKeeper.Client;
 /// <content>The client as the session of transactions over a program's own connections.</content>
 public sealed partial class GrainKeeperClient : IProgramSession
 {
+    // Not the clock of the options, which a test may have stopped.
+    private readonly RecordWriteGroups _writeGroups = new(TimeProvider.System);
+
     IGrainKeeperClient IProgramSession.Client => this;
 
     EnlistedTransactionStore IProgramSession.EnlistedTransactions => EnlistedTransactions;
 
     EnlistedTransactionCleaner IProgramSession.TransactionCleaner => TransactionCleaner;
+
+    RecordWriteGroups IProgramSession.WriteGroups => _writeGroups;
 
     string IProgramSession.Tree => Tree;
 

@@ -318,6 +318,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     /// <summary>Ends the session, which deletes its ephemeral nodes, and closes the client. If the session is attached to no server, it ends by its timeout.</summary>
     public async ValueTask DisposeAsync()
     {
+        _writeGroups.Flush();
         await TransactionCleaner.DisposeAsync().ConfigureAwait(false);
         await _session.DisposeAsync().ConfigureAwait(false);
         await _transactions.DisposeAsync().ConfigureAwait(false);

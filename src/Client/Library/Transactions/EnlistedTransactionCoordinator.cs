@@ -27,10 +27,15 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private readonly ResourceGate _gate = new();
     private readonly CancellationTokenSource _disposing = new();
     private readonly TimeProvider _time = BootTimeProvider.For(client.Time);
+
+    // Measured: scopes gain nothing from groups, because they wait for the creation of their record.
+    private readonly RecordWriteGroups? _groups = transaction is null ? null : client.WriteGroups;
     private Task<string>? _creating;
+    private Task _creationGroup = Task.CompletedTask;
+    private int _storedDatabases;
     private Task _writing = Task.CompletedTask;
     private Task<TransactionOutcome>? _committing;
-    private EnlistedTransactionRecord _record = new();
+    private volatile EnlistedTransactionRecord _record = new();
     private TransactionTrace? _trace;
     private TransactionNo? _refusal;
     private string _reason = string.Empty;
@@ -82,11 +87,11 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         if (_creating is null)
         {
             _trace = TransactionTrace.Start("Execute");
-            _creating = _store.CreateAsync(_record);
+            _creating = CreateAsync();
         }
         else
         {
-            _writing = WriteAsync(_creating, _writing, _record);
+            _writing = WriteAsync(_creating, _writing);
         }
     }
 
@@ -94,6 +99,12 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     public async Task<string> GetLastBranchAsync(CancellationToken cancellationToken)
     {
         var index = _resources.Count - 1;
+        if (!_creationGroup.IsCompleted)
+        {
+            // The program's first statement waits for the name.
+            _groups?.Flush();
+        }
+
         return BranchOf(await GetIdAsync().WaitAsync(cancellationToken).ConfigureAwait(false), index);
     }
 
@@ -106,7 +117,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         ObjectDisposedException.ThrowIf(_disposing.IsCancellationRequested, typeof(TransactionBuilder));
         _committing = _committing switch
         {
-            null => PrepareAndDecideAsync(operations, submit),
+            null => CountAndCommitAsync(operations, submit),
             { IsCompletedSuccessfully: true, Result: TransactionOutcome.InDoubt } => DecideAgainAsync(operations, submit),
             _ => _committing,
         };
@@ -153,10 +164,42 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
     }
 
-    private async Task WriteAsync(Task<string> creating, Task before, EnlistedTransactionRecord record)
+    private async Task<TransactionOutcome> CountAndCommitAsync(
+        IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
+    {
+        _groups?.BeginCommit();
+        try
+        {
+            return await PrepareAndDecideAsync(operations, submit).ConfigureAwait(false);
+        }
+        finally
+        {
+            _groups?.EndCommit();
+        }
+    }
+
+    private Task JoinGroup() => _groups?.Join() ?? Task.CompletedTask;
+
+    /// <summary>Creates the record, with the databases that are enlisted when its group is sent.</summary>
+    private async Task<string> CreateAsync()
+    {
+        _creationGroup = JoinGroup();
+        await _creationGroup.ConfigureAwait(false);
+        var record = _record;
+        _storedDatabases = record.Databases.Count;
+        return await _store.CreateAsync(record).ConfigureAwait(false);
+    }
+
+    /// <summary>Adds the databases that the stored record lacks.</summary>
+    private async Task WriteAsync(Task<string> creating, Task before)
     {
         await before.ConfigureAwait(false);
-        await _store.WriteAsync(await creating.ConfigureAwait(false), record).ConfigureAwait(false);
+        var id = await creating.ConfigureAwait(false);
+        if (_record is var record && record.Databases.Count > _storedDatabases)
+        {
+            await _store.WriteAsync(id, record).ConfigureAwait(false);
+            _storedDatabases = record.Databases.Count;
+        }
     }
 
     private async Task<TransactionOutcome> PrepareAndDecideAsync(IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
@@ -165,6 +208,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         string id;
         try
         {
+            _ = _groups?.Block(_creationGroup);
             id = await _creating!.ConfigureAwait(false);
             await _writing.ConfigureAwait(false);
         }
@@ -186,6 +230,11 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
                 .ConfigureAwait(false);
         }).ConfigureAwait(false);
         var refusals = votes.Where(v => v.No is not null).Select(v => v.No!).ToList();
+        if (refusals.Count == 0 && submit is null && _groups is not null)
+        {
+            await _groups.Block(_groups.Join()).ConfigureAwait(false);
+        }
+
         if (refusals.Count > 0 || _disposing.IsCancellationRequested)
         {
             return await AbortAsync(refusals, isPrepared: true).ConfigureAwait(false);
@@ -302,7 +351,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             client.CancelAfter(limit, timeout);
             if (await AllAsync((r, i) => r.CommitAsync(BranchOf(id, i), limit.Token), "committed").ConfigureAwait(false))
             {
-                _ = transaction is null ? DeleteLaterAsync(id) : client.TransactionCleaner.RunAsync(id, DeleteAsync);
+                _ = transaction is null ? DeleteLaterAsync(id) : DeleteInGroupAsync(id);
             }
 
             EndTrace(nameof(TransactionOutcome.Committed));
@@ -393,6 +442,12 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         var finished = _record with { Decision = EnlistedTransactionRecord.Commit, Databases = [.. _record.Databases.Select(d => d with { IsFinished = true })] };
         await client.TransactionCleaner.RunAsync(id, (store, ended, token) => store.ReplaceAsync(ended, finished, token)).ConfigureAwait(false);
         await client.DelayAsync(ScopeLifetime).ConfigureAwait(false);
+        await client.TransactionCleaner.RunAsync(id, DeleteAsync).ConfigureAwait(false);
+    }
+
+    private async Task DeleteInGroupAsync(string id)
+    {
+        await JoinGroup().ConfigureAwait(false);
         await client.TransactionCleaner.RunAsync(id, DeleteAsync).ConfigureAwait(false);
     }
 

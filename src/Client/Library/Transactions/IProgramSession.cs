@@ -18,6 +18,9 @@ internal interface IProgramSession : IAsyncDisposable
     /// <summary>Retries failed changes of the records.</summary>
     EnlistedTransactionCleaner TransactionCleaner { get; }
 
+    /// <summary>Groups the writes of concurrent transactions; null if each write is sent at once.</summary>
+    RecordWriteGroups? WriteGroups => null;
+
     /// <summary>The name of the session's tree.</summary>
     string Tree { get; }
 
