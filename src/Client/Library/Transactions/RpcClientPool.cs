@@ -32,7 +32,10 @@ internal sealed class RpcClientPool(ConnectString servers, IServerDialer dialer)
             endpoint = _rotation.Next();
         }
 
-        var shared = await OpenAsync(endpoint, timeout, cancellationToken).ConfigureAwait(false);
+        var link = await OpenAsync(endpoint, timeout, cancellationToken).ConfigureAwait(false);
+
+        // A connection through Orleans is a whole client of the cluster, so it gets no second one.
+        var shared = new SharedRpcClient(link is TcpRpcClient && Count > 1 ? WithDirectCalls(link, endpoint) : link);
         SharedRpcClient? lost = null;
         lock (_lock)
         {
@@ -60,13 +63,20 @@ internal sealed class RpcClientPool(ConnectString servers, IServerDialer dialer)
         return CloseUnusedAsync(last);
     }
 
-    private async Task<SharedRpcClient> OpenAsync(ServerEndpoint endpoint, TimeSpan timeout, CancellationToken cancellationToken)
+    private DirectRpcClient WithDirectCalls(IServerRpcClient link, ServerEndpoint endpoint) => new(
+        link,
+        [.. servers.Servers.Where(other => other != endpoint)],
+        (other, token) => OpenAsync(other, IServerRpcClient.Deadline, token),
+        TimeProvider.System);
+
+    private async Task<IServerRpcClient> OpenAsync(
+        ServerEndpoint endpoint, TimeSpan timeout, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(timeout);
         try
         {
-            return new SharedRpcClient(await dialer.OpenRpcClientAsync(endpoint, limit.Token).ConfigureAwait(false));
+            return await dialer.OpenRpcClientAsync(endpoint, limit.Token).ConfigureAwait(false);
         }
         catch (Exception e) when (e is OperationCanceledException or TimeoutException && !cancellationToken.IsCancellationRequested)
         {
