@@ -346,7 +346,10 @@ public sealed class ParticipantRecord<TState>
     [Id(0)] public TState State { get; set; } = new();
 
     /// <summary>The last transactions that were applied or undone, oldest first.</summary>
-    [Id(1)] public List<string> Finished { get; set; } = [];
+    public List<string> Finished { get => SerializedFinished.List!; set => SerializedFinished = new(value); }
+
+    /// <summary><see cref="Finished"/> for Orleans' serializer, in the format of the list.</summary>
+    [Id(1)] internal FinishedIds SerializedFinished { get; set; } = new([]);
 }
 
 /// <summary>Runs asynchronous functions one after the other, in the order of the calls. Use it only on one activation's scheduler.</summary>
