@@ -8,26 +8,27 @@ using GrainKeeper.Contracts.Transactions;
 namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>The client is connected to server 1, and server 3 leads. Each answer names its connection.</summary>
-public sealed class DirectRpcClientTests : IAsyncLifetime
+public sealed class DirectRpcClientTests : IAsyncLifetime, IAsyncDisposable
 {
     private readonly AdvanceableTimeProvider _time = new();
     private readonly ConcurrentQueue<Link> _opened = new();
-    private readonly Link _first = new("first", 1);
     private readonly DirectRpcClient _client;
 
     public DirectRpcClientTests()
     {
         _time.Stop();
-        _client = new DirectRpcClient(
-            _first, ConnectString.Parse("down:1,follower:2,stranger:3,leader:3").Servers, OpenAsync, _time);
+        var others = ConnectString.Parse("down:1,follower:2,stranger:3,leader:3").Servers;
+        _client = new DirectRpcClient(new Link("first", 1), others, OpenAsync, _time);
     }
 
     public Task InitializeAsync() => Task.CompletedTask;
 
-    public async Task DisposeAsync()
+    Task IAsyncLifetime.DisposeAsync() => DisposeAsync().AsTask();
+
+    public async ValueTask DisposeAsync()
     {
         await _client.DisposeAsync();
-        Assert.All(_opened.Append(_first), link => Assert.True(link.IsLost));
+        Assert.True(_client.IsLost && _opened.All(link => link.IsLost));
     }
 
     [Fact]
