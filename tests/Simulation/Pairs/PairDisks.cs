@@ -163,6 +163,11 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
 
             world.Restart(victim, 0);
             victim.Empty();
+            if (victim.Home.Description.Servers.Count < 3)
+            {
+                // Neither history had a quorum, so the other voter has excluded itself. Its remedy is a restart.
+                victim.Home.Servers.Where(s => s != victim).ToList().ForEach(s => world.Restart(s, 0));
+            }
         });
     }
 
