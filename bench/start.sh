@@ -5,6 +5,8 @@
 # Environment: SERVER (grainkeeper, zookeeper, etcd or floor), NOWAIT=1 (do not wait), ONLY=i (only server i), ADMINBASE (BASEPORT+300), SUPER_DIGEST (user:base64(sha1(user:password))
 # of a super user), LOGLEVEL (Warning), GK_PROGRAM (the built program; default: the Release build of src/Silo, built when missing). GK_SERVER is an alias if it names a program;
 # otherwise it is the server address for gk. FLOOR (the built floor; default: in artifacts/bench).
+# TLS=1 (GrainKeeper and ZooKeeper): TLS between servers, and for clients at port BASEPORT+30+i-1, which HOSTS then
+# lists. Servers and clients share the key and self-signed certificate in DIR/own.pem, and trust DIR/trust.pem.
 set -uo pipefail
 usage='usage: start.sh N(1..7) BASEPORT(1024..32000) DIR [TICKMS] [CONFIG_LINE...]'
 [ $# -ge 3 ] && [ "$1" -ge 1 ] && [ "$1" -le 7 ] && [ "$2" -ge 1024 ] && [ "$2" -le 32000 ] || { echo "$usage" >&2; exit 2; }
@@ -15,7 +17,15 @@ root=$(cd "$(dirname "$0")/.." && pwd)
 
 lines() { # the configuration that GrainKeeper and ZooKeeper share, for server $1
   printf '%s\n' "tickTime=$tick" "dataDir=$dir/$1/data" 'maxClientCnxns=0' '4lw.commands.whitelist=*' "${@:2}"
+  [ -z "${TLS:-}" ] || printf '%s\n' "secureClientPort=$((base + 30 + $1 - 1))" 'secureClientPortAddress=127.0.0.1' \
+    'sslQuorum=true' ssl{,.quorum}.keyStore.location="$dir/own.pem" ssl{,.quorum}.trustStore.location="$dir/trust.pem"
 }
+
+if [ -n "${TLS:-}" ] && [ ! -s "$dir/own.pem" ]; then
+  (umask 077; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -subj /CN=localhost \
+    -addext subjectAltName=DNS:localhost,IP:127.0.0.1 -keyout "$dir/own.pem" -out "$dir/trust.pem" 2> /dev/null) \
+    && cat "$dir/trust.pem" >> "$dir/own.pem" || { echo 'openssl has not created a certificate' >&2; exit 1; }
+fi
 
 members() { # repeats a template for each server, with i for {i}, BASEPORT+100+i for {a} and BASEPORT+200+i for {b}; $2 is the separator
   local all=
@@ -46,12 +56,16 @@ grainkeeper)
   } ;;
 zookeeper)
   jars=/usr/share/java
+  netty=${TLS:+:$jars/netty-codec.jar:$jars/netty-resolver.jar} # Debian's class path lacks them
   prepare() {
     lines "$1" 'initLimit=10' 'syncLimit=5' "clientPort=$((base + $1 - 1))" 'clientPortAddress=127.0.0.1' 'admin.enableServer=false' "${@:2}" > "$dir/$1/zoo.cfg"
     [ "$servers" = 1 ] || members 'server.{i}=127.0.0.1:{a}:{b}' $'\n' >> "$dir/$1/zoo.cfg"
+    [ -z "${TLS:-}" ] || echo 'serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory' \
+      >> "$dir/$1/zoo.cfg"
     echo "$1" > "$dir/$1/data/myid"
     printf '%s\n' 'log4j.rootLogger=WARN, OUT' 'log4j.appender.OUT=org.apache.log4j.ConsoleAppender' 'log4j.appender.OUT.layout=org.apache.log4j.SimpleLayout' > "$dir/log4j.properties"
-    command=(java -Xmx1g "-Dzookeeper.log.dir=$dir/$1" "-Dlog4j.configuration=file:$dir/log4j.properties" -cp "$jars/zookeeper.jar:$jars/slf4j-log4j12.jar:$jars/log4j-1.2.jar"
+    command=(java -Xmx1g "-Dzookeeper.log.dir=$dir/$1" "-Dlog4j.configuration=file:$dir/log4j.properties"
+      -cp "$jars/zookeeper.jar:$jars/slf4j-log4j12.jar:$jars/log4j-1.2.jar$netty"
       org.apache.zookeeper.server.quorum.QuorumPeerMain "$dir/$1/zoo.cfg")
   } ;;
 etcd)
@@ -85,7 +99,7 @@ for ((i = 1; i <= servers; i++)); do
   own=$dir/$i
   mkdir -p "$own/data"
   prepare "$i" "$@"
-  hosts+=${hosts:+,}127.0.0.1:$((base + i - 1))
+  hosts+=${hosts:+,}127.0.0.1:$((base + ${TLS:+30 +} i - 1))
   if [ -f "$own/pid" ] && runs "$(cat "$own/pid")"; then
     pids+=${pids:+,}$(cat "$own/pid")
     continue

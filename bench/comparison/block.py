@@ -3,7 +3,7 @@ import sys
 import time
 
 from .process import StepFailed
-from .rows import NAMES, OURS, ZOOKEEPER
+from .rows import OURS, SIDE_NAMES, ZOOKEEPER
 
 
 class Recorder:
@@ -46,7 +46,8 @@ class Recorder:
         line = {'row': row, 'side': self.side, 'round': self._number, 'series': series, 'x': x, 'took_s': round(time.monotonic() - began, 1), 'version': self.version, **what}
         self._results.append({k: v for k, v in line.items() if v is not None})
         figures = ', '.join(f'{k} {v}' for k, v in what.get('figures', {}).items() if k not in ('client_cores', 'rounds'))
-        print(f'{time.strftime("%H:%M:%S")} {row}{f" {series} {x:,}" if series else ""}, {NAMES[self.side]} {self._number + 1}: {what.get("error") or figures}', flush=True)
+        print(f'{time.strftime("%H:%M:%S")} {row}{f" {series} {x:,}" if series else ""}, '
+              f'{SIDE_NAMES[self.side]} {self._number + 1}: {what.get("error") or figures}', flush=True)
 
 
 class Block:

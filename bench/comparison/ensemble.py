@@ -59,13 +59,15 @@ def processor_seconds(pid):
 class Ensemble:
     """A context manager that stops its servers and removes their data on exit, also after an error."""
 
-    def __init__(self, setting, side, servers, tick=2000, lines=(), env=None):
+    def __init__(self, setting, side, servers, tick=2000, lines=(), env=None, tls=False):
         self.side, self.servers, self.tick, self.lines = side, servers, tick, tuple(lines)
         self.script = os.path.join(setting.root, 'bench', 'start.sh')
         self.base = setting.base + PORTS[side]
-        self.env = {'SERVER': side, 'ADMINBASE': str(self.base + 80), **(env or {})}
+        self.env = {'SERVER': side, 'ADMINBASE': str(self.base + 80), 'TLS': '1' if tls else '', **(env or {})}
         self.directory = os.path.join(setting.directory, f'{side}-{os.getpid()}-{time.monotonic_ns() % 1_000_000_000}')
         self.pids, self.hosts, self.version = [], '', ''
+        self.certificate = os.path.join(self.directory, 'own.pem') if tls else None
+        self.trust = os.path.join(self.directory, 'trust.pem') if tls else None
 
     def __enter__(self):
         os.makedirs(self.directory)

@@ -12,12 +12,14 @@ WARM_UP = 40  # Seconds. After half of this time, three GrainKeeper servers on t
 def call(setting, ensemble, arguments, timeout):
     """Runs loadgen once. Returns its JSON object, and the command without addresses and process IDs."""
     shown = [*(['--etcd'] if ensemble.side == ETCD else []), *(str(a) for a in arguments)]
-    out = run([os.path.join(setting.tools, 'loadgen'), '--hosts', ensemble.hosts, '--pids', ensemble.pid_list(), *shown], timeout)
+    places = ['--hosts', ensemble.hosts, '--pids', ensemble.pid_list()]
+    places += ['--tls', ensemble.certificate] if ensemble.certificate else []
+    out = run([os.path.join(setting.tools, 'loadgen'), *places, *shown], timeout)
     try:
         found = json.loads(out)
     except ValueError:
         raise StepFailed(f'loadgen printed no result: {" ".join(shown)}: {out[-200:]}') from None
-    return found, f'loadgen --hosts HOSTS --pids PIDS {" ".join(shown)}'
+    return found, f'loadgen --hosts HOSTS --pids PIDS {"--tls FILE " if ensemble.certificate else ""}{" ".join(shown)}'
 
 
 def load_keys(setting, ensemble, keys=KEYS, size=128, per_directory=100, prefix=None, timeout=400):

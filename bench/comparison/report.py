@@ -5,7 +5,7 @@ import sys
 
 from .plot import draw, short
 from .ratios import RATIOS
-from .rows import CURVES, ETCD, FLOOR, METRICS, NAMES, OPERATIONS, OURS, ROWS, ZOOKEEPER
+from .rows import CURVES, DEPLOYED, ETCD, FLOOR, METRICS, NAMES, OPERATIONS, OURS, PLAIN, ROWS, SIDE_NAMES, ZOOKEEPER
 from .summary import TAKES, figure, is_met, median, shape
 
 
@@ -21,7 +21,7 @@ class Notes:
         return f'[{text}]({self._page}#{re.sub(r"[^a-z0-9_ -]", "", heading.lower()).replace(" ", "-")})' if heading in self._headings else text
 
     def unused(self):
-        rows = (*OPERATIONS.values(), *ROWS.values(), *RATIOS.values())
+        rows = (*OPERATIONS.values(), *ROWS.values(), *RATIOS.values(), *DEPLOYED.values())
         return self._headings - {row.note for row in rows} - set(CURVES)
 
 
@@ -77,6 +77,25 @@ def ratios_table(runs, names, notes=None):
     return table(['', 'per second', 'compared with', "servers' CPU, µs", 'ratio', 'goal'], lines)
 
 
+def deployed_table(runs, names, notes=None):
+    lines = []
+    for row in (r for r in DEPLOYED.values() if r.name in names and r.name in runs):
+        for i, goal in enumerate(row.goals):
+            metric = METRICS[goal.metric]
+            ratios = {side: runs.ratios(row.name, goal.metric, side) for side in (PLAIN, ZOOKEEPER)}
+            text = ''
+            if goal.against:
+                against = 'plaintext' if goal.against == PLAIN else 'ZooKeeper'
+                text = f'{"≥" if metric.more_is_better else "≤"} {goal.limit:g} × {against}'
+                text = text if ratios[goal.against] and is_met(goal, median(ratios[goal.against])) else f'**{text}**'
+            title = notes.link(row.title, row.note) if notes else row.title
+            lines.append([
+                metric.heading if i else title if goal.metric == 'ops_s' else f'{title}: {metric.heading}',
+                *(value_text(runs, row, side, goal.metric) for side in (PLAIN, OURS, ZOOKEEPER)),
+                *(spread(found, '{:.2f}'.format) if found else '' for found in ratios.values()), text])
+    return table(['', 'plaintext', 'TLS', 'ZooKeeper with TLS', '× plaintext', '× ZooKeeper', 'goal'], lines)
+
+
 def goals_table(runs, notes):
     lines = []
     for row in (r for r in ROWS.values() if r.name in runs):
@@ -125,7 +144,8 @@ def troubles(runs):
     for line in runs.lines():
         what = line.get('error') or line['figures'].get('errors')
         if what:
-            found.append(f'- {line["row"]}{" at " + short(line["x"]) if "x" in line else ""}, {NAMES[line["side"]]}: ' + (f'{what[:300]}' if 'error' in line else f'some requests failed: {what}'))
+            found.append(f'- {line["row"]}{" at " + short(line["x"]) if "x" in line else ""}, {SIDE_NAMES[line["side"]]}: '
+                         + (f'{what[:300]}' if 'error' in line else f'some requests failed: {what}'))
     return list(dict.fromkeys(found))
 
 
@@ -173,6 +193,11 @@ def write_report(runs, out, notes_path):
             'Bold: the goal, a share of the floor, is missed.\n',
             operations_table(runs, OPERATIONS, notes),
             'p50, p99, and processor time of all servers per request, in µs:\n', latency_table(runs)]
+    if any(name in runs for name in DEPLOYED):
+        parts += ['## TLS, locks and a steady rate on three servers\n\n'
+                  'Mutual TLS for clients and between servers. Medians of alternating rounds, with the range of the '
+                  'ratios. Latencies count from the time at which a write should be sent. Bold: missed.\n',
+                  deployed_table(runs, DEPLOYED, notes)]
     if any(name in runs for name in RATIOS):
         parts += ['## Transactions on three servers\n\n'
                   'Medians of alternating rounds of the .NET client, with the range of the ratios. Bold: missed.\n',

@@ -3,6 +3,8 @@ from dataclasses import dataclass
 
 FLOOR, OURS, ZOOKEEPER, ETCD = 'floor', 'grainkeeper', 'zookeeper', 'etcd'
 NAMES = {FLOOR: 'floor', OURS: 'GrainKeeper', ZOOKEEPER: 'ZooKeeper', ETCD: 'etcd'}
+PLAIN = 'plaintext'  # Only in the rows with TLS.
+SIDE_NAMES = {**NAMES, PLAIN: 'GrainKeeper without TLS'}
 
 
 @dataclass(frozen=True)
@@ -15,6 +17,9 @@ class Metric:
 
 METRICS = {
     'ops_s': Metric('requests/s', 1, '/s', True),
+    'p50_us': Metric('p50', 1e-3, 'ms'),
+    'p99_us': Metric('p99', 1e-3, 'ms'),
+    'client_cpu_us_per_op': Metric("client's CPU", 1, 'µs'),
     'last_p50_us': Metric('time to the last watcher, p50', 1, 'µs'),
     'sessions_s': Metric('connects/s', 1, '/s', True),
     'bytes_per_session': Metric('resident memory a session', 1e-3, 'kB'),
@@ -115,6 +120,37 @@ ROWS = {row.name: row for row in (
     Row('steady', 'at least 10 minutes of full load, 3 servers', (Goal('elections', 0, take='sum'),), 'Failures of the leader', (OURS,)),
     Row('steady-transactions', 'at least 10 minutes of 2PC at full speed, 3 servers of 1 GiB',
         (Goal('peak_mib', 1_024), Goal('growth_percent', 10), Goal('refused', 0)), 'Memory of transactions', (OURS,)),
+)}
+
+
+@dataclass(frozen=True)
+class Deployed:
+    """A load on three servers with TLS. A goal without a limit only shows its figure."""
+    name: str
+    title: str
+    op: str
+    clients: int
+    pipeline: int
+    goals: tuple
+    note: str
+    is_dotnet: bool = False
+
+    @property
+    def sides(self):
+        # The .NET client does not connect to ZooKeeper.
+        return (PLAIN, OURS) if self.is_dotnet else (PLAIN, OURS, ZOOKEEPER)
+
+
+DEPLOYED = {row.name: row for row in (
+    *(Deployed(f'tls-{op}-16x{pipeline}', f'{op} 16x{pipeline}', op, 16, pipeline, (Goal('ops_s', 0.8, PLAIN),), 'TLS')
+      for op in ('get', 'set') for pipeline in (1, 32)),
+    Deployed('tls-lock', 'handoffs of one lock among 16 clients', 'lock', 16, 1,
+             (Goal('ops_s', 3, ZOOKEEPER),), 'Locks'),
+    Deployed('tls-steady', '1,000 writes/s at random times', 'steady', 16, 256,
+             (Goal('p50_us', 0.5, ZOOKEEPER), Goal('p99_us', 0.5, ZOOKEEPER)), 'Writes at a steady rate'),
+    *(Deployed(f'tls-dotnet-{op}', f'.NET client, {op} 128x1', op, 128, 1,
+               (Goal('ops_s', None), Goal('client_cpu_us_per_op', None)), 'TLS', is_dotnet=True)
+      for op in ('get', 'set')),
 )}
 
 

@@ -6,7 +6,8 @@ import sys
 from .process import run
 from .rows import ETCD, ZOOKEEPER
 
-NEEDED = {'gcc': 'gcc libc6-dev', 'make': 'make', 'dotnet': 'the .NET SDK of global.json'}
+NEEDED = {'gcc': 'gcc libc6-dev', 'make': 'make', 'openssl': 'openssl libssl-dev',
+          'dotnet': 'the .NET SDK of global.json'}
 
 
 def require():

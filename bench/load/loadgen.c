@@ -3,11 +3,14 @@
 #include "loadgen.h"
 #include <errno.h>
 #include <getopt.h>
+#include <math.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <sys/epoll.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -20,6 +23,8 @@ static const char usage[] =
   "  multi                      check, set, create and delete in one request\n"
   "  ephemeral seq              creates such nodes; ephemeral ones are deleted at once\n"
   "  watch                      all clients watch a node; measures when the last one is notified of a change\n"
+  "  lock                       all clients take and release one lock, by ZooKeeper's recipe; counts the handoffs\n"
+  "  steady                     --rate sets per second at random times; latencies count from the intended time\n"
   "  sessions                   connects the clients, and pings for --hold seconds\n"
   "  reconnect                  connects the clients, waits until one loses its server, and reconnects them for --hold seconds\n"
   "--hosts HOST:PORT,…  [127.0.0.1:2181]   --etcd              they speak etcd's protocol: load create set get mixed watch\n"
@@ -28,12 +33,15 @@ static const char usage[] =
   "--prefix /NAME       [/load]            --size BYTES        [128] of values\n"
   "--warmup S           [1]                --seconds S         [3] that are measured\n"
   "--threads N          [1]                --timeout MS        [30000] of sessions\n"
+  "--rate N             [1000] for steady  --tls FILE          uses TLS, with the key and certificate of a PEM file\n"
   "--pids PID,…         the servers, whose processor time and memory are measured\n";
 
-enum { CONCURRENT_CONNECTS = 64, EVENTS = 256, PATH_SIZE = 256, ERRORS = 256, REPLY_TIMEOUT = 10 };
+enum { CONCURRENT_CONNECTS = 64, EVENTS = 256, PATH_SIZE = 256, ERRORS = 256, REPLY_TIMEOUT = 10, NO_NODE = -101 };
 
-enum operation { LOAD, CREATES, SETS, GETS, EXISTS_ONLY, LISTS, MIXED, MULTIS, EPHEMERAL, SEQUENTIAL, WATCHES, SESSIONS, RECONNECT, OPERATIONS };
-static const char *const names[OPERATIONS] = { "load", "create", "set", "get", "exists", "ls", "mixed", "multi", "ephemeral", "seq", "watch", "sessions", "reconnect" };
+enum operation { LOAD, CREATES, SETS, GETS, EXISTS_ONLY, LISTS, MIXED, MULTIS, EPHEMERAL, SEQUENTIAL, WATCHES, LOCKS,
+  STEADY, SESSIONS, RECONNECT, OPERATIONS };
+static const char *const names[OPERATIONS] = { "load", "create", "set", "get", "exists", "ls", "mixed", "multi",
+  "ephemeral", "seq", "watch", "lock", "steady", "sessions", "reconnect" };
 
 // Only replies in the phase MEASURE are counted. DRAIN waits for the last ones, and CLEAN deletes the nodes that the run created.
 static volatile enum { PREPARE, WARM_UP, MEASURE, DRAIN, CLEAN } phase;
@@ -45,7 +53,7 @@ static enum operation operation = OPERATIONS;
 static const char *prefix = "/load";
 static int clients = 1, pipeline = 1, threads = 1, percent_reads, host_count, server_count, server_pids[64];
 static long keys = 1000, per_directory = 100;
-static double warmup = 1, seconds = 3, hold;
+static double warmup = 1, seconds = 3, hold, rate = 1000;
 static struct addrinfo *hosts[64];
 static struct session *sessions;
 static struct path directories, own_directories; // their paths without the number
@@ -109,7 +117,10 @@ static bool lose(struct session *session) {
 
 static void flush(struct session *session) {
   while (session->written < session->out.length) {
-    ssize_t sent = send(session->fd, session->out.bytes + session->written, session->out.length - session->written, MSG_NOSIGNAL | MSG_DONTWAIT);
+    const char *bytes = session->out.bytes + session->written;
+    size_t length = session->out.length - session->written;
+    ssize_t sent = session->tls ? tls_send(session, bytes, length)
+      : send(session->fd, bytes, length, MSG_NOSIGNAL | MSG_DONTWAIT);
     if (sent < 0 && errno == EINTR) continue;
     if (sent < 0 && errno == EAGAIN) break;
     if (sent < 0 && lose(session)) return;
@@ -118,6 +129,7 @@ static void flush(struct session *session) {
   }
   bool blocked = session->written < session->out.length;
   if (!blocked) session->written = session->out.length = 0;
+  blocked = blocked && !tls_awaits_input(session);
   if (blocked == session->blocked) return;
   session->blocked = blocked;
   struct epoll_event event = { EPOLLIN | (blocked ? EPOLLOUT : 0), { .ptr = session } };
@@ -125,13 +137,18 @@ static void flush(struct session *session) {
 }
 
 static void receive(struct session *session) {
-  reserve(&session->in, 65536);
-  ssize_t length = recv(session->fd, session->in.bytes + session->in.length, session->in.capacity - session->in.length, MSG_DONTWAIT);
-  if (length < 0 && (errno == EAGAIN || errno == EINTR)) return;
-  if (length <= 0 && lose(session)) return;
-  if (length <= 0) fail("session %d: %s", session->number, length ? strerror(errno) : "the server closed the connection");
-  session->in.length += length;
-  consume(&session->in, protocol->decode(session, session->in.bytes, session->in.length));
+  struct buffer *in = &session->in;
+  do {
+    reserve(in, 65536);
+    ssize_t length = session->tls ? tls_receive(session, in->bytes + in->length, in->capacity - in->length)
+      : recv(session->fd, in->bytes + in->length, in->capacity - in->length, MSG_DONTWAIT);
+    if (length < 0 && (errno == EAGAIN || errno == EINTR)) return;
+    if (length <= 0 && lose(session)) return;
+    if (length <= 0)
+      fail("session %d: %s", session->number, length ? strerror(errno) : "the server closed the connection");
+    in->length += length;
+    consume(in, protocol->decode(session, in->bytes, in->length));
+  } while (session->state != CLOSED && tls_has_input(session));
 }
 
 static int poll_sessions(struct worker *worker, int milliseconds) {
@@ -158,7 +175,10 @@ void expired(struct session *session) {
   expirations++;
 }
 
+static void list_contenders(struct request *request);
+
 void notified(struct session *session) {
+  if (operation == LOCKS) { list_contenders(session->requests); return; }
   add(&session->worker->times, now() - session->began);
   notifications++;
 }
@@ -256,7 +276,60 @@ static bool next(struct request *request, uint64_t time) {
   }
 }
 
+// ---- the lock: each contender creates a sequential node. The lowest holds the lock; the others watch the one before.
+
+enum { DIGITS = 10 };
+static bool contends;
+
+static long number_at_end(const char *name) { // of a string with its length in front
+  long number = 0;
+  for (int i = get32(name) - DIGITS; i < get32(name); i++) number = number * 10 + name[4 + i] - '0';
+  return number;
+}
+
+static void contend(struct request *request) {
+  char path[PATH_SIZE];
+  send_request(request, CREATE_CONTENDER, text(path, path + own_path(path, 0, 0).length - DIGITS), value, now());
+}
+
+static void list_contenders(struct request *request) {
+  char path[PATH_SIZE];
+  send_request(request, LIST, own_directory(path, 0), value, now());
+}
+
+// Watches the predecessor. Without one, the session has the lock, and releases it at once.
+static void acquire_or_wait(struct request *request) {
+  static long holder = -1;
+  static uint64_t acquired;
+  char path[PATH_SIZE];
+  long before = -1;
+  const char *name = request->body + 4;
+  for (int i = get32(request->body); i > 0; i--, name += 4 + get32(name)) {
+    long number = number_at_end(name);
+    if (number < request->number && number > before) before = number;
+  }
+  uint64_t time = now();
+  if (before >= 0) { send_request(request, WATCH, own_path(path, 0, before), value, time); return; }
+  if (request->number <= holder) fail("contender %ld has the lock after contender %ld", request->number, holder);
+  if (phase == MEASURE && acquired) add(&request->session->worker->times, time - acquired);
+  holder = request->number;
+  acquired = time;
+  send_request(request, DELETE, own_path(path, 0, holder), value, time);
+}
+
+static void continue_lock(struct request *request, int error) {
+  request->sent = 0;
+  if (error && (request->kind != WATCH || error != NO_NODE)) fail("a request for the lock has failed with %d", error);
+  switch (request->kind) {
+    case CREATE_CONTENDER: request->number = number_at_end(request->body); list_contenders(request); break;
+    case LIST: acquire_or_wait(request); break;
+    case WATCH: if (error) list_contenders(request); break;
+    default: if (phase == DRAIN) request->session->worker->busy--; else contend(request);
+  }
+}
+
 void replied(struct request *request, int error) {
+  if (contends) { continue_lock(request, error); return; }
   struct worker *worker = request->session->worker;
   uint64_t time = now(), sent = request->sent;
   request->sent = 0;
@@ -322,6 +395,7 @@ static void begin_connection(struct session *session, struct worker *worker) {
   for (int i = 0; i < pipeline; i++)
     session->requests[i] = (struct request){ .session = session, .kind = CLOSE, .random = 0x9E3779B97F4A7C15ull * (session->number * 4099ull + i + 1) };
   if (connect(session->fd, host->ai_addr, host->ai_addrlen) && errno != EINPROGRESS) fail("session %d: %s", session->number, strerror(errno));
+  begin_tls(session);
   protocol->greet(session);
   struct epoll_event event = { EPOLLIN | EPOLLOUT, { .ptr = session } };
   epoll_ctl(worker->epoll, EPOLL_CTL_ADD, session->fd, &event);
@@ -506,6 +580,78 @@ static void measure_watches(void) {
   close_all(&worker, clients + 1);
 }
 
+static void await_replies(struct worker *worker) {
+  for (uint64_t late = now() + REPLY_TIMEOUT * 1000000000ull; worker->busy; poll_sessions(worker, 100))
+    if (now() > late) fail("%ld requests have had no reply for %d s", worker->busy, REPLY_TIMEOUT);
+}
+
+static void change_lock_directory(struct worker *worker, enum kind kind) {
+  char path[PATH_SIZE];
+  worker->busy += send_request(sessions->requests, kind, own_directory(path, 0), value, now());
+  flush(sessions);
+  await_replies(worker);
+}
+
+// The latencies are the times between two handoffs.
+static void measure_locks(void) {
+  static struct worker worker;
+  worker.epoll = epoll_create1(0);
+  connect_all(&worker, clients);
+  change_lock_directory(&worker, CREATE);
+  contends = true;
+  for (int i = 0; i < clients; i++, worker.busy++) {
+    contend(sessions[i].requests);
+    flush(&sessions[i]);
+  }
+  for (uint64_t end = now() + warmup * 1e9; now() < end;) poll_sessions(&worker, 10);
+  worker.times = (struct times){ 0 };
+  phase = MEASURE;
+  struct usage before = usage_now();
+  for (uint64_t end = now() + seconds * 1e9; now() < end;) poll_sessions(&worker, 10);
+  struct usage after = usage_now();
+  phase = DRAIN;
+  await_replies(&worker);
+  contends = false;
+  change_lock_directory(&worker, DELETE);
+  print_result(&worker.times, worker.times.count, NULL, &before, &after);
+  puts("}");
+  close_all(&worker, clients);
+}
+
+// Random sessions write at the times of a Poisson process, whether earlier writes have been answered or not.
+static void write_at_random_times(struct worker *worker, double duration) {
+  char path[PATH_SIZE];
+  for (uint64_t due = now(), end = due + duration * 1e9; due < end; due += -log(1 - drand48()) / rate * 1e9) {
+    for (uint64_t time; (time = now()) < due;) {
+      struct timespec left = { (due - time) / 1000000000, (due - time) % 1000000000 };
+      if (ppoll(&(struct pollfd){ worker->epoll, POLLIN, 0 }, 1, &left, NULL) > 0) poll_sessions(worker, 0);
+    }
+    struct session *session = &sessions[lrand48() % clients];
+    struct request *request = &session->requests[session->created++ % pipeline];
+    if (request->sent) await_replies(worker);
+    worker->busy += send_request(request, SET, key_path(path, lrand48() % keys), value, due);
+    flush(session);
+  }
+  await_replies(worker);
+}
+
+static void measure_steady_rate(void) {
+  static struct worker worker;
+  prctl(PR_SET_TIMERSLACK, 1); // By default a sleep may end 50 µs late.
+  worker.epoll = epoll_create1(0);
+  connect_all(&worker, clients);
+  write_at_random_times(&worker, warmup);
+  worker.times = (struct times){ 0 };
+  phase = MEASURE;
+  struct usage before = usage_now();
+  write_at_random_times(&worker, seconds);
+  struct usage after = usage_now();
+  phase = DRAIN;
+  print_result(&worker.times, worker.times.count, worker.errors, &before, &after);
+  puts("}");
+  close_all(&worker, clients);
+}
+
 static void measure_sessions(void) {
   static struct worker worker;
   worker.epoll = epoll_create1(0);
@@ -579,11 +725,13 @@ static void add_servers(char *list) {
 }
 
 static void read_arguments(int count, char **arguments) {
-  enum { HOSTS, ETCD, OP, CLIENTS, PIPELINE, SIZE, KEYS, PER_DIRECTORY, PREFIX, WARMUP, SECONDS, HOLD, THREADS, TIMEOUT, PIDS };
+  enum { HOSTS, ETCD, OP, CLIENTS, PIPELINE, SIZE, KEYS, PER_DIRECTORY, PREFIX, WARMUP, SECONDS, HOLD, THREADS, TIMEOUT,
+    PIDS, RATE, TLS };
   static const struct option options[] = {
     { "hosts", 1, 0, HOSTS }, { "etcd", 0, 0, ETCD }, { "op", 1, 0, OP }, { "clients", 1, 0, CLIENTS }, { "pipeline", 1, 0, PIPELINE }, { "size", 1, 0, SIZE },
     { "keys", 1, 0, KEYS }, { "per-directory", 1, 0, PER_DIRECTORY }, { "prefix", 1, 0, PREFIX }, { "warmup", 1, 0, WARMUP }, { "seconds", 1, 0, SECONDS },
-    { "hold", 1, 0, HOLD }, { "threads", 1, 0, THREADS }, { "timeout", 1, 0, TIMEOUT }, { "pids", 1, 0, PIDS }, { 0, 0, 0, 0 } };
+    { "hold", 1, 0, HOLD }, { "threads", 1, 0, THREADS }, { "timeout", 1, 0, TIMEOUT }, { "pids", 1, 0, PIDS },
+    { "rate", 1, 0, RATE }, { "tls", 1, 0, TLS }, { 0, 0, 0, 0 } };
   value.length = 128;
   for (int option; (option = getopt_long(count, arguments, "", options, NULL)) != -1;) switch (option) {
     case HOSTS: add_hosts(optarg); break;
@@ -604,10 +752,12 @@ static void read_arguments(int count, char **arguments) {
     case THREADS: threads = atoi(optarg); break;
     case TIMEOUT: session_timeout = atoi(optarg); break;
     case PIDS: add_servers(optarg); break;
+    case RATE: rate = atof(optarg); break;
+    case TLS: use_tls(optarg); break;
     default: operation = OPERATIONS;
   }
   bool valid = operation < OPERATIONS && clients > 0 && pipeline > 0 && pipeline <= 1024 && threads > 0 && keys > 0 && per_directory > 0
-    && value.length >= 0 && value.length <= 1 << 20 && strlen(prefix) < 100 && session_timeout > 0;
+    && value.length >= 0 && value.length <= 1 << 20 && strlen(prefix) < 100 && session_timeout > 0 && rate > 0;
   bool unknown_to_etcd = operation > GETS && operation != MIXED && operation != WATCHES;
   if (!valid || optind < count || (protocol == &etcd && unknown_to_etcd)) {
     fputs(usage, stderr);
@@ -629,6 +779,8 @@ int main(int count, char **arguments) {
   directories = (struct path){ paths[0], snprintf(paths[0], PATH_SIZE, "%s/d", prefix) };
   own_directories = (struct path){ paths[1], snprintf(paths[1], PATH_SIZE, "%s/run-%d-", prefix, getpid()) };
   if (operation == WATCHES) measure_watches();
+  else if (operation == LOCKS) measure_locks();
+  else if (operation == STEADY) measure_steady_rate();
   else if (operation == SESSIONS) measure_sessions();
   else if (operation == RECONNECT) measure_reconnection();
   else measure_requests();

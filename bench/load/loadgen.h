@@ -2,14 +2,17 @@
 #pragma once
 #include "common.h"
 #include <stdbool.h>
+#include <sys/types.h>
 
-enum kind { CREATE, CREATE_EPHEMERAL, CREATE_SEQUENTIAL, DELETE, SET, GET, EXISTS, LIST, MULTI, WATCH, CLOSE };
+enum kind { CREATE, CREATE_EPHEMERAL, CREATE_SEQUENTIAL, CREATE_CONTENDER, DELETE, SET, GET, EXISTS, LIST, MULTI, WATCH,
+  CLOSE };
 
 // One slot of a session's pipeline. It sends a request, waits for the reply, and sends the next one.
 struct request {
   struct session *session;
   uint64_t sent, random; // `sent`: 0 while no reply is expected
   long number;
+  const char *body; // of ZooKeeper's reply, while `replied` runs
   size_t received; // bytes of etcd's reply
   uint32_t stream; // of etcd's connection
   enum kind kind;
@@ -27,6 +30,7 @@ struct session {
   int attempts;     // to connect
   int64_t id;       // 0 before the first connection
   char password[16];
+  struct ssl_st *tls; // NULL without TLS
   struct buffer in, out;
   size_t written;
   struct request *requests;
@@ -54,6 +58,13 @@ void expired(struct session *session);
 void replied(struct request *request, int error);
 void notified(struct session *session);
 void fail(const char *format, ...) __attribute__((noreturn, format(printf, 1, 2)));
+
+void use_tls(const char *file);
+void begin_tls(struct session *session); // after each connect; does nothing without use_tls
+ssize_t tls_send(struct session *session, const char *bytes, size_t length);
+ssize_t tls_receive(struct session *session, char *bytes, size_t capacity);
+bool tls_has_input(const struct session *session);    // that the socket no longer reports
+bool tls_awaits_input(const struct session *session); // before the handshake can continue
 
 // IDs increase, as HTTP/2 requires for streams, and identify the request's pipeline slot.
 static inline uint32_t next_id(struct session *session, struct request *request) {

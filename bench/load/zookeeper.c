@@ -37,7 +37,8 @@ static void greet(struct session *session) {
 static bool encode(struct session *session, struct request *request, struct path path, struct path temporary) {
   static const int operations[] = {
     [CREATE] = OP_CREATE, [CREATE_EPHEMERAL] = OP_CREATE, [CREATE_SEQUENTIAL] = OP_CREATE, [DELETE] = OP_DELETE, [SET] = OP_SET, [GET] = OP_GET,
-    [EXISTS] = OP_EXISTS, [LIST] = OP_LIST, [MULTI] = OP_MULTI, [WATCH] = OP_GET, [CLOSE] = OP_CLOSE };
+    [EXISTS] = OP_EXISTS, [LIST] = OP_LIST, [MULTI] = OP_MULTI, [WATCH] = OP_GET, [CREATE_CONTENDER] = OP_CREATE,
+    [CLOSE] = OP_CLOSE };
   struct buffer *out = &session->out;
   size_t start = begin(out);
   put32(out, next_id(session, request) & 0x7fffffff);
@@ -46,6 +47,7 @@ static bool encode(struct session *session, struct request *request, struct path
     case CREATE: put_create(out, path, 0); break;
     case CREATE_EPHEMERAL: put_create(out, path, 1); break;
     case CREATE_SEQUENTIAL: put_create(out, path, 2); break;
+    case CREATE_CONTENDER: put_create(out, path, 3); break;
     case DELETE: put_text(out, path); put32(out, ANY_VERSION); break;
     case SET: put_text(out, path); put_text(out, value); put32(out, ANY_VERSION); break;
     case GET: case EXISTS: case LIST: put_text(out, path); put(out, "\0", 1); break;
@@ -94,6 +96,7 @@ static size_t decode(struct session *session, const char *bytes, size_t length) 
     else if (id != PING_ID) {
       struct request *request = request_of(session, id);
       if (!request->sent) fail("session %d received a reply without a request", session->number);
+      request->body = reply + 16;
       replied(request, error_of(request, reply, size));
     }
   }

@@ -20,9 +20,21 @@ internal static class ClientCommand
         var seconds = new Option<int>("--seconds") { Description = "Duration in seconds", DefaultValueFactory = _ => 5 };
         var rate = new Option<int>("--rate") { Description = "Requests per second of all sessions; default: no limit" };
         var cluster = ClusterOption();
-        var command = new RootCommand("Generates load on an ensemble with the .NET client.") { servers, cluster, sets, clients, pipeline, seconds, rate };
+        var trust = new Option<string?>("--trust") { Description = "Uses TLS, with the authorities in this file" };
+        var certificate = new Option<string?>("--certificate") { Description = "The client's key and certificate" };
+        var command = new RootCommand("Generates load on an ensemble with the .NET client.")
+        {
+            servers, cluster, sets, clients, pipeline, seconds, rate, trust, certificate,
+        };
         command.SetAction((parse, cancellationToken) => RunAsync(
-            new GrainKeeperClientOptions { Servers = ConnectString.Parse(parse.GetValue(servers)!), ClusterId = parse.GetValue(cluster)! },
+            new GrainKeeperClientOptions
+            {
+                Servers = ConnectString.Parse(parse.GetValue(servers)!),
+                ClusterId = parse.GetValue(cluster)!,
+                Tls = parse.GetValue(trust) is { } file
+                    ? new ClientTls { TrustFile = file, CertificateFile = parse.GetValue(certificate) }
+                    : null,
+            },
             parse.GetValue(sets),
             parse.GetValue(clients),
             parse.GetValue(pipeline),
