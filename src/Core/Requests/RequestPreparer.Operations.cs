@@ -153,6 +153,11 @@ internal sealed partial class RequestPreparer
         parent.CVersion = restoreFlag == RestoreFlags.RaiseSequence
             ? unchecked((int)Math.Max((uint)parent.CVersion, BinaryPrimitives.ReadUInt32BigEndian(record.Data)))
             : unchecked(parent.CVersion + 1);
+        if (sequential && kind == NodeKind.Ephemeral && parent.Children > 0)
+        {
+            LockStep = new LockStep(parent.Czxid, IsRelease: false);
+        }
+
         parent.Children++;
         parent.Pzxid = zxid.Value;
         parent.Zxid = zxid;
@@ -237,6 +242,11 @@ internal sealed partial class RequestPreparer
         if (node.Children > 0 || IsTreeInUse(path.Span, node))
         {
             return ErrorCode.NotEmpty;
+        }
+
+        if (node.Kind == NodeKind.Ephemeral && parent.Children > 1)
+        {
+            LockStep = new LockStep(parent.Czxid, IsRelease: true);
         }
 
         writer.Delete(OpCode.Delete, path.Span);

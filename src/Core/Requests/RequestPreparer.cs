@@ -30,6 +30,9 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
     /// <summary>The new configuration if the last prepared transaction is a reconfiguration; otherwise null.</summary>
     public QuorumConfiguration? Reconfigured { get; private set; }
 
+    /// <summary>What the last prepared request does to a lock with further contenders; otherwise null.</summary>
+    public LockStep? LockStep { get; private set; }
+
     /// <summary>Prepares a request.</summary>
     /// <param name="request">The request; its session has been checked.</param>
     /// <param name="zxid">The zxid that its transaction will have.</param>
@@ -44,9 +47,11 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         _removed = 0;
         _visitedBefore = changes.Visited;
         Reconfigured = null;
+        LockStep = null;
         var writer = new TxnWriter(_scratch);
         writer.Begin(HeaderOf(request, request.Type, wall));
         var code = PrepareAny(request, writer, zxid, wall);
+        LockStep = request.Type == OpCode.Multi ? null : LockStep;
         if (code == ErrorCode.Nothing)
         {
             payload = default;
@@ -303,3 +308,11 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
 /// <param name="Reconfiguration">Whether clients may reconfigure.</param>
 /// <param name="MaxTxnBytes">The maximum size of a transaction in bytes.</param>
 internal readonly record struct RequestPreparerOptions(bool TtlNodes, bool SkipAcl, bool ListsTrees, bool EnforceQuota, bool Reconfiguration, int MaxTxnBytes);
+
+/// <summary>
+/// A write that looks like a step of ZooKeeper's lock recipe: it creates an ephemeral sequential node, or deletes an
+/// ephemeral one, beside other nodes.
+/// </summary>
+/// <param name="Lock">The czxid of the parent.</param>
+/// <param name="IsRelease">Whether the node is deleted.</param>
+internal readonly record struct LockStep(long Lock, bool IsRelease);

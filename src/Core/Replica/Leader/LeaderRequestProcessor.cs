@@ -527,6 +527,11 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             _proposals.Propose(payload);
         }
 
+        if (_preparer.LockStep is { } step)
+        {
+            _proposals.AddLockStep(step);
+        }
+
         if (request.Type == OpCode.Reconfig && (_preparer.Reconfigured is not null || request.SessionId == 0))
         {
             _membership.ListChanged(_proposals.LastProposed);

@@ -22,7 +22,8 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// least <see cref="MinGroupSize"/> writes, the next round waits for all these clients. Otherwise the clients split into ever smaller groups, and each group costs a
 /// round of its own. The leader does not wait for clients that pause between their writes (<see cref="ThinkTimeEstimator"/>).
 /// A round with a record of atomic commit does not wait for clients either, because their writes may need its locks.
-/// A round of only such records has rules of its own (<see cref="RecordGathering"/>).
+/// A round of only such records has rules of its own (<see cref="RecordGathering"/>), and so has one of
+/// only contenders for a lock (<see cref="HandoffGathering"/>).
 /// </para>
 /// </remarks>
 internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
@@ -76,6 +77,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
 
     private readonly ThinkTimeEstimator _thinkTime = new();
     private readonly RecordGathering _records = new();
+    private readonly HandoffGathering _handoffs = new();
     private readonly Deque<(Zxid Last, int Count, bool WasQueueEmpty, int Blocking)> _rounds = new();
     private readonly Deque<(Zxid Zxid, long Work)> _large = new();
     private long _outstandingWork;
@@ -201,6 +203,9 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         MaxBytes = Math.Max(MaxBytes, payload.Length);
     }
 
+    /// <summary>Records what the last proposal does to a lock.</summary>
+    public void AddLockStep(LockStep step) => _handoffs.Add(step, Gathered, Now.Monotonic);
+
     /// <summary>Records the <see cref="OutstandingChanges.Work"/> of the last proposal.</summary>
     public void AddWork(long work)
     {
@@ -240,6 +245,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         }
 
         _rounds.Add((LastProposed, count, WasQueueEmpty: waiting == 0, _records.BeginRound()));
+        _handoffs.BeginRound(Now.Monotonic);
         _thinkTime.RoundBegan(LastProposed);
         _awaited = 0;
         return true;
@@ -253,11 +259,14 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         : _moreFollows ? Now.Monotonic
         : _rounds.Count >= MaxRounds ? Math.Max(_gatheringSince + MaxRoundWait, RecordsDue)
         : HasOnlyRecords ? RecordsDue
+        : Now.Monotonic < HandoffDue ? HandoffDue
         : _groupWaitSince + MaxGroupWait;
 
     private bool HasOnlyRecords => _records.Count == Gathered;
 
     private long RecordsDue => HasOnlyRecords ? _records.Due : 0;
+
+    private long HandoffDue => _handoffs.DueOf(Gathered);
 
     private bool MustGather(int count)
     {
@@ -277,7 +286,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
             return false;
         }
 
-        if (Now.Monotonic < RecordsDue)
+        if (Now.Monotonic < Math.Max(RecordsDue, HandoffDue))
         {
             return true;
         }
