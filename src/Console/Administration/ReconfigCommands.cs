@@ -167,7 +167,8 @@ internal static class ReconfigCommands
                 throw new UnimplementedException(
                     "reconfig: this change is not possible; the log of root's leader names the obstacle. With trees "
                     + "other than root or with a standby, add or remove one voter at a time, and first upgrade all "
-                    + "running servers to 0.4.0. A pair has no groups, weights or witness. The list of a standalone "
+                    + "running servers to 0.4.0. With other trees, also keep three voters: add the new server before "
+                    + "you remove the old one. A pair has no groups, weights or witness. The list of a standalone "
                     + "server cannot be changed");
             }
             catch (BadVersionException)
