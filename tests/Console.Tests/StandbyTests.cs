@@ -142,7 +142,7 @@ public sealed class StandbyTests
         await SucceedAsync(second, "follow", eu);
         var both = first.ClientOptions with { Servers = ConnectString.Parse($"{us},{eu}") };
         await Eventually.Is(
-            async () => (await ActiveEnsemble.FindAsync(both, CancellationToken.None))?.ToString() == eu,
+            async () => (await ActiveEnsemble.FindAsync(both, CancellationToken.None)).Servers?.ToString() == eu,
             "the active ensemble to be found");
 
         // A server without processor time can miss the search. A random choice rarely hits 12 times in a row.
@@ -154,6 +154,15 @@ public sealed class StandbyTests
                 (_, var output, error) = await Gk.RunAsync([.. options, "tx", "list"]);
                 hits = output.Length > 0 && !error.Contains("standby", StringComparison.Ordinal) ? hits + 1 : 0;
                 return hits == 12;
+            },
+            () => error);
+
+        options[1] = $"{us},127.0.0.1:{second.GatewayPort}";
+        await Eventually.Is(
+            async () =>
+            {
+                (_, _, error) = await Gk.RunAsync([.. options, "status"]);
+                return error.Contains("only a standby answers", StringComparison.Ordinal);
             },
             () => error);
     }

@@ -122,14 +122,17 @@ internal sealed class CommandContext
     /// If the command line names both ensembles of a pair, limits <see cref="ClientOptions"/> to the active one. A
     /// command calls this before it sends requests without a session.
     /// </summary>
-    internal async Task SelectActiveAsync(ParseResult parsed, CancellationToken token)
+    /// <returns>Whether several servers are named, and only those of a standby answer.</returns>
+    internal async Task<bool> SelectActiveAsync(ParseResult parsed, CancellationToken token)
     {
         var options = ClientOptions(parsed);
-        if (await ActiveEnsemble.FindAsync(options, token) is { } active
-            && active.Servers.Count < options.Servers.Servers.Count)
+        var (active, isOnlyStandby) = await ActiveEnsemble.FindAsync(options, token);
+        if (active is not null && active.Servers.Count < options.Servers.Servers.Count)
         {
             _activeServers.AddOrUpdate(parsed, active);
         }
+
+        return isOnlyStandby;
     }
 
     /// <summary>Returns the options of a client.</summary>

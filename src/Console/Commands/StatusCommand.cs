@@ -17,7 +17,12 @@ internal static class StatusCommand
         var command = new Command("status", "Show every server: role, epoch, zxid, lag, leader, sessions, trees. Exits with 1 unless every tree shown has a leader that serves") { all, json, output };
         command.SetAction(async (parsed, token) =>
         {
-            await context.SelectActiveAsync(parsed, token);
+            if (await context.SelectActiveAsync(parsed, token))
+            {
+                await context.Terminal.Error.WriteLineAsync(
+                    "gk: warning: only a standby answers, and it accepts no writes: see 'gk standby status'");
+            }
+
             var report = await EnsembleStatusPoller.ReadAsync(context, parsed, parsed.GetValue(all), token);
             if (parsed.GetValue(json) || OutputFormat.IsJson(parsed, output))
             {

@@ -24,13 +24,18 @@ internal static class ActiveEnsemble
         Unknown,
     }
 
-    /// <summary>Returns the servers of the active ensemble that answer; null if the list need not change.</summary>
-    internal static async Task<ConnectString?> FindAsync(GrainKeeperClientOptions options, CancellationToken token)
+    /// <summary>Asks all servers of a connect string.</summary>
+    /// <returns>
+    /// The servers of the active ensemble that answer, or null if the list need not change; and whether only servers of
+    /// a standby answer. A single server is not asked.
+    /// </returns>
+    internal static async Task<(ConnectString? Servers, bool IsOnlyStandby)> FindAsync(
+        GrainKeeperClientOptions options, CancellationToken token)
     {
         var servers = options.Servers.Servers;
         if (servers.Count == 1)
         {
-            return null;
+            return default;
         }
 
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
@@ -47,8 +52,8 @@ internal static class ActiveEnsemble
         }));
         token.ThrowIfCancellationRequested();
         var best = reports.Min(RankOf);
-        return best >= Rank.Standby || reports.All(r => r is null or { Pair: 0 }) ? null
-            : options.Servers with { Servers = [.. servers.Where((_, i) => RankOf(reports[i]) == best)] };
+        return best >= Rank.Standby || reports.All(r => r is null or { Pair: 0 }) ? (null, best == Rank.Standby)
+            : (options.Servers with { Servers = [.. servers.Where((_, i) => RankOf(reports[i]) == best)] }, false);
     }
 
     private static Rank RankOf(StandbyReport? report) => report switch
