@@ -49,7 +49,14 @@ public sealed class MachineLimitTests
                 for (var i = 0; i < 50; i++)
                 {
                     idle.Add(new Socket(SocketType.Stream, ProtocolType.Tcp));
-                    await idle[^1].ConnectAsync(IPAddress.Loopback, port);
+                    try
+                    {
+                        await idle[^1].ConnectAsync(IPAddress.Loopback, port);
+                    }
+                    catch (SocketException e) when (e.SocketErrorCode == SocketError.ConnectionReset)
+                    {
+                        // The server has refused the connection before this process has seen it succeed.
+                    }
                 }
 
                 var warning = $":{port} cannot accept connections at the moment: the remaining open files";
