@@ -18,6 +18,7 @@ public sealed class QuorumPeer
     private ServerId? _successor;
     private ServerId? _unresponsive;
     private int _failedLeaderships;
+    private bool _hasAbstained;
     private bool _hasElected;
     private long _ticket;
 
@@ -50,6 +51,10 @@ public sealed class QuorumPeer
                     // A leader that waited for voters stays a candidate, or empty servers could elect each other.
                     var failedToLead = !change.AwaitedVoters
                         && (change.FailedToLead || _failedLeaderships >= MaxFailedLeaderships);
+
+                    // The election knows only one list. Servers that another one needs could abstain in turn forever.
+                    failedToLead &= !(change.IsNeeded && _hasAbstained);
+                    _hasAbstained |= failedToLead;
                     _unresponsive = change.UnresponsiveLeader;
                     StartElection(new ElectionInput.StartLooking(change.LastLogged, change.CurrentEpoch, FailedToLead: failedToLead), isHistoryLost, effects);
                 }
@@ -85,7 +90,7 @@ public sealed class QuorumPeer
     {
         if (change.Phase == ZabPhase.Broadcast || change.AwaitedVoters)
         {
-            _failedLeaderships = 0;
+            (_failedLeaderships, _hasAbstained) = (0, false);
         }
         else if (change.Role == ReplicaRole.Looking && _role == ReplicaRole.Leading && _phase != ZabPhase.Broadcast)
         {

@@ -111,6 +111,9 @@ public abstract record ZabEffect : Effect
         /// <summary>Whether a leadership has ended while it waited for more voters than a quorum.</summary>
         public bool AwaitedVoters { get; init; }
 
+        /// <summary>Whether a leadership has ended, and a configuration in the log needs this server's vote.</summary>
+        public bool IsNeeded { get; init; }
+
         /// <summary>
         /// Whether this server's history has another origin, or its state has diverged. The server takes no further
         /// part in the tree, and <see cref="Reason"/> has the remedy.

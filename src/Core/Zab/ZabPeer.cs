@@ -423,6 +423,7 @@ public sealed class ZabPeer
             _leaving = null;
         }
 
+        var hasLed = Role == ReplicaRole.Leading && role.Role == ReplicaRole.Looking;
         Role = role.Role;
         Phase = phase;
         _isWithdrawn = Role == ReplicaRole.Looking && DiskHangsSince.HasValue;
@@ -432,6 +433,7 @@ public sealed class ZabPeer
         effects.Add(new ZabEffect.RoleChanged(Role, Phase, Leader, CurrentEpoch, LastLogged, reason, _failedToLead)
         {
             AwaitedVoters = AwaitsVoters && Role == ReplicaRole.Looking,
+            IsNeeded = hasLed && !History.Configurations.IsQuorumWithout([Self]),
             IsExcluded = _isExcluded,
             DiskHangs = _isWithdrawn,
             UnresponsiveLeader = unresponsive,

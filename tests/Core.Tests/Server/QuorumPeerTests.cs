@@ -95,6 +95,20 @@ public sealed class QuorumPeerTests
     }
 
     [Fact]
+    public void Leader_that_a_pending_configuration_needs_abstains_only_once()
+    {
+        Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));
+        var looking = Now(ReplicaRole.Looking, ZabPhase.Election);
+        var failed = looking with { Change = looking.Change with { FailedToLead = true, IsNeeded = true } };
+        var abstention = new ElectionInput.StartLooking(Last, new Epoch(3), FailedToLead: true);
+
+        Assert.Equal([new QuorumPeerEffect.ToElection(abstention, 2)], Step(failed));
+        Assert.Equal([new QuorumPeerEffect.ToElection(NextElection, 3)], Step(failed));
+        Step(Now(ReplicaRole.Following, ZabPhase.Broadcast));
+        Assert.Equal([new QuorumPeerEffect.ToElection(abstention, 4)], Step(failed));
+    }
+
+    [Fact]
     public void Peer_with_data_of_another_origin_leaves_the_election()
     {
         Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));
