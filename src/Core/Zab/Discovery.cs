@@ -135,6 +135,7 @@ internal sealed class Discovery(
         var canLead = !link.IsWitness && !peer.Configuration.IsWitness(link.Id);
         if (isLonger && !canLead && m.NewlyAccepted && History.Configurations.IsParticipant(link.Id))
         {
+            origins.StoreAdopted(effects);
             witness.Begin(link, m, effects);
             return false;
         }

@@ -71,6 +71,12 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
         }
     }
 
+    /// <summary>
+    /// Stores an adopted identity before the transactions of a witness. Without it they would look like another history
+    /// after a crash.
+    /// </summary>
+    public void StoreAdopted(List<Effect> effects) => History.Identify(_id, effects);
+
     /// <summary>Stores an identity that was adopted during discovery, which must end with an idle disk.</summary>
     /// <param name="isFirstEpoch">Whether no server of the quorum has any trace of an earlier epoch.</param>
     /// <param name="effects">Receives the effects.</param>

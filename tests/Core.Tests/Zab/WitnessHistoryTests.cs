@@ -30,6 +30,18 @@ public sealed class WitnessHistoryTests
     }
 
     [Fact]
+    public void Emptied_leader_stores_the_identity_before_the_transactions_of_the_witness()
+    {
+        var id = new HistoryId(0xf0).WithOriginal(true);
+        var leader = new ZabProbe(2, Configuration(), new ZabOptions { NewHistoryId = new HistoryId(2) });
+        leader.Start().Elect(2).Join(Witness, accepted: 1, witness: true, origin: new(id, true, default)).FlushAll();
+
+        leader.Receive(Witness, AckEpoch(1, 1, 4));
+
+        Assert.Equal([$"identity {id}"], leader.Writes);
+    }
+
+    [Fact]
     public void Leader_needs_no_transactions_if_the_witness_has_the_same_last_one_in_a_later_epoch()
     {
         var leader = Elect(Ts(1, 1, 2), accepted: 3).Receive(Witness, AckEpoch(3, 1, 2));

@@ -112,10 +112,12 @@ internal sealed class ZabProbe : ReplicaHarness
     }
 
     /// <summary>Opens a channel from a learner, which the test plays.</summary>
-    public ZabProbe Join(int learner, int accepted, bool observer = false, bool witness = false)
+    public ZabProbe Join(
+        int learner, int accepted, bool observer = false, bool witness = false, HistoryOrigin? origin = null)
     {
         _channels[learner] = (ZabChannel.NumberOf(new ServerId(learner), Self, ++_opened), 0);
-        return Receive(learner, new ZabMessage.FollowerInfo(new Epoch(accepted), observer, Zxid.Zero, witness));
+        var info = new ZabMessage.FollowerInfo(new Epoch(accepted), observer, Zxid.Zero, witness) { Origin = origin };
+        return Receive(learner, info);
     }
 
     /// <summary>Delivers a message of a peer. An AckEpoch without an epoch promises the one that this leader has chosen.</summary>
@@ -286,6 +288,7 @@ internal sealed class ZabProbe : ReplicaHarness
         ZabEffect.TruncateLog e => $"cut after {Name(e.KeepUpTo)}",
         ZabEffect.WriteAcceptedEpoch e => $"accept {e.Epoch}",
         ZabEffect.WriteCurrentEpoch e => $"enter {e.Epoch}",
+        ZabEffect.WriteHistoryId e => $"identity {e.Id}",
         ZabEffect.BeginSnapshotInstall e => $"begin state at {Name(e.Zxid)}",
         ZabEffect.SnapshotInstallChunk => "part of state",
         ZabEffect.CommitSnapshotInstall e => $"install state at {Name(e.Zxid)}",
