@@ -163,10 +163,10 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
 
             world.Restart(victim, 0);
             victim.Empty();
-            if (victim.Home.Description.Servers.Count < 3)
+            if (world.Has(Features.Reconfiguration))
             {
-                // Neither history had a quorum, so the other voter has excluded itself. Its remedy is a restart.
-                victim.Home.Servers.Where(s => s != victim).ToList().ForEach(s => world.Restart(s, 0));
+                // If a list of two voters needed the victim, a leader has excluded itself. Its remedy is a restart.
+                victim.Home.Servers.Where(s => s != victim && s.IsExcluded).ToList().ForEach(s => world.Restart(s, 0));
             }
         });
     }

@@ -381,6 +381,9 @@ public sealed class PairServer : VirtualServer
     /// <summary>Describes its state, for the trace of a failure.</summary>
     public string Describe() => Replica is { } replica ? $"{replica.Status.Role} {replica.Status.Phase}, due in {replica.NextDeadline - _clock.Now.Monotonic} ms, {replica.Status.Standby}" : "down";
 
+    /// <summary>Whether the replica's last change of role has excluded it.</summary>
+    public bool IsExcluded { get; private set; }
+
     /// <summary>Starts the process.</summary>
     public void Start()
     {
@@ -505,6 +508,7 @@ public sealed class PairServer : VirtualServer
             _world.AtStep(this);
         }
 
+        IsExcluded = effect is ZabEffect.RoleChanged change ? change.IsExcluded : IsExcluded;
         if (effect is ZabEffect.RoleChanged { Phase: ZabPhase.Broadcast })
         {
             Process.Deliver(Process.Acceptor.OnLeaderAvailable);
