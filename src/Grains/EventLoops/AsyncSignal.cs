@@ -10,12 +10,6 @@ internal sealed class AsyncSignal : IDisposable
     /// <summary>Milliseconds by which an armed timer may be late.</summary>
     private const int TimerTolerance = 1;
 
-    /// <summary>The interval of a busy loop's timer in milliseconds. Such a loop gets new deadlines constantly: setting the timer for each would wake a thread each time.</summary>
-    private const int BusyInterval = 2;
-
-    /// <summary>A loop counts as busy if it waits for less than this many milliseconds.</summary>
-    private const int BusyWaitThreshold = 20;
-
     private readonly Lock _gate = new();
 
     /// <summary>Held by the thread that runs inline until it has finished; never acquired while <see cref="_gate"/> is held.</summary>
@@ -27,16 +21,12 @@ internal sealed class AsyncSignal : IDisposable
     private long _due = long.MaxValue;
     private bool _set;
     private bool _isRunningInline;
-    private bool _isBusy;
     private bool _disposed;
 
     public AsyncSignal() => _timer = CoalescingTimeProvider.Instance.Create(Wake);
 
     /// <summary>Does the loop's work on the calling thread. Returns false if the loop must be woken instead. Null if only the loop can do the work.</summary>
     public Func<bool>? TryRunInline { get; init; }
-
-    /// <summary>Does the work that is due when a wait times out, on the thread that all timers share. Returns false if the loop must be woken instead. Null if only the loop can do the work.</summary>
-    public Func<bool>? TryTickInline { get; init; }
 
     /// <summary>Wakes the loop, or lets its next wait complete immediately.</summary>
     public void Set()
@@ -179,7 +169,6 @@ internal sealed class AsyncSignal : IDisposable
     {
         // If the timer is already armed for about the new deadline or earlier, leave it unchanged. Wake checks the deadline when the timer elapses.
         _due = milliseconds is { } limit ? MonotonicClock.Milliseconds + limit : long.MaxValue;
-        _isBusy |= milliseconds < BusyWaitThreshold;
         if (_due < _armed - TimerTolerance)
         {
             SetTimer(milliseconds!.Value);
@@ -203,20 +192,15 @@ internal sealed class AsyncSignal : IDisposable
             var left = _due - MonotonicClock.Milliseconds;
             if (left > 0)
             {
-                // A short wait is usually followed soon by another one. Keep the timer running, so that the next wait need not arm it.
-                if (_isBusy || _due != long.MaxValue)
+                if (_due != long.MaxValue)
                 {
-                    SetTimer(_isBusy ? BusyInterval : left);
-                    _isBusy = false;
+                    SetTimer(left);
                 }
 
                 return;
             }
         }
 
-        if (TryTickInline?.Invoke() != true)
-        {
-            Set();
-        }
+        Set();
     }
 }

@@ -18,7 +18,7 @@ internal abstract class CoreEventLoop<T> : IAsyncDisposable
 
     protected CoreEventLoop()
     {
-        _signal = new AsyncSignal { TryRunInline = TryProcessInline, TryTickInline = TryTickInline };
+        _signal = new AsyncSignal { TryRunInline = TryProcessInline };
         Queue = new InputQueue<T>(_signal);
 
         // Read the token now, because a disposed source no longer returns it. Work that awaits the cancellation may still be running after the disposal.
@@ -93,7 +93,6 @@ internal abstract class CoreEventLoop<T> : IAsyncDisposable
         }
 
         _signal.ExitInline(wait);
-        OnInlineCompleted();
         return isDone;
     }
 
@@ -115,15 +114,6 @@ internal abstract class CoreEventLoop<T> : IAsyncDisposable
     /// <summary>Handles all queued inputs on the thread that has brought them, while the loop sleeps.</summary>
     /// <returns>False when the loop must be woken.</returns>
     protected virtual bool TryProcessInline() => false;
-
-    /// <summary>Reports a deadline to the core on the timers' thread, while the loop sleeps.</summary>
-    /// <returns>False when the loop must be woken.</returns>
-    protected virtual bool TryTickInline() => false;
-
-    /// <summary>Called after inline work, when the thread has released the loop. Other threads may already run inline, so this method need not be as short as the inline work.</summary>
-    protected virtual void OnInlineCompleted()
-    {
-    }
 
     /// <summary>Handles one input.</summary>
     protected abstract ValueTask HandleAsync(T input);

@@ -13,18 +13,6 @@ internal sealed class InputQueue<T>(AsyncSignal signal)
     private List<T> _spare = [];
     private bool _closed;
 
-    /// <summary>Whether no input is queued.</summary>
-    public bool IsEmpty
-    {
-        get
-        {
-            lock (_gate)
-            {
-                return _filling.Count == 0;
-            }
-        }
-    }
-
     /// <summary>Adds an input that the server itself has produced.</summary>
     /// <returns>False when the queue is closed.</returns>
     public bool Add(T input)

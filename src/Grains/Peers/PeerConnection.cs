@@ -254,16 +254,6 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
-    /// <summary>Flushes several connections.</summary>
-    public static void Flush(List<PeerConnection> peers)
-    {
-        // Not an enumerator: a socket that breaks can make this thread change the list, and flush it again.
-        for (var i = 0; i < peers.Count; i++)
-        {
-            peers[i].Flush();
-        }
-    }
-
     /// <summary>Receives frames until the socket ends. Passes the messages of the streams to the replicas, and all other frames to the host.</summary>
     /// <param name="socket">The socket.</param>
     /// <param name="input">Reads from it.</param>

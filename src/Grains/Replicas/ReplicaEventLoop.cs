@@ -31,7 +31,8 @@ namespace GrainKeeper.Grains.Replicas;
 /// <para>
 /// <b>Order of effects.</b> A step appends to the log, and buffers peer messages and client replies, in the order of the core's effects. The loop sends the messages and then the replies, no later than
 /// the end of the round. An inline step carries out only appends, messages, replies and effects that control a connection. At the first effect of another kind, or after <see cref="MaxUnsentReplies"/>
-/// replies, it defers all remaining effects. The loop carries them out at the start of its next round (<see cref="ReplicaEffectExecutor"/>). The thread of an inline step sends its peer messages after it has released ownership of the replica.
+/// replies, it defers all remaining effects. The loop carries them out at the start of its next round
+/// (<see cref="ReplicaEffectExecutor"/>).
 /// </para>
 /// <para>
 /// <b>Generations.</b> When the core requests a restart, the loop closes the replica with all its connections, and loads it from disk again. Each load begins a new generation, and inputs for an earlier one no
@@ -136,7 +137,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     {
         var isSent = TryRunInline(this, static loop =>
         {
-            loop.Flush(isInline: true);
+            loop.Flush();
             return true;
         });
         if (!isSent)
@@ -185,10 +186,6 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     protected override bool TryProcessInline() => !DeferredWork.ShouldWakeLoop(this) && TryRunInline(this, static loop => loop.TryStepQueueInline());
 
-    protected override bool TryTickInline() => TryRunInline(this, static loop => loop.TryStepTickInline());
-
-    protected override void OnInlineCompleted() => ReplicaPeers.FlushDeferred();
-
     protected override ValueTask HandleAsync(object input)
     {
         switch (input)
@@ -217,7 +214,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             await ReloadIfNeededAsync();
         }
 
-        Flush(isInline: false);
+        Flush();
         UpdateMetrics();
     }
 
@@ -332,7 +329,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             if (!isInline && isReply && replies % MaxUnsentReplies == 0)
             {
                 // The step's messages to peers are already buffered, and Flush sends them before the replies.
-                Flush(isInline: false);
+                Flush();
             }
         }
 
@@ -433,12 +430,6 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         return new ReplicaInput.Zab(new ZabInput.MessageReceived(batch.From, envelope));
     }
 
-    /// <summary>Receives messages from a peer's stream. Handles them inline if the queue is empty and storage is not busy; otherwise queues them.</summary>
-    private bool TryReceive(PeerMessageBatch batch) =>
-        (batch.Bytes <= MaxInlineBytes && !DeferredWork.ShouldWakeLoop(this) && _peerBudget.Used == 0
-            && TryRunInline((Loop: this, batch), static received => received.Loop.TryStepInline(received.batch)))
-        || Queue.TryAdd(batch, _peerBudget, batch.Bytes);
-
     /// <summary>Called when a disk write has completed. Runs on the thread that performed the write.</summary>
     private void OnStorageProgress()
     {
@@ -456,18 +447,6 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         }
 
         Step(new ReplicaInput.ClientFrames(connection, frames), isInline: true, moreFollows: false);
-        EndInline();
-        return true;
-    }
-
-    private bool TryStepInline(PeerMessageBatch batch)
-    {
-        if (batch.Generation != _generation || !Queue.IsEmpty || _loaded!.Storage.IsBusy)
-        {
-            return false;
-        }
-
-        StepMessages(batch, isInline: true, moreFollows: false);
         EndInline();
         return true;
     }
@@ -506,46 +485,21 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         return true;
     }
 
-    private bool TryStepTickInline()
-    {
-        // Handle queued inputs before the tick, so that messages that arrived during a stall count as on time.
-        if (!Queue.IsEmpty || _loaded!.Storage.IsBusy)
-        {
-            return false;
-        }
-
-        if (_core!.NextDeadline <= MonotonicClock.Milliseconds)
-        {
-            Step(new ReplicaInput.Tick(), isInline: true, moreFollows: false);
-            EndInline();
-        }
-
-        return true;
-    }
-
     private void EndInline()
     {
         // Replies wait until the thread has handled its other inputs, and are then sent together.
         if (!DeferredWork.TryDefer(this))
         {
-            Flush(isInline: true);
+            Flush();
         }
 
         UpdateMetrics();
     }
 
-    /// <summary>Sends messages and replies. In an inline step, the messages are sent after ownership of the replica is released.</summary>
-    private void Flush(bool isInline)
+    /// <summary>Sends messages, and then replies.</summary>
+    private void Flush()
     {
-        if (isInline)
-        {
-            _peers!.DeferFlush();
-        }
-        else
-        {
-            _peers!.Flush();
-        }
-
+        _peers!.Flush();
         Clients.Flush();
     }
 
@@ -677,7 +631,8 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     {
         public bool HasBacklog => loop._peerBudget.IsHalfUsed;
 
-        public bool TryReceiveMessages(ServerId from, IReadOnlyList<ZabEnvelope> messages, int bytes) => loop.TryReceive(new PeerMessageBatch(from, messages, bytes, generation));
+        public bool TryReceiveMessages(ServerId from, IReadOnlyList<ZabEnvelope> messages, int bytes) =>
+            loop.Queue.TryAdd(new PeerMessageBatch(from, messages, bytes, generation), loop._peerBudget, bytes);
 
         public void OnPartialMessage(ServerId from) => loop.Queue.Add(new ReplicaEvent.GenerationInput(new ReplicaInput.Zab(new ZabInput.PartialMessageReceived(from)), generation));
 

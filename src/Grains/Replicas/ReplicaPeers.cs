@@ -13,9 +13,6 @@ namespace GrainKeeper.Grains.Replicas;
 /// </summary>
 internal sealed class ReplicaPeers : IAsyncDisposable
 {
-    [ThreadStatic]
-    private static List<PeerConnection>? _deferred;
-
     private readonly List<PeerConnection> _unsent = [];
     private readonly PeerTransport? _transport;
     private readonly string _tree;
@@ -82,34 +79,12 @@ internal sealed class ReplicaPeers : IAsyncDisposable
     /// <summary>Sends the messages that were added.</summary>
     public void Flush()
     {
-        if (_unsent.Count > 0)
+        foreach (var peer in _unsent)
         {
-            PeerConnection.Flush(_unsent);
-            _unsent.Clear();
+            peer.Flush();
         }
-    }
 
-    /// <summary>
-    /// Defers sending the messages that were added until this thread calls <see cref="FlushDeferred"/>. Sending may wake a thread that preempts this one, so this thread must release the replica first:
-    /// otherwise other threads would have to wait for the replica.
-    /// </summary>
-    public void DeferFlush()
-    {
-        if (_unsent.Count > 0)
-        {
-            (_deferred ??= []).AddRange(_unsent);
-            _unsent.Clear();
-        }
-    }
-
-    /// <summary>Sends the messages that this thread has deferred.</summary>
-    public static void FlushDeferred()
-    {
-        if (_deferred is { Count: > 0 })
-        {
-            PeerConnection.Flush(_deferred);
-            _deferred.Clear();
-        }
+        _unsent.Clear();
     }
 
     /// <inheritdoc/>

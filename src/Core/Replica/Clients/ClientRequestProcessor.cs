@@ -729,7 +729,6 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     /// <summary>Sends a client's pending replies in order, until a reply must wait or the client's output is full.</summary>
     private void SendReady(ConnectedClient client)
     {
-        var answered = 0;
         while (client.Pipeline.Count > 0
             && !client.IsHeld
             && !_connections.IsOutputFull(client)
@@ -744,11 +743,6 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
                 }
 
                 return;
-            }
-
-            if (answered++ % NodePrefetcher.BatchSize == 0 && client.Pipeline.Count >= NodePrefetcher.MinBatchSize)
-            {
-                _reads.PrefetchPending(client);
             }
 
             AnswerFirst(client);

@@ -76,21 +76,6 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         _prefetcher.Load(state.Tree);
     }
 
-    /// <summary>Prefetches the nodes of a client's first pending requests, up to one that waits for the leader.</summary>
-    public void PrefetchPending(ConnectedClient client)
-    {
-        for (int i = 0, end = Math.Min(client.Pipeline.Count, NodePrefetcher.BatchSize); i < end && client.Pipeline[i].Kind != PendingReplyKind.Leader; i++)
-        {
-            ref var pending = ref client.Pipeline[i];
-            if (pending.Type is OpCode.GetData or OpCode.Exists)
-            {
-                _prefetcher.AddRequest(pending.Body.Span, needsData: pending.Type == OpCode.GetData);
-            }
-        }
-
-        _prefetcher.Load(state.Tree);
-    }
-
     /// <summary>Executes a read and sends the reply.</summary>
     /// <exception cref="JuteFormatException">The request is malformed. Nothing was sent.</exception>
     public void Answer(ConnectedClient client, int xid, OpCode type, ref JuteReader reader)
