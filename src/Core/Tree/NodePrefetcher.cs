@@ -31,12 +31,16 @@ internal sealed class NodePrefetcher
         }
     }
 
-    /// <summary>Adds the path of a transaction if it sets data. Other writes are no faster with prefetching.</summary>
+    /// <summary>
+    /// Adds the path of a transaction if it sets data, and the first path of a multi. Creations are no faster with
+    /// prefetching, and further operations would be decoded twice.
+    /// </summary>
     /// <exception cref="FormatException">The payload is corrupt.</exception>
     public void AddTransaction(ReadOnlySpan<byte> payload)
     {
         // The second byte is the type.
-        if (payload is [_, (byte)OpCode.SetData, ..] && new TxnReader(payload).MoveNext(out var operation))
+        if (payload is [_, (byte)OpCode.SetData or (byte)OpCode.Multi, ..]
+            && new TxnReader(payload).MoveNext(out var operation) && !operation.Type.IsCreate())
         {
             Add(operation.Path);
             _needsData = _willChange = true;

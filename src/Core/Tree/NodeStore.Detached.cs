@@ -49,7 +49,7 @@ internal sealed partial class NodeStore
             {
                 Digest?.RemoveContent(at);
                 SetKind(at, NodeKind.Persistent, 0);
-                Digest?.AddContent(at);
+                Digest?.AddContent(at, DataOf(at));
             }
 
             if (_nodes[at].Extra > 0)

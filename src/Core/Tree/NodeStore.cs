@@ -189,6 +189,7 @@ internal sealed partial class NodeStore
     }
 
     /// <summary>The values that may have changed since the node was created. For an unchanged node they are derived from its creation.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public NodeExtension ExtensionOf(int index)
     {
         ref var node = ref _nodes[index];

@@ -48,7 +48,7 @@ internal sealed class TreeDigest(NodeStore store)
             if (store.IsAllocated(index))
             {
                 bytes -= store[index].DataLength;
-                Add(index);
+                Add(index, store.DataOf(index));
             }
         }
 
@@ -69,13 +69,18 @@ internal sealed class TreeDigest(NodeStore store)
         }
     }
 
-    public void Add(int index) => _sum = unchecked(_sum + ContentOf(index) + ChildrenOf(index));
+    /// <summary>Adds both parts of a node.</summary>
+    /// <param name="index">The node.</param>
+    /// <param name="data">Its data. After a change, pass the original: the new copy is not cached yet.</param>
+    public void Add(int index, ReadOnlySpan<byte> data) =>
+        _sum = unchecked(_sum + ContentOf(index, data) + ChildrenOf(index));
 
-    public void Remove(int index) => _sum = unchecked(_sum - ContentOf(index) - ChildrenOf(index));
+    public void Remove(int index) => _sum = unchecked(_sum - ContentOf(index, store.DataOf(index)) - ChildrenOf(index));
 
-    public void AddContent(int index) => _sum = unchecked(_sum + ContentOf(index));
+    /// <summary>Adds the part with the data; see <see cref="Add"/>.</summary>
+    public void AddContent(int index, ReadOnlySpan<byte> data) => _sum = unchecked(_sum + ContentOf(index, data));
 
-    public void RemoveContent(int index) => _sum = unchecked(_sum - ContentOf(index));
+    public void RemoveContent(int index) => _sum = unchecked(_sum - ContentOf(index, store.DataOf(index)));
 
     public void AddChildren(int index) => _sum = unchecked(_sum + ChildrenOf(index));
 
@@ -88,8 +93,7 @@ internal sealed class TreeDigest(NodeStore store)
     private bool IsIncluded(int index, ReadOnlySpan<byte> path) =>
         index < _next && !(path.StartsWith("/zookeeper"u8) && (path.Length == 10 || path[10] == (byte)'/'));
 
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private ulong ContentOf(int index)
+    private ulong ContentOf(int index, ReadOnlySpan<byte> data)
     {
         var path = store.PathOf(index);
         if (!IsIncluded(index, path))
@@ -108,11 +112,10 @@ internal sealed class TreeDigest(NodeStore store)
         }
 
         hash.Add(path);
-        hash.Add(store.DataOf(index));
+        hash.Add(data);
         return hash.Finish(store.AclOf(index).Digest);
     }
 
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private ulong ChildrenOf(int index)
     {
         var path = store.PathOf(index);

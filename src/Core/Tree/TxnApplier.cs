@@ -223,7 +223,7 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         _store.Hash?.Add(parent);
         _store.Hash?.Add(index);
         _store.Digest?.AddChildren(parent);
-        _store.Digest?.Add(index);
+        _store.Digest?.Add(index, operation.Data);
         step.Listener?.NodeCreated(step.Zxid, operation.Type, new NodeRef(_store, index), new NodeRef(_store, parent));
         if (step.Strict)
         {
@@ -293,7 +293,7 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         changes.Mzxid = step.Zxid.Value;
         changes.Mtime = step.Header.Time;
         changes.Version = operation.Version;
-        _store.Digest?.AddContent(index);
+        _store.Digest?.AddContent(index, operation.Data);
         _store.Hash?.Add(index);
         step.Listener?.NodeDataChanged(step.Zxid, operation.Type, new NodeRef(_store, index));
         if (step.Strict)
@@ -313,7 +313,7 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
         _store.Digest?.RemoveContent(index);
         _store.SetAcl(index, _store.Acls.Intern(operation.Acl));
         _store.GetOrAddExtension(index).AVersion = operation.Version;
-        _store.Digest?.AddContent(index);
+        _store.Digest?.AddContent(index, _store.DataOf(index));
         _store.Hash?.Add(index);
         step.Listener?.NodeAclChanged(step.Zxid, new NodeRef(_store, index));
     }
