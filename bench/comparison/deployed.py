@@ -72,7 +72,7 @@ class DeployedBlock(Block):
     @staticmethod
     def _measure(setting, results, row, rounds, ensembles):
         # The general warm-up does not reach the code of all loads. The measured runs report failures.
-        for ensemble in () if setting.quick else ensembles.values():
+        for ensemble in setting.scale(2, 0) * list(ensembles.values()):
             with suppress(StepFailed):
                 run_row(setting, ensemble, row)
         for number in rounds:

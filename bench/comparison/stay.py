@@ -133,7 +133,8 @@ class StayBlock(Block):
         counts, pauses = Counter(failed=0, disconnects=0), []
         # ZooKeeper cannot transfer its leadership. Its planned change is a stop of the leader.
         how = signal.SIGKILL if kills else None if ensemble.side == OURS else signal.SIGTERM
-        for _ in range(setting.rounds or setting.scale(50, 2)):
+        # ZooKeeper's pauses last seconds, so ten of them suffice for a comparison.
+        for _ in range(setting.rounds or setting.scale(50 if ensemble.side == OURS else 10, 2)):
             wait_for_writes(writers, range(SERVERS))
             time.sleep(2.1)  # A new server still compiles code, and the HTTP route caches the leader for 2 s.
             leader, since = find_leader(ensemble), time.monotonic_ns()
