@@ -49,7 +49,7 @@ public sealed class ClientConnectionsTests : IDisposable
         _clients.Flush();
         Assert.Equal([0, 1, 1], _sinks.Select(s => s.Flushes));
         Assert.Equal([null, "enough", null], _sinks.Select(s => s.Closed));
-        Assert.True(_queue.IsEmpty);
+        Assert.Empty(_queue.Drain());
     }
 
     [Fact]
