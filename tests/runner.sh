@@ -4,9 +4,6 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_CLI_UI_LANGUAGE=en
 # Profile-guided optimization pays off only after minutes. Without it, a newly started compiler builds everything in two thirds of the time.
 export DOTNET_TieredPGO=0
 
-# With this protection the runtime maps memory anew for each method that it compiles, and the tests compile constantly.
-export DOTNET_EnableWriteXorExecute=0
-
 # The logs stay here unless all tests pass.
 mkdir -p TestResults
 results=$(mktemp -d "$PWD/TestResults/$(date +%Y%m%d-%H%M%S)-XXX") || exit 1
