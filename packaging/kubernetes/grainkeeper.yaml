@@ -106,7 +106,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: grainkeeper }
       containers:
         - name: grainkeeper
-          image: grainkeeper:0.3.0
+          image: grainkeeper:0.4.0
           command: [/usr/bin/grainkeeper, serve]
           envFrom:
             - configMapRef: { name: grainkeeper }
