@@ -64,6 +64,26 @@ public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
         await AssertOutcomeAsync(order, completes);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Connection_that_is_opened_outside_of_the_scope_does_not_join_it(bool enlists)
+    {
+        var (client, order) = (await ConnectAsync(), shop.NextOrder());
+        await using var stock = new NpgsqlConnection($"{shop.TextOfPrimary("gk")};Enlist={enlists}");
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock]);
+            using (new TransactionScope(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled))
+            {
+                await stock.OpenAsync();
+                await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({order})");
+            }
+        }
+
+        Assert.Equal((false, true), await shop.FindAsync(order));
+    }
+
     [Fact]
     public async Task Connection_with_a_transaction_of_its_own_is_refused_and_aborts_the_scope()
     {

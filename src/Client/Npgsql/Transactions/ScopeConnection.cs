@@ -225,7 +225,7 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
             return;
         }
 
-        if (IsAmbient() || (!isAborted && Transaction.Current is null))
+        if (IsAmbient())
         {
             _lastCaller = ExecutionContext.Capture();
             Enlist();
