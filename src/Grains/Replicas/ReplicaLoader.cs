@@ -208,12 +208,9 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     // Only the root tree has reconfigurations of its own. Other trees publish those of the root tree.
     private static ReplicaOptions OptionsOf(TreeLoadContext tree)
     {
-        var options = tree.Options.Replica with { Tree = tree.Tree, Standby = tree is TreeContext { OutsideLeader.IsActive: true } };
+        var options = tree.Options.Replica with { Standby = tree is TreeContext { OutsideLeader.IsActive: true } };
         var newId = HistoryId.From(RandomNumberGenerator.GetBytes(sizeof(long)));
-
-        // Other trees are also created during an upgrade, when servers of 0.3.0 receive them without their identity.
-        newId = newId.WithOriginal(tree.IsRoot);
-        options = options with { Zab = options.Zab with { NewHistoryId = newId } };
+        options = ShippedOptions.For(options, tree.Tree, newId);
         return tree.Ensemble.Text.IsEmpty ? options : options with { Membership = Encoding.UTF8.GetBytes(MembershipListFormat.Format(tree.Ensemble.List.Servers)) };
     }
 }

@@ -2,7 +2,6 @@ using System.Net;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Storage;
@@ -117,7 +116,7 @@ public sealed record ServerConfiguration
         DataDirectory = string.Empty,
         LogDirectory = string.Empty,
         Secret = default,
-        Replica = new ReplicaOptions { TickTime = 3_000, Zab = new ZabOptions { ThriftyDelay = 16 } },
+        Replica = new ReplicaOptions { TickTime = 3_000, Zab = ShippedOptions.Zab },
     };
 
     /// <summary>This server's own line if it was removed from <see cref="Servers"/>.</summary>

@@ -30,7 +30,7 @@ internal sealed class LeaderCodeWarmUp
         var options = new ReplicaOptions
         {
             Secret = new byte[32],
-            Zab = new ZabOptions { NewHistoryId = new HistoryId(1), ThriftyDelay = 16 },
+            Zab = ShippedOptions.Zab with { NewHistoryId = new HistoryId(1) },
         };
         var empty = new RecoveredHistory(default, default, Zxid.Zero, Zxid.Zero, []);
         _cores = [.. ids.Select(id => new ReplicaCore(id, quorum, options, empty, new ReplicaState(), 1, id.Value))];

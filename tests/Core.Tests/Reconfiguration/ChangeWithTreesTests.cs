@@ -212,7 +212,7 @@ public class ChangeWithTreesTests
     public void Change_is_refused_while_a_server_of_an_earlier_version_is_connected()
     {
         _root.Kill(_root[3]);
-        _root[3].Options = _root.Options with { Zab = new ZabOptions() };
+        _root[3].Options = _root.Options with { Zab = TestOptions.Version030 };
         _root[3].Restart();
         _root[3].LedTrees = () => throw new InvalidOperationException("an earlier version cannot read this request");
         _root[3].Step(new ReplicaInput.Zab(new ZabInput.Elected(_root[1].Id)));

@@ -14,7 +14,6 @@ internal static class ServerChanges
         Membership = Encoding.ASCII.GetBytes(Lines(1, 2, 3).Replace(',', '\n')),
         Reconfiguration = true,
         SkipAcl = true,
-        Zab = new ZabOptions { NewHistoryId = new HistoryId(7) },
     };
 
     /// <summary>Starts the voters 1 to 3, and the servers 4 and 5 without a vote. All follow server 1.</summary>

@@ -11,7 +11,6 @@ public sealed class ReplicaComparisonTests
     private static readonly ReplicaOptions Options = new()
     {
         ReadOnlyMode = true,
-        Zab = new ZabOptions { NewHistoryId = new HistoryId(7) },
     };
 
     [Theory]
@@ -89,8 +88,15 @@ public sealed class ReplicaComparisonTests
     [InlineData(true, false, 0)]
     public void Idle_servers_are_asked_once_unless_digests_are_off_or_they_run_0_3_0(bool on, bool isNew, int expected)
     {
-        var zab = isNew ? Options.Zab : new ZabOptions();
-        var ensemble = new TestEnsemble(3, Options with { Zab = zab with { Digest = on } });
+        var zab = isNew ? TestOptions.Shipped : TestOptions.Version030;
+        var ensemble = new TestEnsemble(3, Options, elect: false);
+        foreach (var server in ensemble.Servers)
+        {
+            server.Options = ensemble.Options with { Zab = zab with { Digest = on } };
+            server.Restart();
+        }
+
+        ensemble.Elect(3);
         var requests = 0;
         ensemble.Sent = (_, envelope) => requests += envelope.Message is ZabMessage.HashRequest ? 1 : 0;
 

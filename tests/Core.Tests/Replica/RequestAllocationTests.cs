@@ -20,7 +20,7 @@ public class RequestAllocationTests
         _core = new ReplicaCore(
             new ServerId(1),
             new QuorumConfiguration(Zxid.Zero, [new Member(new ServerId(1), MemberRole.Participant)]),
-            new ReplicaOptions { Secret = new byte[16] },
+            new ReplicaOptions { Secret = new byte[16], Zab = TestOptions.Shipped },
             new RecoveredHistory(default, default, Zxid.Zero, Zxid.Zero, []),
             _state,
             firstChannel: 1,

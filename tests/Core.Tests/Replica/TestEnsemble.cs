@@ -16,7 +16,8 @@ internal sealed class TestEnsemble
 
     public TestEnsemble(int servers, ReplicaOptions? options = null, bool elect = true)
     {
-        Options = (options ?? new ReplicaOptions()) with { Secret = "0123456789abcdef0123456789abcdef"u8.ToArray() };
+        options = TestOptions.Complete(options ?? new ReplicaOptions());
+        Options = options with { Secret = "0123456789abcdef0123456789abcdef"u8.ToArray() };
         Configuration = new QuorumConfiguration(
             Zxid.Zero, Enumerable.Range(1, servers).Select(i => new Member(new ServerId(i), MemberRole.Participant)));
         Servers = [.. Configuration.Members.Select(m => new TestServer(this, m.Id))];
@@ -86,7 +87,7 @@ internal sealed class TestEnsemble
                 }
             }
 
-            if (!busy)
+            if (!busy && !Servers.Exists(s => s.SendDeferred()))
             {
                 return;
             }

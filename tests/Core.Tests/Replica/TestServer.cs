@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.History;
@@ -146,6 +147,21 @@ internal sealed class TestServer : ReplicaHarness
         return false;
     }
 
+    /// <summary>Ends a leader's delay of deferred replication, so that tests need not move the clock for it.</summary>
+    /// <returns>Whether it has sent anything.</returns>
+    public bool SendDeferred()
+    {
+        if (IsDown || RoleOf(Peer) is not LeaderRole { Broadcast.Due: < long.MaxValue } leader)
+        {
+            return false;
+        }
+
+        var effects = new List<Effect>();
+        leader.Broadcast.SendDeferred(effects);
+        effects.ForEach(Execute);
+        return effects.Count > 0;
+    }
+
     public void Post(ReplicaInput input) => _inputs.Enqueue(input);
 
     /// <summary>The process ends and starts again with what was logged.</summary>
@@ -168,6 +184,9 @@ internal sealed class TestServer : ReplicaHarness
     }
 
     public override string ToString() => $"server {Id}";
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_role")]
+    private static extern ref PeerRole RoleOf(ZabPeer peer);
 
     private ReplicaCore Build(ReplicaOptions options) =>
         new(Id, Committed, options, DiskImageRecovery.Begin(_disk.Image, int.MaxValue), State, (long)++_starts << 20, seed: Id.Value);

@@ -11,10 +11,9 @@ namespace GrainKeeper.Core.Tests.Replica;
 /// <summary>Tests the upgrade of server 3, which has received an original history with 0.3.0.</summary>
 public sealed class UpgradedJoinerTests
 {
-    private static readonly HistoryId Original = new HistoryId(7).WithOriginal(true);
+    private static readonly HistoryId Original = TestOptions.Shipped.NewHistoryId;
 
-    private readonly TestEnsemble _ensemble =
-        new(3, new ReplicaOptions { Zab = new ZabOptions { NewHistoryId = Original } }, elect: false);
+    private readonly TestEnsemble _ensemble = new(3, elect: false);
 
     private TestServer Joiner => _ensemble[3];
 
@@ -25,7 +24,7 @@ public sealed class UpgradedJoinerTests
     {
         Assert.True(_ensemble.TryElect(1, 2));
         new TestClient(_ensemble[1]).Connect().Create("/kept");
-        RestartJoiner(new ZabOptions(), leader: 1);
+        RestartJoiner(TestOptions.Version030, leader: 1);
 
         RestartJoiner(_ensemble.Options.Zab, leader);
 
@@ -38,7 +37,7 @@ public sealed class UpgradedJoinerTests
     {
         Assert.True(_ensemble.TryElect(1, 2));
         _ensemble[1].Command(new StandbyCommand.SetRecord(_ensemble[1].CreateRecord() with { IsSecond = true }));
-        RestartJoiner(new ZabOptions(), leader: 1);
+        RestartJoiner(TestOptions.Version030, leader: 1);
 
         RestartJoiner(_ensemble.Options.Zab, leader: 1);
 
@@ -49,7 +48,7 @@ public sealed class UpgradedJoinerTests
     public void Data_that_another_ensemble_of_that_version_has_written_stays_excluded()
     {
         Assert.True(_ensemble.TryElect(1, 2));
-        RestartJoiner(new ZabOptions(), leader: 1);
+        RestartJoiner(TestOptions.Version030, leader: 1);
         _ensemble.Kill(Joiner);
         Joiner.Empty(EmptyReason.Unknown);
         var configuration = Joiner.Committed;
@@ -78,7 +77,7 @@ public sealed class UpgradedJoinerTests
         _ensemble[2].Restart();
         Assert.True(_ensemble.TryElect(1, 2));
         new TestClient(_ensemble[1]).Connect().Create("/kept");
-        RestartJoiner(new ZabOptions { IsWitness = true }, leader: 1);
+        RestartJoiner(TestOptions.Version030 with { IsWitness = true }, leader: 1);
 
         RestartJoiner(_ensemble.Options.Zab with { IsWitness = true }, leader: 1);
 

@@ -11,8 +11,7 @@ namespace GrainKeeper.Core.Tests.Standby;
 /// <summary>Tests an active ensemble of three whose only remaining disk lacks the last write.</summary>
 public class RestoreInPairTests
 {
-    private readonly TestEnsemble _ensemble =
-        new(3, new ReplicaOptions { Zab = new ZabOptions { NewHistoryId = new HistoryId(7) } });
+    private readonly TestEnsemble _ensemble = new(3);
 
     private readonly StandbyRecord _record;
     private readonly TestClient _writer;

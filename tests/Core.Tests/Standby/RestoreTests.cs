@@ -12,8 +12,7 @@ public class RestoreTests
 {
     private const int Ephemeral = 1;
 
-    private readonly TestEnsemble _ensemble =
-        new(3, new ReplicaOptions { Zab = new ZabOptions { NewHistoryId = new HistoryId(7) } });
+    private readonly TestEnsemble _ensemble = new(3);
 
     private readonly TestClient _idle;
     private readonly TestClient _writer;

@@ -56,7 +56,8 @@ public sealed class AdaptiveLeaderTimeoutTests
 
     private static ZabProbe Following(bool learns)
     {
-        var follower = new ZabProbe(1, 3, new ZabOptions { LearnsSilence = learns }).Start().Elect(3).Receive(3, new ZabMessage.LeaderInfo(new Epoch(1))).FlushAll();
+        var follower = new ZabProbe(1, 3, TestOptions.Shipped with { LearnsSilence = learns })
+            .Start().Elect(3).Receive(3, new ZabMessage.LeaderInfo(new Epoch(1))).FlushAll();
         follower.Receive(3, new ZabMessage.SyncDiff(Zxid.Zero), new ZabMessage.NewLeader(new Epoch(1), Zxid.Zero)).FlushAll();
         return follower.Receive(3, new ZabMessage.UpToDate(Zxid.Zero));
     }

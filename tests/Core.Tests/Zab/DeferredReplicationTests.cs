@@ -148,7 +148,8 @@ public sealed class DeferredReplicationTests
 
     private static ZabProbe Leading(int delay, int recent, params int[] clientsAt)
     {
-        var leader = new ZabProbe(3, 3, new ZabOptions { ThriftyDelay = delay, RecentTxns = recent }).Lead(1, 2);
+        var options = TestOptions.Shipped with { ThriftyDelay = delay, RecentTxns = recent };
+        var leader = new ZabProbe(3, 3, options).Lead(1, 2);
         leader.Application.ClientsAt = clientsAt;
         return leader;
     }

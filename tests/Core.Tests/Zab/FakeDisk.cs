@@ -34,6 +34,7 @@ internal sealed class FakeDisk
     public void Seed(Epoch epoch, params Txn[] log)
     {
         Image.AcceptedEpoch = Image.CurrentEpoch = epoch;
+        Image.HistoryId = TestOptions.Shipped.NewHistoryId;
         Array.ForEach(log, Image.Append);
     }
 

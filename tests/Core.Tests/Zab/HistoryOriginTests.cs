@@ -152,7 +152,7 @@ public sealed class HistoryOriginTests
     [Fact]
     public void Server_of_an_earlier_version_that_helped_to_form_the_ensemble_joins_after_its_upgrade()
     {
-        var net = new ZabNetwork(3);
+        var net = new ZabNetwork(3).OfVersion030();
         net[3].NewHistoryId = new HistoryId(3).WithOriginal(true);
         net.StartAll().Lead(3, 1, 3).Propose("kept");
         net.Settle();
@@ -166,7 +166,7 @@ public sealed class HistoryOriginTests
     [Fact]
     public void Server_rejoins_the_first_leader_of_an_ensemble_that_an_earlier_version_helped_to_form()
     {
-        var net = new ZabNetwork(3);
+        var net = new ZabNetwork(3).OfVersion030();
         net[2].NewHistoryId = new HistoryId(2).WithOriginal(true);
         net[3].NewHistoryId = new HistoryId(3).WithOriginal(true);
         net.StartAll().Lead(3).Propose("kept");
@@ -204,7 +204,7 @@ public sealed class HistoryOriginTests
     [Fact]
     public void Existing_history_gets_its_identity_when_the_last_voter_is_upgraded()
     {
-        var net = new ZabNetwork(3).StartAll();
+        var net = new ZabNetwork(3).OfVersion030().StartAll();
         net.Lead(3).Propose("old");
         net.Settle();
         foreach (var (upgraded, leader) in new[] { (1, 3), (3, 1), (2, 1) })

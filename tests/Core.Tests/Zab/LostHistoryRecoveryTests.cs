@@ -11,8 +11,9 @@ public sealed class LostHistoryRecoveryTests
     public void Server_with_lost_history_does_not_count_toward_a_quorum_until_it_has_recovered()
     {
         var net = new ZabNetwork(3).StartAll();
+        net.Lead(3);
         net.Crash(2);
-        net.Lead(3, 1, 3).Propose("reported as committed");
+        net[3].Propose("reported as committed");
         net.Settle();
         net.Crash(1);
         net.Crash(3);

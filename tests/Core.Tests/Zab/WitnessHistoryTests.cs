@@ -33,7 +33,8 @@ public sealed class WitnessHistoryTests
     public void Emptied_leader_stores_the_identity_before_the_transactions_of_the_witness()
     {
         var id = new HistoryId(0xf0).WithOriginal(true);
-        var leader = new ZabProbe(2, Configuration(), new ZabOptions { NewHistoryId = new HistoryId(2) });
+        var leader = new ZabProbe(2, Configuration());
+        leader.Disk.Image.Empty();
         leader.Start().Elect(2).Join(Witness, accepted: 1, witness: true, origin: new(id, true, default)).FlushAll();
 
         leader.Receive(Witness, AckEpoch(1, 1, 4));

@@ -24,13 +24,13 @@ internal sealed class ZabChaos
         _random = new Random(seed);
         _participants = participants;
         _trouble = Pick(2, 6, 15, 40);
-        var options = new ZabOptions
+        var options = TestOptions.Shipped with
         {
             HeartbeatInterval = 250,
             SyncTimeout = 2_000,
             LearnsSilence = seed % 2 == 0,
             InitTimeout = 5_000,
-            ThriftyDelay = seed % 3 * 20,
+            ThriftyDelay = seed % 3 * TestOptions.Shipped.ThriftyDelay,
             RecentTxns = Pick(1, 3, 10, 1_000),
             RecentBytes = Pick(100, 1_000, 1_000_000),
             MaxOutstanding = Pick(3, 20, 1_000),
@@ -42,6 +42,7 @@ internal sealed class ZabChaos
         _net = new ZabNetwork(participants, observers, options);
         foreach (var node in _net.Nodes.Values)
         {
+            node.ClientsAt = [1];
             node.RecentOnStart = Pick(0, 1, 5, 1_000);
         }
     }
@@ -63,6 +64,12 @@ internal sealed class ZabChaos
     public void Run(int steps)
     {
         _net.StartAll();
+        if (_random.Next(3) != 0)
+        {
+            // Faults during the founding leave empty voters, for which leaders wait. Such runs commit little.
+            _net.Lead(1);
+        }
+
         for (var i = 0; i < steps; i++)
         {
             Act();
@@ -243,7 +250,7 @@ internal sealed class ZabChaos
         else if (Any() is { IsUp: true } node)
         {
             _net.Crash(node.Id.Value, _random.Next(node.Disk.Waiting + 1));
-            if (_damages && _random.Next(3) == 0 && (LostVoters + 1) * 2 < _participants)
+            if (_damages && _random.Next(3) == 0 && (VotersWithoutData + 1) * 2 < _participants)
             {
                 // The servers with intact disks must remain a quorum. Otherwise no server could know what was committed.
                 Damages++;
@@ -252,7 +259,8 @@ internal sealed class ZabChaos
         }
     }
 
-    private int LostVoters => _net.Nodes.Values.Count(n => n.Id.Value <= _participants && n.Disk.Image.Lost is not null);
+    private int VotersWithoutData =>
+        _net.Nodes.Values.Count(n => n.Id.Value <= _participants && n.Disk.Image.CurrentEpoch == Epoch.None);
 
     /// <summary>Reports a serving leader, or one that was serving when the host looked, to servers with a lost history.</summary>
     private void NotifyServersWithLostHistory()

@@ -24,7 +24,7 @@ internal sealed class ZabNetwork
     public ZabNetwork(QuorumConfiguration configuration, ZabOptions? options = null, int nonMembers = 0)
     {
         Configuration = configuration;
-        Options = options ?? new ZabOptions();
+        Options = TestOptions.Complete(options);
         var ids = configuration.Members.Select(m => m.Id).ToList();
         for (var i = 0; i < nonMembers; i++)
         {
@@ -59,6 +59,17 @@ internal sealed class ZabNetwork
         Zxid.Zero,
         Enumerable.Range(1, participants).Select(i => new Member(new ServerId(i), MemberRole.Participant))
             .Concat(Enumerable.Range(participants + 1, observers).Select(i => new Member(new ServerId(i), MemberRole.Observer))));
+
+    /// <summary>Makes all servers run 0.3.0, until a test sets their <see cref="ZabNode.NewHistoryId"/>.</summary>
+    public ZabNetwork OfVersion030()
+    {
+        foreach (var node in Nodes.Values)
+        {
+            node.NewHistoryId = HistoryId.None;
+        }
+
+        return this;
+    }
 
     public ZabNetwork StartAll()
     {

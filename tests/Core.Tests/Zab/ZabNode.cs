@@ -20,6 +20,7 @@ internal sealed class ZabNode : ReplicaHarness
         Id = id;
         _initial = initial;
         _options = options;
+        NewHistoryId = new HistoryId(id.Value + 1L).WithOriginal(options.NewHistoryId.IsOriginal);
     }
 
     public ServerId Id { get; }
@@ -33,6 +34,9 @@ internal sealed class ZabNode : ReplicaHarness
     public bool IsUp { get; private set; }
 
     public HistoryId NewHistoryId { get; set; }
+
+    /// <inheritdoc cref="FakeApplication.ClientsAt"/>
+    public IReadOnlyList<int>? ClientsAt { get; set; }
 
     public int RecentOnStart { get; set; } = int.MaxValue;
 
@@ -53,7 +57,7 @@ internal sealed class ZabNode : ReplicaHarness
         Assert.False(IsUp);
         IsUp = true;
         var history = Disk.Recover(RecentOnStart);
-        Application = new FakeApplication { ClientsAt = _options.ThriftyDelay == 0 ? null : [1] };
+        Application = new FakeApplication { ClientsAt = ClientsAt };
         Application.Load(Disk);
         Application.OnDeliver = (before, txn) => _network.OnDelivered(this, before, txn);
         Application.OnRole = (role, phase) => _network.OnRole(this, role, phase);

@@ -19,7 +19,10 @@ internal sealed class ZabProbe : ReplicaHarness
     {
         Self = new ServerId(self);
         _configuration = configuration;
-        _options = options ?? new ZabOptions();
+        _options = TestOptions.Complete(options);
+
+        // All servers know the identity, and none has lost data. Tests of founding use a whole network.
+        (Disk.Image.HistoryId, Disk.Image.EmptyReason) = (_options.NewHistoryId, EmptyReason.NothingToRecover);
     }
 
     public ZabProbe(int self, int servers, ZabOptions? options = null)
@@ -116,6 +119,7 @@ internal sealed class ZabProbe : ReplicaHarness
         int learner, int accepted, bool observer = false, bool witness = false, HistoryOrigin? origin = null)
     {
         _channels[learner] = (ZabChannel.NumberOf(new ServerId(learner), Self, ++_opened), 0);
+        origin ??= new HistoryOrigin(Peer.HistoryId, HasTransactions: accepted > 0, EmptyReason.NothingToRecover);
         var info = new ZabMessage.FollowerInfo(new Epoch(accepted), observer, Zxid.Zero, witness) { Origin = origin };
         return Receive(learner, info);
     }

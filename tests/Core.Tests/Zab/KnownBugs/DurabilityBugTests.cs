@@ -31,6 +31,8 @@ public sealed class DurabilityBugTests
     public void ZOOKEEPER_3911_leader_commits_its_history_only_after_a_quorum_has_it_on_disk()
     {
         var net = new ZabNetwork(3);
+        net[1].Disk.Seed(new Epoch(1));
+        net[2].Disk.Seed(new Epoch(1));
         net[3].Disk.Seed(new Epoch(1), Ts(1, 1, 3));
         net.StartAll();
         net.Crash(1);
@@ -95,6 +97,8 @@ public sealed class DurabilityBugTests
     public void ZOOKEEPER_4646_synchronized_history_survives_on_the_only_follower_that_acked_it()
     {
         var net = new ZabNetwork(3);
+        net[1].Disk.Seed(new Epoch(1));
+        net[2].Disk.Seed(new Epoch(1));
         net[3].Disk.Seed(new Epoch(1), Ts(1, 1, 5));
         net.StartAll();
         net.Cut(1, 3);

@@ -1,0 +1,28 @@
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Core.Tests;
+
+/// <summary>Makes the harnesses run the shipped protocol, unless a test names another one.</summary>
+internal static class TestOptions
+{
+    /// <summary>The options of a server's root tree. The harnesses do not change options derived from these.</summary>
+    public static ZabOptions Shipped { get; } = Complete(new ZabOptions());
+
+    /// <summary>The protocol of version 0.3.0, for <see cref="Replica.TestServer.Options"/>.</summary>
+    public static ZabOptions Version030 { get; } = new();
+
+    /// <summary>Adds the shipped switches to a test's limits. Options with an identity are complete already.</summary>
+    public static ReplicaOptions Complete(ReplicaOptions limits)
+    {
+        var zab = limits.Zab with
+        {
+            LearnsSilence = ShippedOptions.Zab.LearnsSilence,
+            ThriftyDelay = ShippedOptions.Zab.ThriftyDelay,
+        };
+        return zab.ChecksOrigin ? limits : ShippedOptions.For(limits with { Zab = zab }, limits.Tree, new HistoryId(7));
+    }
+
+    /// <inheritdoc cref="Complete(ReplicaOptions)"/>
+    public static ZabOptions Complete(ZabOptions? limits) => Complete(new ReplicaOptions { Zab = limits ?? new() }).Zab;
+}
