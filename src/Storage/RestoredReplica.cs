@@ -1,5 +1,5 @@
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -19,8 +19,8 @@ public static class RestoredReplica
             ?? throw new StorageException($"{directory} has no valid file '{FileNames.Identity}': name a replica");
         var loaded = new ReplicaRecoveryTarget();
         var history = StorageRecovery.Run(files, options, loaded, NullLogger.Instance).History;
-        var later = loaded.State.Standby?.EpochAfterRestore(history.LastLogged.Epoch)
-            ?? Lineage.EpochAfterRestore(history.LastLogged.Epoch, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        var (isRoot, time) = (options.Tree == "root", DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        var later = RestoreEpoch.Find(loaded.State, isRoot, history.LastLogged.Epoch, history.AcceptedEpoch, time);
         if (later == Epoch.None)
         {
             throw new StorageException(

@@ -17,7 +17,8 @@ internal static class TestOptions
     {
         var zab = limits.Zab with
         {
-            LearnsSilence = ShippedOptions.Zab.LearnsSilence,
+            // As in a server, a configured sync timeout is exact.
+            LearnsSilence = limits.Zab.SyncTimeout == ShippedOptions.Zab.SyncTimeout,
             ThriftyDelay = ShippedOptions.Zab.ThriftyDelay,
         };
         return zab.ChecksOrigin ? limits : ShippedOptions.For(limits with { Zab = zab }, limits.Tree, new HistoryId(7));

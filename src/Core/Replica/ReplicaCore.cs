@@ -42,7 +42,7 @@ namespace GrainKeeper.Core.Replica;
 /// when it stops serving. When ZAB asks for a restart, this core ends, and the host builds another one from the disk.
 /// </para>
 /// </remarks>
-public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOriginApplication
+public sealed class ReplicaCore : IZabApplication
 {
     // Session ids must not repeat after a restart. The first id is firstChannel * 8, and the host sets firstChannel to 8,192 * the start time
     // in milliseconds. So each start has 65,536 ids for every millisecond until the next start.
@@ -61,6 +61,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
     private readonly AuditTrail? _audit;
     private readonly AccessPolicy _access;
     private readonly ReplicaReportBuilder _reports;
+    private readonly TreeLineage _lineage;
     private readonly StandbyCoordinator _standby;
     private readonly ServerChangeGuard _serverChanges;
     private readonly ReplicaHostInfo _host = new();
@@ -120,7 +121,11 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
         var committed = state.CommittedMembership?.Quorum is { } known && known.Version > configuration.Version ? known : configuration;
         var zab = options.Zab with { AdoptsConfigurations = !_listsTrees };
         _peer = new ZabPeer(self, committed, zab, history, this, firstChannel);
-        _standby = new StandbyCoordinator(self, options, state, _peer, _host, firstChannel << SessionBits) { Propose = ProposeOwn };
+        _lineage = new TreeLineage(state, _peer, _listsTrees, () => _standby!.Epochs, ProposeOwn);
+        _standby = new StandbyCoordinator(options, state, _peer, _lineage, _host, firstChannel << SessionBits)
+        {
+            Propose = ProposeOwn,
+        };
         _serverChanges = new ServerChangeGuard(state, _peer, _standby.ServerLists, firstChannel);
         _prefetcher = new CommitPrefetcher(state, _peer.History);
         _connections = new ConnectedClients(options);
@@ -259,11 +264,15 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
         return _state.BeginRestore();
     }
 
-    Epoch IZabApplication.ChooseEpoch(Epoch next) => _standby.ChooseEpoch(next);
+    Epoch IZabApplication.ChooseEpoch(Epoch next)
+    {
+        _standby.OnElected();
+        return _lineage.Choose(next);
+    }
 
-    Epoch IRestorableApplication.FindEpochAfterLoss() => _standby.FindEpochAfterLoss();
+    bool IZabApplication.MayLeadAfterLoss() => _lineage.MayLeadAfterLoss(_now.Wall);
 
-    OriginEvidence IOriginApplication.FindEvidence() => OriginNote.Read(_state);
+    OriginEvidence IZabApplication.FindEvidence() => _lineage.Evidence;
 
     bool IZabApplication.MayPromise(Epoch epoch) => _standby.MayPromise(epoch);
 
@@ -371,6 +380,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
         _changes.End();
         _clients.CloseFlooded(waiting, _changes);
         _standby.OnApplied(header.Type);
+        _lineage.OnApplied();
         _treesChanged |= _changes.TreesChanged;
         if (_peer.Phase == ZabPhase.Broadcast)
         {
@@ -383,6 +393,12 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
         }
 
         _leader?.Applied(txn.Zxid, closedSession);
+        if (_leader is not null && _lineage.FindStepDownReason() is { } unmet)
+        {
+            // Requests that wait must not get zxids of this epoch.
+            _peer.Leave(unmet);
+        }
+
         _clients.OnApplied(txn.Zxid, waiting is { Phase: ClientPhase.Closed } ? null : waiting, header, _changes);
         if (_changes.ReplacesPasswords || (_state.IssuesPairPasswords && !issuedPairPasswords))
         {
@@ -414,8 +430,9 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
             StopServing("this server has lost its leader", mayHold: _peer.Configuration.Contains(_self), now, effects);
         }
 
+        _lineage.EndLeadership();
         _standby.OnRoleChanged(phase);
-        if (phase == ZabPhase.Broadcast && _standby.MayServe(isServing: false))
+        if (phase == ZabPhase.Broadcast && MayServe(isServing: false))
         {
             StartServing(role, leader, now, effects);
         }
@@ -453,6 +470,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
     {
         _leader?.LearnerJoined(learner);
         _standby.OnLearnerJoined();
+        _lineage.OnLearnerJoined();
     }
 
     void IZabApplication.LearnerLost(ServerId learner, Now now, List<Effect> effects) => _leader?.LearnerLost(learner);
@@ -655,7 +673,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
     /// <summary>Starts or stops serving clients when this ensemble has become active or standby, or its permission to serve has changed.</summary>
     private void UpdateService(List<Effect> effects)
     {
-        if (_peer.Phase == ZabPhase.Broadcast && _standby.MayServe(_isServing) != _isServing)
+        if (_peer.Phase == ZabPhase.Broadcast && MayServe(_isServing) != _isServing)
         {
             if (_isServing)
             {
@@ -687,20 +705,29 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
         }
 
         _clients.Service = service;
-        _clients.SetLineage(_standby.Lineage);
+        _clients.SetLineage(_lineage.Lineage);
         _clients.CopyAge = _standby.CopyAge;
         _leader?.Hold(_standby.IsHolding);
     }
 
+    private bool MayServe(bool isServing) =>
+        (isServing || (_lineage.Unmet is null && !_lineage.MustStore)) && _standby.MayServe(isServing);
+
     private void ContinueStandby(List<Effect> effects)
     {
+        if (_standby.CanPropose && !_standby.IsHolding && !_standby.IsSteppingDown)
+        {
+            _lineage.Continue(_isServing, _now.Wall);
+        }
+
         _standby.Finish(_isServing, effects);
-        if ((_standby.IsPaired || _standby.IsStoringLineage) && _leader?.Flush(effects) != false)
+        if ((_standby.IsPaired || _lineage.IsStoring) && _leader?.Flush(effects) != false)
         {
             _peer.Flush(_now, effects);
         }
 
-        if (_standby.TakeStepDownReason() is { } reason && _peer.Role != ReplicaRole.Looking)
+        if ((_standby.TakeStepDownReason() ?? _lineage.FindStepDownReason()) is { } reason
+            && _peer.Role != ReplicaRole.Looking)
         {
             _peer.Step(new ZabInput.StepDown(reason), _now, effects);
         }
@@ -745,7 +772,7 @@ public sealed class ReplicaCore : IZabApplication, IRestorableApplication, IOrig
         var started = new TransactionLogEvent.LeadershipStarted(
             _ledEpoch, _state.TransactionRecordTable.Copy(), _leaderClockOffset)
         {
-            Lineage = _standby.Lineage,
+            Lineage = _lineage.Lineage,
             Pair = _standby.Record,
         };
         effects.Add(new ReplicaEffect.TransactionLogNotification(started));

@@ -27,14 +27,15 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// <summary>The node that stores the lineage after the end of a pair, and after a restore.</summary>
     public const string StoredPath = "/zookeeper/config/lineage";
 
-    /// <summary>More epochs than a history uses between a copy and its restore, and than a migration skips.</summary>
-    private const int EpochsOfRestore = 1 << 21;
+    /// <summary>More epochs than elections use between a copy and its restore. Tokens pass 2^53 in epoch 2^21.</summary>
+    internal const int EpochsOfRestore = 100_000;
 
     /// <summary>More than the epochs of trees differ after one restore, and less than any restore skips.</summary>
     private const int SpreadOfTrees = 1_024;
 
-    private const long StartOf2020 = 1_577_836_800_000;
-    private const long MaxMinutes = 1 << 26;
+    private const long StartOf2026 = 1_767_225_600_000;
+    private const long TimeOfEpoch = 10 * 60_000;
+    private const long MaxEpochsOfTime = 1 << 23;
 
     /// <summary>
     /// Names fences and prepared transactions in databases. Both ensembles of a pair have the same one, and the active
@@ -63,13 +64,13 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// <summary>Returns the lowest epoch for a restored tree. It exceeds the epochs of the lost history.</summary>
     /// <param name="last">The last epoch in the restored data.</param>
     /// <param name="time">
-    /// The wall-clock time in ms. Each minute since 2020 adds an epoch, so that a later restore of the same data also
-    /// skips the epochs that followed the earlier one.
+    /// The wall-clock time in ms. Every ten minutes since 2026 add an epoch, so that a later restore of the same data
+    /// also skips the epochs that followed the earlier one.
     /// </param>
     public static Epoch EpochAfterRestore(Epoch last, long time = 0)
     {
-        var minutes = Math.Clamp((time - StartOf2020) / 60_000, 0, MaxMinutes);
-        return new((int)Math.Min(last.Value + minutes + EpochsOfRestore, int.MaxValue - 1));
+        var ofTime = Math.Clamp((time - StartOf2026) / TimeOfEpoch, 0, MaxEpochsOfTime);
+        return new((int)Math.Min(last.Value + ofTime + EpochsOfRestore, int.MaxValue - 1));
     }
 
     /// <summary>Adds that transactions before an epoch may be missing.</summary>

@@ -180,10 +180,8 @@ internal sealed class Discovery(
             return false;
         }
 
-        if (emptyVoters.MayHaveLostHistory && peer.Application is IRestorableApplication application
-            && application.FindEpochAfterLoss() is var later && History.AcceptedEpoch < later)
+        if (emptyVoters.MayHaveLostHistory && !peer.Application.MayLeadAfterLoss())
         {
-            peer.NoteAcceptedEpoch(later);
             peer.Leave("the servers with data may lack committed transactions, whose epochs must not be used again");
             return false;
         }

@@ -103,10 +103,3 @@ internal sealed class EmptyVoters
             ? _peer.Configuration.IsQuorum(withData)
             : _peer.History.Configurations.MeetsEveryQuorum(withData);
 }
-
-/// <summary>An application that must know when its history may have lost committed transactions.</summary>
-internal interface IRestorableApplication
-{
-    /// <summary>Returns the lowest epoch for a leader in that case.</summary>
-    Epoch FindEpochAfterLoss();
-}

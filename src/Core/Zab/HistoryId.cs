@@ -84,13 +84,6 @@ internal readonly record struct OriginEvidence(HistoryId Noted, ServerId? Witnes
         && (isWitness ? learner == Witness : OfPair != HistoryId.None && origin.Evidence == OfPair);
 }
 
-/// <summary>An application that keeps <see cref="OriginEvidence"/> in its state.</summary>
-internal interface IOriginApplication
-{
-    /// <summary>Reads the evidence from the applied state.</summary>
-    OriginEvidence FindEvidence();
-}
-
 /// <summary>Why a replica has never entered an epoch. The values are sent between servers.</summary>
 public enum EmptyReason
 {

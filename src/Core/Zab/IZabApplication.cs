@@ -33,6 +33,15 @@ public interface IZabApplication
     /// <param name="next">The epoch after the highest one that a server is known to have accepted.</param>
     Epoch ChooseEpoch(Epoch next) => next;
 
+    /// <summary>
+    /// Whether this prospective leader may enter its accepted epoch, although committed transactions may be missing.
+    /// If not, <see cref="ChooseEpoch"/> returns a later one next time.
+    /// </summary>
+    bool MayLeadAfterLoss() => true;
+
+    /// <summary>Reads from the applied state what it shows of its origin.</summary>
+    internal OriginEvidence FindEvidence() => default;
+
     /// <summary>Whether this server may promise an epoch to a prospective leader.</summary>
     bool MayPromise(Epoch epoch) => true;
 

@@ -60,7 +60,7 @@ internal sealed class ZabHistory
         ? Origin with { Evidence = ofPair }
         : Origin;
 
-    public OriginEvidence Evidence => (_application as IOriginApplication)?.FindEvidence() ?? default;
+    public OriginEvidence Evidence => _application.FindEvidence();
 
     public Zxid LastLogged => RecentLog.Last;
 

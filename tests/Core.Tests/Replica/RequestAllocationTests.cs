@@ -88,6 +88,7 @@ public class RequestAllocationTests
                 ZabEffect.Append append => append.Token,
                 ZabEffect.WriteAcceptedEpoch accepted => accepted.Token,
                 ZabEffect.WriteCurrentEpoch current => current.Token,
+                ZabEffect.WriteHistoryId current => current.Token,
                 _ => token,
             };
         }

@@ -44,17 +44,13 @@ public class RestoreRequestTests
     public void Leader_below_the_epoch_floor_steps_down_and_the_next_one_reaches_it()
     {
         var (leader, follower) = (_ensemble.Leader, _ensemble.Follower);
-        Assert.Equal(ErrorCode.Ok, Super().Error(OpCode.Create, Frames.Create(EpochFloor.Path, "5000")));
+        Assert.Equal(ErrorCode.Ok, Super().Error(OpCode.Create, Frames.Create(EpochFloor.Path, "500000")));
         Assert.False(leader.Core.Status.Serving);
 
-        // Another leader steps down at its first transaction.
-        _ensemble.Elect(follower.Id.Value);
-        new TestClient(follower).BeginConnect();
-        _ensemble.Run();
-        Assert.False(follower.Core.Status.Serving);
         _ensemble.Elect(follower.Id.Value);
         Assert.All(_ensemble.Servers, s =>
-            Assert.Equal((true, 5_000), (s.Core.Status.Serving, s.Peer.CurrentEpoch.Value)));
+            Assert.Equal((true, 500_000), (s.Core.Status.Serving, s.Peer.CurrentEpoch.Value)));
+        Assert.Equal(ErrorCode.NoNode, Super().Exists(Core.Standby.Lineage.StoredPath).Error);
     }
 
     [Theory]

@@ -75,7 +75,7 @@ public class PairRoleTests
         _server.Restart();
         Elect();
 
-        var complete = isPromoted ? _standby.PromotionEpoch(2) : _standby.FollowingEpoch(1);
+        var complete = isPromoted ? _standby.PromotionEpoch(4) : _standby.FollowingEpoch(1);
         Assert.Equal(
             new Lineage(complete, _standby.ActiveEpoch(1), isPromoted ? 0 : 7) { Id = isPromoted ? 7 : ~7 },
             _server.StandbyEffects.OfType<ReplicaEffect.StandbyChanged>().Last().State.Lineage);

@@ -87,11 +87,11 @@ public class RestoreTests
     [Fact]
     public void Later_restore_of_the_same_copy_skips_the_epochs_of_the_earlier_one()
     {
-        var (copy, time) = (_copied.Epoch, _ensemble.Now.Wall);
+        var (copy, time) = (_copied.Epoch, TimeOf(2027));
 
         var (first, second) = (Lineage.EpochAfterRestore(copy, time), Lineage.EpochAfterRestore(copy, time + 600_000));
 
-        Assert.Equal(first.Value + 10, second.Value);
+        Assert.Equal(first.Value + 1, second.Value);
     }
 
     [Fact]
@@ -106,6 +106,39 @@ public class RestoreTests
         Assert.Equal(_program.SessionId, Attach(_program, _copied));
     }
 
+    [Theory]
+    [InlineData(2027, 12)]
+    [InlineData(2036, 3)]
+    public void Tokens_stay_exact_as_doubles_after_several_restores(int year, int restores)
+    {
+        _ensemble.Jump(TimeOf(year) - _ensemble.Now.Wall);
+        for (var i = 0; i < restores; i++)
+        {
+            var before = _ensemble[3].Peer.CurrentEpoch;
+            _ensemble.Servers.ForEach(_ensemble.Kill);
+            _ensemble[2].Empty(EmptyReason.Unknown);
+            _ensemble[3].Empty(EmptyReason.Unknown);
+
+            Assert.True(Lead(1).Lineage.MayHaveLost(before.Value + 100_000));
+        }
+
+        Assert.InRange(_ensemble[1].State.LastApplied.Value, 0, 1L << 53);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Epoch_of_a_finished_migration_neither_shows_nor_hides_a_loss(bool isLost)
+    {
+        _ensemble.Servers.Where(s => isLost && s != _ensemble[3]).ToList().ForEach(s => s.Empty(EmptyReason.Unknown));
+
+        var (lineage, _) = Lead(3, accepted: new Epoch(Core.Migration.MigrationRules.EpochsOfMigration + 1));
+
+        Assert.Equal(isLost, lineage.MayHaveLost(_last.Epoch.Value));
+    }
+
+    private static long TimeOf(int year) => new DateTimeOffset(year, 1, 1, 0, 0, 0, default).ToUnixTimeMilliseconds();
+
     private static void BeginTransaction(TestClient program, int id)
     {
         program.Create($"/shop/grainkeeper/transactions/{id}");
@@ -116,9 +149,10 @@ public class RestoreTests
         .Connect(session: before.SessionId, password: before.Password, seen: seen.Value).SessionId;
 
     /// <summary>Starts all servers. A restore needs a second election, for its epoch.</summary>
-    private (Lineage Lineage, Epoch Epoch) Lead(int leader)
+    private (Lineage Lineage, Epoch Epoch) Lead(int leader, Epoch accepted = default)
     {
         _ensemble.Servers.ForEach(s => s.Restart());
+        _ensemble[leader].Peer.NoteAcceptedEpoch(accepted);
         for (var i = 0; i < 2 && !_ensemble[leader].Core.Status.Serving; i++)
         {
             _ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.Zab(new ZabInput.Elected(new ServerId(leader)))));

@@ -85,6 +85,32 @@ public class SuccessivePairsTests
     }
 
     [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Detach_before_the_replaced_ensemble_returns_counts_its_next_generation_as_lost(bool isRestarted)
+    {
+        var server = new TestEnsemble(1).Leader;
+        var record = server.CreateRecord() with { IsSecond = true };
+        server.Command(new StandbyCommand.SetRecord(record));
+        server.Command(new StandbyCommand.GiveTicket(9));
+        server.Command(new StandbyCommand.Promote(9, 2, IsStated: true));
+        var (own, lost) = (server.State.LastApplied, Zxid.Of(record.ActiveEpoch(3), 1));
+        if (isRestarted)
+        {
+            server.Restart();
+            server.Run(new ReplicaInput.Tick());
+        }
+
+        server.Command(new StandbyCommand.LeavePair(7, PairRole.Active, PairRole.Alone, IsStated: true), ticket: 2);
+
+        var started = server.TransactionLogEvents.OfType<TransactionLogEvent.LeadershipStarted>().Last();
+        Assert.Null(Assert.Single(server.Results(2)));
+        Assert.True(server.Core.Status.Serving && server.State.IsCutOff(lost) && !server.State.IsCutOff(own));
+        Assert.True(started.Lineage.MayHaveLost(lost.Epoch.Value));
+        Assert.False(started.Lineage.MayHaveLost(server.Peer.CurrentEpoch.Value));
+    }
+
+    [Theory]
     [InlineData(true)]
     [InlineData(false)]
     public void Promotion_exceeds_the_epochs_in_which_the_active_ensemble_serves_after_a_failed_one(bool isUpgraded)

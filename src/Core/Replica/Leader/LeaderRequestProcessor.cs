@@ -297,13 +297,6 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         {
             _sessions.Remove(closedSession);
         }
-
-        // If another server is elected next, it does the same after its first transaction. A pair chooses its epochs.
-        if (_state.Standby is null && EpochFloor.Read(_state.Tree) is var floor && floor > _peer.AcceptedEpoch)
-        {
-            _peer.NoteAcceptedEpoch(new Epoch(floor.Value - 1));
-            _peer.Leave($"{EpochFloor.Path} requires epoch {floor} after a restore");
-        }
     }
 
     /// <summary>Holds back all proposals except those of <see cref="Propose"/>, or ends the hold.</summary>

@@ -38,17 +38,18 @@ internal sealed class DetachedReconfiguration(
 
     public bool IsInUse(ReadOnlySpan<byte> tree) => false;
 
-    /// <summary>Proposes the change. Returns the refusal, or <see cref="PendingCommands.Pending"/>.</summary>
-    public string Propose(long ticket, StandbyCommand.Reconfigure command, long time)
+    /// <summary>Proposes the change.</summary>
+    public CommandResult Propose(long ticket, StandbyCommand.Reconfigure command, long time)
     {
         if (state.Standby is not { IsDetached: true })
         {
-            return "this ensemble is not a detached standby: repeat the command";
+            return CommandResult.Refused("this ensemble is not a detached standby: repeat the command");
         }
 
         if (!options.Reconfiguration || HasOtherTrees || Current is not { } current)
         {
-            return "this needs reconfigEnabled, more than one server, and no tree other than root";
+            return CommandResult.Refused(
+                "this needs reconfigEnabled, more than one server, and no tree other than root");
         }
 
         var zxid = peer.NextZxid;
@@ -57,13 +58,15 @@ internal sealed class DetachedReconfiguration(
             || !ReconfigurationPlan.IsAllowed(next, current, this)
             || QuorumOf(next) is not { } quorum)
         {
-            return "the new list is invalid: it needs two participants and no witness, remaining servers must keep "
-                + "their hosts and ports, and no port of a host may be used twice";
+            return CommandResult.Refused(
+                "the new list is invalid: it needs two participants and no witness, remaining servers must keep "
+                + "their hosts and ports, and no port of a host may be used twice");
         }
 
         if (!IsQuorumSynced(quorum))
         {
-            return "too few servers of the new list are synchronized: start them, and repeat the command";
+            return CommandResult.Refused(
+                "too few servers of the new list are synchronized: start them, and repeat the command");
         }
 
         var output = new ArrayBufferWriter<byte>();
@@ -74,7 +77,7 @@ internal sealed class DetachedReconfiguration(
         writer.End();
         peer.Propose(TxnKind.Reconfiguration, Membership.Compose(quorum, output.WrittenSpan));
         commands.AwaitCommit(ticket, zxid);
-        return PendingCommands.Pending;
+        return CommandResult.Pending;
     }
 
     private static QuorumConfiguration? QuorumOf(MembershipList list)

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
 /// Changes the <see cref="PairRole"/> when an ensemble joins or leaves a pair, and refuses unsafe changes. It runs on
-/// the leader of the root tree. Methods for commands return the refusal, or <see cref="PendingCommands.Pending"/>.
+/// the leader of the root tree.
 /// </summary>
 internal sealed class PairRoleMachine(
     StandbyCoordinator pair,
@@ -16,7 +16,7 @@ internal sealed class PairRoleMachine(
     ZabPeer peer,
     ReplicaHostInfo host,
     PendingCommands commands,
-    LineageKeeper lineage,
+    TreeLineage lineage,
     LeaseRelease lease)
 {
     private (long Ticket, PairRole From, PairRole To)? _leaving;
@@ -33,19 +33,19 @@ internal sealed class PairRoleMachine(
     public long NextDeadline => lease.Deadline;
 
     /// <summary>Joins a pair.</summary>
-    public string Join(long ticket, StandbyRecord record)
+    public CommandResult Join(long ticket, StandbyRecord record)
     {
         var to = record.IsActive ? PairRole.Active : PairRole.Standby;
         var problem = EnsembleRoles.FindProblem(pair.Role, to) ?? record.FindServerListProblem(peer.Configuration);
         if (problem is not null)
         {
-            return problem;
+            return CommandResult.Refused(problem);
         }
 
         if (host.OutdatedServers.Count > 0)
         {
             var outdated = string.Join(", ", host.OutdatedServers.Order());
-            return $"server {outdated} could not read the record of a pair: upgrade it first";
+            return CommandResult.Refused($"server {outdated} could not read the record of a pair: upgrade it first");
         }
 
         if (!record.SessionKey.IsEmpty && !state.PairSessionKey.IsEmpty)
@@ -55,19 +55,19 @@ internal sealed class PairRoleMachine(
         }
 
         pair.ProposeRecord(record, ticket);
-        return PendingCommands.Pending;
+        return CommandResult.Pending;
     }
 
     /// <summary>Begins to leave the pair.</summary>
-    public string Leave(long ticket, StandbyCommand.LeavePair command)
+    public CommandResult Leave(long ticket, StandbyCommand.LeavePair command)
     {
         if (state.Standby?.Pair != command.Pair || command.To is not (PairRole.Alone or PairRole.Detached))
         {
-            return "this ensemble does not belong to that pair: check 'gk standby status'";
+            return CommandResult.Refused("this ensemble does not belong to that pair: check 'gk standby status'");
         }
 
         (_leaving, _mayEndLease) = ((ticket, command.From, command.To), command.IsStated);
-        return PendingCommands.Pending;
+        return CommandResult.Pending;
     }
 
     /// <summary>
@@ -97,7 +97,7 @@ internal sealed class PairRoleMachine(
             pair.ProposeRecord(record.Detach(), 0);
         }
         else if ((from != PairRole.Active || TryEndLease(record, isServing))
-            && lineage.TryStore(pair.Propose, now.Wall, DetachmentOf(record)))
+            && lineage.TryStore(now.Wall, DetachmentOf(record), FindUnknownEpochs(record)))
         {
             if (to == PairRole.Alone)
             {
@@ -130,4 +130,12 @@ internal sealed class PairRoleMachine(
 
     private HistoryGap? DetachmentOf(StandbyRecord record) =>
         record.IsDetached ? new HistoryGap(_lastShared, peer.CurrentEpoch) : null;
+
+    /// <summary>
+    /// A replaced ensemble that has not returned may have served in the next generation, after a promotion of its own.
+    /// Once the pair has ended it cannot report that, so this ensemble counts those epochs as lost, and skips them.
+    /// </summary>
+    private Epoch FindUnknownEpochs(StandbyRecord record) => record is { IsActive: true, AwaitsReturn: true }
+        ? record.PromotionEpoch(Math.Max(record.Generation, record.GenerationOf(peer.CurrentEpoch)) + 2)
+        : Epoch.None;
 }

@@ -8,9 +8,6 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// </summary>
 internal sealed class PendingCommands
 {
-    /// <summary>The result of a command that completes in a later step.</summary>
-    public const string Pending = "pending";
-
     /// <summary>The result of a command whose leader has stepped down.</summary>
     public const string Interrupted =
         "the leadership of the tree has ended: the command may have been carried out or not";
@@ -105,4 +102,22 @@ internal sealed class PendingCommands
         effects.AddRange(_completed);
         _completed.Clear();
     }
+}
+
+/// <summary>The result of a <see cref="StandbyCommand"/> in the step that receives it.</summary>
+internal readonly record struct CommandResult
+{
+    /// <summary>The command was carried out.</summary>
+    public static CommandResult Done => default;
+
+    /// <summary>The command completes in a later step.</summary>
+    public static CommandResult Pending => new() { IsPending = true };
+
+    public bool IsPending { get; private init; }
+
+    /// <summary>Why the command was refused, with the remedy; otherwise null.</summary>
+    public string? Refusal { get; private init; }
+
+    /// <summary>The command has changed nothing.</summary>
+    public static CommandResult Refused(string text) => new() { Refusal = text };
 }

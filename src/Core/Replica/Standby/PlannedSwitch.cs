@@ -7,8 +7,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
 /// A leader's part in a planned switch, in which the active and the standby ensemble exchange roles. The leader of the
-/// root tree decides the switch. The leader of any other tree closes that tree for writes. Methods for commands return
-/// the refusal, null after success, or <see cref="PendingCommands.Pending"/>.
+/// root tree decides the switch. The leader of any other tree closes that tree for writes.
 /// </summary>
 internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state, ZabPeer peer, PendingCommands commands)
 {
@@ -31,38 +30,38 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
     public void Reset() => (Number, _undecided, _closedTrees) = (null, null, null);
 
     /// <summary>In the root tree: begins a switch.</summary>
-    public string Begin(long ticket, long number, bool isServing, long now)
+    public CommandResult Begin(long ticket, long number, bool isServing, long now)
     {
         if (!pair.IsRoot || !isServing || pair.Mode != StandbyMode.Active
             || pair.Record is not { IsComplete: true, AwaitsReturn: false } record)
         {
-            return "this ensemble is not active, or its standby has no complete copy yet";
+            return CommandResult.Refused("this ensemble is not active, or its standby has no complete copy yet");
         }
 
         if (record.FindServerListProblem(peer.Configuration) is { } problem)
         {
-            return problem;
+            return CommandResult.Refused(problem);
         }
 
         if (pair.IsChanging || peer.IsReconfiguring || !record.HasVoters(peer.Configuration))
         {
-            return "another change is in progress";
+            return CommandResult.Refused("another change is in progress");
         }
 
         (Number, _undecided) = (number, (ticket, now + MaxTime));
-        return PendingCommands.Pending;
+        return CommandResult.Pending;
     }
 
     /// <summary>In the root tree: records that the other trees are closed and copied.</summary>
-    public string? SetTreesClosed(StandbyCommand.SetTreesClosed command)
+    public CommandResult SetTreesClosed(StandbyCommand.SetTreesClosed command)
     {
         if (Number != command.Number)
         {
-            return "the switch has ended";
+            return CommandResult.Refused("the switch has ended");
         }
 
         _closedTrees = command.Trees;
-        return null;
+        return CommandResult.Done;
     }
 
     /// <summary>In the root tree: decides the switch when the standby has everything, or abandons it.</summary>
@@ -93,10 +92,10 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
     }
 
     /// <summary>In the root tree: confirms with a quorum that a switch can no longer be decided.</summary>
-    public string ConfirmFailed(long ticket, long number)
+    public CommandResult ConfirmFailed(long ticket, long number)
     {
         commands.AwaitConfirmation(ticket, peer.RequestConfirmation(), number);
-        return PendingCommands.Pending;
+        return CommandResult.Pending;
     }
 
     /// <summary>Returns why a switch does not count as failed; null if it does.</summary>
@@ -104,30 +103,30 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
         Number == number || pair.Mode != StandbyMode.Active ? "the switch is in progress, or decided" : null;
 
     /// <summary>In another tree: closes the tree.</summary>
-    public string Close(long ticket, long number, bool isServing)
+    public CommandResult Close(long ticket, long number, bool isServing)
     {
         if (pair.IsRoot || !isServing || pair.Mode != StandbyMode.Active || Number is not null || !pair.CanPropose
             || !pair.HasPresentRecord)
         {
-            return "the tree cannot be closed now";
+            return CommandResult.Refused("the tree cannot be closed now");
         }
 
         Number = number;
         commands.AwaitCopy(ticket, pair.ProposeRecord(pair.RecordOfTree(pair.Record!) with { Switch = number }, 0));
-        return PendingCommands.Pending;
+        return CommandResult.Pending;
     }
 
     /// <summary>In another tree: opens the tree after a failed switch.</summary>
-    public string Reopen(long ticket, long number, bool mayWrite)
+    public CommandResult Reopen(long ticket, long number, bool mayWrite)
     {
         if (pair.IsRoot || state.Standby?.Switch != number || !pair.CanPropose || !mayWrite)
         {
-            return "the tree is not closed for this switch, or this ensemble may not write";
+            return CommandResult.Refused("the tree is not closed for this switch, or this ensemble may not write");
         }
 
         Reset();
         pair.ProposeRecord(state.Standby with { Switch = 0 }, ticket);
-        return PendingCommands.Pending;
+        return CommandResult.Pending;
     }
 
     private string? FindOpenTree() => TreeList.Of(state).Find(t => !_closedTrees!.Contains(t)) is { Name: { } open }

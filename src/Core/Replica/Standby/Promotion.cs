@@ -5,10 +5,10 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// This server's part in the promotion of its ensemble: the commands, the election and the record. Methods for commands
-/// return the refusal, or null.
+/// This server's part in the promotion of its ensemble: the commands, the election and the record.
 /// </summary>
-internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCommands commands, CopyAges ages)
+internal sealed class Promotion(
+    StandbyCoordinator pair, ZabPeer peer, TreeLineage lineage, PendingCommands commands, CopyAges ages)
 {
     private readonly PromotionTicket _ticket = new();
     private bool _isStated;
@@ -41,25 +41,26 @@ internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCo
     /// <summary>Issues a ticket.</summary>
     /// <param name="number">The number of the promotion.</param>
     /// <param name="mayServe">Whether this server serves, or has the permission.</param>
-    public string? GiveTicket(long number, bool mayServe)
+    public CommandResult GiveTicket(long number, bool mayServe)
     {
         var problem = !pair.IsRoot || pair.Record is not { IsComplete: true } record
             ? "this ensemble has no complete copy of another one"
             : mayServe ? "this ensemble is active" : record.FindServerListProblem(peer.Configuration);
-        if (problem is null)
+        if (problem is not null)
         {
-            _ticket.Give(number, Now);
+            return CommandResult.Refused(problem);
         }
 
-        return problem;
+        _ticket.Give(number, Now);
+        return CommandResult.Done;
     }
 
     /// <summary>Begins the promotion with an election.</summary>
-    public string? Begin(StandbyCommand.Promote command)
+    public CommandResult Begin(StandbyCommand.Promote command)
     {
         if (_ticket.FindProblem(command, pair.Record, pair.Generation, TrustsLease, Now) is { } problem)
         {
-            return problem;
+            return CommandResult.Refused(problem);
         }
 
         _ticket.Promote(command.Generation, Now);
@@ -69,7 +70,7 @@ internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCo
             pair.Leave("the administrator promotes this ensemble");
         }
 
-        return null;
+        return CommandResult.Done;
     }
 
     /// <summary>Whether this server may promise an epoch. One that is reserved for promotions needs a ticket.</summary>
@@ -122,8 +123,9 @@ internal sealed class Promotion(StandbyCoordinator pair, ZabPeer peer, PendingCo
     {
         if (pair.IsLeader && CanPropose)
         {
-            pair.ProposeRecord(record.Promote(record.NextOwnGeneration(generation), peer.LastProposed), 0);
-            pair.Leave("a new generation begins, which needs a later epoch");
+            var next = record.NextOwnGeneration(generation);
+            pair.ProposeRecord(record.Promote(next, peer.LastProposed), 0);
+            lineage.Demand(new(peer.CurrentEpoch.Next(), "a new generation begins, which needs a later epoch"));
         }
     }
 }

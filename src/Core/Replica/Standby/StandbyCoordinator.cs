@@ -40,7 +40,7 @@ internal sealed class StandbyCoordinator
     private readonly StandbyPermission _permission;
     private readonly PlannedSwitch _switch;
     private readonly PairRoleMachine _roles;
-    private readonly LineageKeeper _lineage;
+    private readonly TreeLineage _lineage;
     private readonly DetachedReconfiguration _reconfiguration;
     private Now _now;
     private List<Effect> _effects = [];
@@ -53,26 +53,31 @@ internal sealed class StandbyCoordinator
     private bool _wasPaired;
     private bool _wasServing;
     private long? _certainAt;
-    private Epoch _remoteEpoch;
     private long _nextMessage;
     private int _restoresSeen = -1;
     private string? _stepDownReason;
 
-    /// <param name="self">This server.</param>
     /// <param name="options">The tree.</param>
     /// <param name="state">The replicated state.</param>
     /// <param name="peer">Proposes copied transactions and records.</param>
+    /// <param name="lineage">Receives the demands for later epochs.</param>
     /// <param name="host">Information from the host about matters outside this replica.</param>
     /// <param name="firstTicket">Greater than all tickets of earlier cores.</param>
-    public StandbyCoordinator(ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ReplicaHostInfo host, long firstTicket)
+    public StandbyCoordinator(
+        ReplicaOptions options,
+        ReplicaState state,
+        ZabPeer peer,
+        TreeLineage lineage,
+        ReplicaHostInfo host,
+        long firstTicket)
     {
         (_self, _tree, _isRoot, _state, _peer, _rangeBytes) =
-            (self, options.Tree, options.Tree == SystemPaths.RootTree, state, peer, options.StandbyRangeBytes);
+            (peer.Self, options.Tree, options.Tree == SystemPaths.RootTree, state, peer, options.StandbyRangeBytes);
         _calls = new RemoteCalls(firstTicket);
-        _promotion = new Promotion(this, peer, _commands, _ages);
-        _permission = new StandbyPermission(this, peer, _calls, _promotion);
+        _promotion = new Promotion(this, peer, lineage, _commands, _ages);
+        _permission = new StandbyPermission(this, peer, lineage, _calls, _promotion);
         _switch = new PlannedSwitch(this, state, peer, _commands);
-        _lineage = new LineageKeeper(state, peer, _isRoot);
+        _lineage = lineage;
         _roles = new PairRoleMachine(this, state, peer, host, _commands, _lineage, new LeaseRelease(this, _calls));
         _reconfiguration = new DetachedReconfiguration(options, state, peer, host, _commands);
         ServerLists = new PairServerLists(this, state, peer, _calls);
@@ -106,13 +111,16 @@ internal sealed class StandbyCoordinator
         : Mode == StandbyMode.Following ? PairRole.Standby
         : PairRole.Active;
 
-    public Lineage Lineage => _lineage.Lineage;
+    /// <summary>What the pair determines about the epochs of this tree.</summary>
+    public PairEpochs Epochs => Record is { } record
+        ? new(record, Mode, Generation, _promotion.Generation, HasPresentRecord, IsChanging)
+        : new() { IsRecorded = !IsUncertain, IsChanging = IsChanging };
+
+    /// <summary>Whether this server is about to leave its role.</summary>
+    public bool IsSteppingDown => _stepDownReason is not null || _lineage.Unmet is not null;
 
     /// <inheritdoc cref="StandbySource.StandbyCommitted"/>
     public Zxid StandbyCommitted => _source?.StandbyCommitted ?? Zxid.Zero;
-
-    /// <summary>Whether this leader has proposed the lineage, and has not applied it yet.</summary>
-    public bool IsStoringLineage => _lineage.IsStoring;
 
     /// <summary>Whether this leader has ignored requests because it was not serving yet. If so, it must not start serving, because the learners expect an outcome for each request.</summary>
     public bool HasMissedRequests { get; private set; }
@@ -191,14 +199,6 @@ internal sealed class StandbyCoordinator
     /// <summary>Whether the leader may propose. It proposes nothing after a reconfiguration until that is committed, as in <see cref="ProposalFlowControl.CanPropose"/>.</summary>
     public bool CanPropose => _peer.CanPropose && !_peer.IsReconfiguring;
 
-    /// <summary>Whether this leader's own transactions would count as possibly lost, because of their epoch.</summary>
-    private bool NeedsLaterEpoch =>
-        _peer.CurrentEpoch < Lineage.FirstEpoch && Mode is StandbyMode.None or StandbyMode.Active && IsLeader;
-
-    private bool MustStoreLineage => IsLeader && (IsPaired
-        ? (_lineage.IsRestoredInPair || _lineage.SkipsLostEpochs) && Mode == StandbyMode.Active && HasPresentRecord
-        : _lineage.HasNewGap);
-
     private long ServesUntil => _permission.ServesUntil;
 
     /// <summary>The generation of this tree's own record; 0 if the tree has no record of this pair.</summary>
@@ -255,9 +255,7 @@ internal sealed class StandbyCoordinator
     /// <param name="isServing">Whether the replica is serving now. A tree that is closed for a switch keeps its clients until the switch is decided.</param>
     public bool MayServe(bool isServing)
     {
-        if (!isServing
-            && ((_permission.AwaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain
-                || NeedsLaterEpoch || MustStoreLineage))
+        if (!isServing && ((_permission.AwaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain))
         {
             return false;
         }
@@ -273,16 +271,6 @@ internal sealed class StandbyCoordinator
     /// <summary>Requests a step-down at the end of this step: a leader stops leading, and a learner leaves its leader.</summary>
     public void Leave(string reason) => _stepDownReason ??= reason;
 
-    /// <summary>Makes the next epoch that this server chooses exceed one of the other ensemble.</summary>
-    public void MoveAbove(Epoch remote)
-    {
-        _remoteEpoch = Epoch.Max(_remoteEpoch, remote);
-        if (IsLeader)
-        {
-            Leave($"the other ensemble is in epoch {remote}: a later epoch is needed");
-        }
-    }
-
     /// <summary>Handles a change of the role or phase.</summary>
     public void OnRoleChanged(ZabPhase phase)
     {
@@ -292,7 +280,7 @@ internal sealed class StandbyCoordinator
         _permission.AwaitsLeader = IsPaired && phase == ZabPhase.Broadcast && _peer.Role != ReplicaRole.Leading;
         _nextMessage = _now.Monotonic;
         _permission.AskSoon();
-        if (IsPaired && MustStoreLineage && _lineage.IsRestoredInPair)
+        if (IsPaired && _lineage.MustStore && _lineage.IsRestoredInPair)
         {
             // This server may have kept running while the others lost their disks. The standby may have what they had.
             _permission.Revoke();
@@ -330,11 +318,7 @@ internal sealed class StandbyCoordinator
     public void OnRequestMissed() => HasMissedRequests = true;
 
     /// <summary>Schedules an immediate message to the learners, because a newly synchronized learner needs permission before it serves clients.</summary>
-    public void OnLearnerJoined()
-    {
-        _nextMessage = _now.Monotonic;
-        _lineage.MustCheckOrigin = _peer.HistoryId.IsOriginal;
-    }
+    public void OnLearnerJoined() => _nextMessage = _now.Monotonic;
 
     /// <summary>Handles an applied transaction.</summary>
     public void OnApplied(OpCode type)
@@ -342,11 +326,6 @@ internal sealed class StandbyCoordinator
         if (type == OpCode.StandbyChange)
         {
             OnRecordChanged(isApplied: _peer.Phase == ZabPhase.Broadcast);
-        }
-        else if (_state.LastApplied.Counter == 1)
-        {
-            // Outside a pair, the lineage changes only with the first transaction of an epoch.
-            _lineage.Refresh();
         }
     }
 
@@ -410,7 +389,8 @@ internal sealed class StandbyCoordinator
         _permission.ForgetPair();
         ServerLists.Forget();
         _source?.End(_effects);
-        (_source, _remoteEpoch) = (null, Epoch.None);
+        _source = null;
+        _lineage.ForgetPair();
     }
 
     private void BeginGeneration()
@@ -572,17 +552,19 @@ internal sealed class StandbyCoordinator
     /// <summary>Carries out a command.</summary>
     private void OnCommanded(long ticket, StandbyCommand command, bool isServing)
     {
-        var problem = command switch
+        var result = command switch
         {
             StandbyCommand.GiveTicket give =>
                 _promotion.GiveTicket(give.Number, isServing || (Mode == StandbyMode.Active && _permission.IsHeld)),
             StandbyCommand.Promote promote => _promotion.Begin(promote),
-            _ when !IsLeader => $"server {_self} does not lead the tree",
-            _ when _commands.IsFull => "too many commands are in progress",
+            _ when !IsLeader => CommandResult.Refused($"server {_self} does not lead the tree"),
+            _ when _commands.IsFull => CommandResult.Refused("too many commands are in progress"),
             StandbyCommand.SetRecord or StandbyCommand.LeavePair or StandbyCommand.Reconfigure
-                when !_isRoot || !CanPropose || IsChanging => "the root tree cannot change its record now: try again",
+                when !_isRoot || !CanPropose || IsChanging =>
+                CommandResult.Refused("the root tree cannot change its record now: try again"),
             StandbyCommand.SetRecord { Record: { } record } => _roles.Join(ticket, record),
-            StandbyCommand.SetRecord => IsPaired ? _roles.Leave(ticket, new(Record!.Pair, Role, PairRole.Alone)) : null,
+            StandbyCommand.SetRecord =>
+                IsPaired ? _roles.Leave(ticket, new(Record!.Pair, Role, PairRole.Alone)) : CommandResult.Done,
             StandbyCommand.LeavePair leave => _roles.Leave(ticket, leave),
             StandbyCommand.Reconfigure change => _reconfiguration.Propose(ticket, change, _now.Wall),
             StandbyCommand.SetTreesCopied copied => SetTreesCopied(copied),
@@ -593,26 +575,14 @@ internal sealed class StandbyCoordinator
             StandbyCommand.ConfirmFailed failed => _switch.ConfirmFailed(ticket, failed.Number),
             _ => throw new InvariantViolationException($"unknown command {command.GetType().Name}"),
         };
-        if (problem != PendingCommands.Pending)
+        if (!result.IsPending)
         {
-            _commands.Complete(ticket, problem);
+            _commands.Complete(ticket, result.Refusal);
         }
     }
 
-    /// <summary>Chooses the epoch of a prospective leader.</summary>
-    public Epoch ChooseEpoch(Epoch next)
-    {
-        _promotion.OnElected();
-        next = Epoch.Max(next, Mode is StandbyMode.None or StandbyMode.Active ? Lineage.FirstEpoch : next);
-        return Record is { } record
-            ? StandbyRecordRules.ChooseEpoch(record, next, _promotion.Generation, Mode, Generation, _remoteEpoch)
-            : next;
-    }
-
-    /// <summary>See <see cref="IRestorableApplication"/>.</summary>
-    public Epoch FindEpochAfterLoss() => _state.Standby is { } own ? own.EpochAfterRestore(_peer.LastLogged.Epoch)
-        : IsPaired || _peer.LastLogged == Zxid.Zero ? Epoch.None
-        : Lineage.EpochAfterRestore(_peer.LastLogged.Epoch, _now.Wall);
+    /// <inheritdoc cref="Promotion.OnElected"/>
+    public void OnElected() => _promotion.OnElected();
 
     /// <inheritdoc cref="Promotion.MayPromise"/>
     public bool MayPromise(Epoch epoch) => _promotion.MayPromise(epoch);
@@ -622,12 +592,7 @@ internal sealed class StandbyCoordinator
     /// <param name="effects">Receives the effects.</param>
     public void Finish(bool isServing, List<Effect> effects)
     {
-        if (_lineage.MustCheckOrigin && isServing && IsLeader && CanPropose && !IsHolding && _stepDownReason is null)
-        {
-            _lineage.NoteOrigin(Propose, _now.Wall);
-        }
-
-        _wasPaired |= IsPaired || Lineage != default || MustStoreLineage;
+        _wasPaired |= IsPaired || _lineage.Lineage != default;
         if (!_wasPaired && _reported is null && _commands.IsIdle && (_isRoot || _state.Standby is null))
         {
             return;
@@ -644,8 +609,8 @@ internal sealed class StandbyCoordinator
         }
 
         _permission.Continue(effects);
-        var until = Mode == StandbyMode.Active && !MustStoreLineage ? ServesUntil : 0;
-        var state = new RootStandbyState(Record, Generation, until) { Lineage = Lineage };
+        var until = Mode == StandbyMode.Active && !_lineage.MustStore ? ServesUntil : 0;
+        var state = new RootStandbyState(Record, Generation, until) { Lineage = _lineage.Lineage };
         if (_isRoot && state != _reported)
         {
             _reported = state;
@@ -669,10 +634,10 @@ internal sealed class StandbyCoordinator
 
     private void ContinueLeading(bool isServing)
     {
-        if (_copier?.MustStepDown is { } reason && (Role != PairRole.Standby || _roles.IsLeaving))
+        if (_copier?.Demand is { } ofCopier && (Role != PairRole.Standby || _roles.IsLeaving))
         {
             // A copied state may contain a switch, and so end the copying. The learners still lack that state.
-            Leave(reason);
+            _lineage.Demand(ofCopier);
             return;
         }
 
@@ -684,18 +649,12 @@ internal sealed class StandbyCoordinator
         }
 
         _roles.Continue(isServing, _now);
-        if (NeedsLaterEpoch)
-        {
-            Leave("this ensemble was promoted, detached or restored: a new epoch is needed");
-        }
-
         if (Record is not { } record)
         {
             _source?.End(_effects);
             _source = null;
             var hasEnded = !_isRoot && _state.Standby is not null && isServing && !_commands.HasProposals;
-            if ((hasEnded || (MustStoreLineage && !IsUncertain && _stepDownReason is null)) && CanPropose
-                && _lineage.TryStore(Propose, _now.Wall) && hasEnded)
+            if (hasEnded && CanPropose && !IsSteppingDown && _lineage.TryStore(_now.Wall))
             {
                 ProposeRecord(null, 0);
             }
@@ -726,9 +685,9 @@ internal sealed class StandbyCoordinator
         }
 
         _source.Flush(_now.Monotonic, IsHolding, _effects);
-        if (_source.NeedsNewEpoch)
+        if (_source.Demand is { } demand)
         {
-            Leave("the standby has used greater epochs: a new epoch is needed");
+            _lineage.Demand(demand);
         }
 
         _commands.OnCopied(_source.StandbyCommitted, _peer.LastProposed);
@@ -745,7 +704,7 @@ internal sealed class StandbyCoordinator
     private void DropCopier()
     {
         // A copier that requires a step-down stays until the leadership has ended.
-        if (_copier is { MustStepDown: null })
+        if (_copier is { Demand: null })
         {
             _copier = null;
             _calls.Forget();
@@ -755,7 +714,7 @@ internal sealed class StandbyCoordinator
 
     private void Copy(StandbyRecord record)
     {
-        if (_commands.HasProposals || _roles.IsLeaving || record.IsDetached || _stepDownReason is not null)
+        if (_commands.HasProposals || _roles.IsLeaving || record.IsDetached || IsSteppingDown)
         {
             // Either this ensemble leaves the pair, or this leader is stepping down and the next leader will copy.
             return;
@@ -770,8 +729,10 @@ internal sealed class StandbyCoordinator
         }
 
         _permission.HigherGeneration = Math.Max(_permission.HigherGeneration, _copier.HigherGeneration);
-        _remoteEpoch = Epoch.Max(_remoteEpoch, _copier.RemoteEpoch);
-        _stepDownReason ??= _copier.MustStepDown;
+        if (_copier.Demand is { } demand)
+        {
+            _lineage.Demand(demand);
+        }
     }
 
     private void ContinueActive(StandbyRecord record)
@@ -784,7 +745,9 @@ internal sealed class StandbyCoordinator
         var isPromoted = !_isRoot && record.LastPromotion > OwnGeneration;
         if ((isPromoted || (_isRoot && record.LastPromotion > 0)) && _peer.CurrentEpoch < record.PromotionEpoch(record.LastPromotion))
         {
-            Leave("another ensemble was replaced, and may have used greater epochs: a new epoch is needed");
+            _lineage.Demand(new(
+                record.PromotionEpoch(record.LastPromotion),
+                "another ensemble was replaced, and may have used greater epochs: a new epoch is needed"));
             return;
         }
 
@@ -793,12 +756,12 @@ internal sealed class StandbyCoordinator
             return;
         }
 
-        if (MustStoreLineage)
+        if (_lineage.MustStore)
         {
             // The standby has nothing newer, so the writes after the restored copy are lost in both ensembles.
-            if (CanPropose && _stepDownReason is null)
+            if (CanPropose && !IsSteppingDown)
             {
-                _lineage.TryStore(Propose, _now.Wall);
+                _lineage.TryStore(_now.Wall);
             }
 
             return;
@@ -888,10 +851,10 @@ internal sealed class StandbyCoordinator
         }
     }
 
-    private string? SetTreesCopied(StandbyCommand.SetTreesCopied command)
+    private CommandResult SetTreesCopied(StandbyCommand.SetTreesCopied command)
     {
         _treesCopied = command.AreCopied;
-        return null;
+        return CommandResult.Done;
     }
 
     /// <summary>Proposes a record, and completes a command when it is applied.</summary>
@@ -916,7 +879,6 @@ internal sealed class StandbyCoordinator
         _commands.End(_switch.Ticket);
         _switch.Reset();
         _roles.End(PendingCommands.Interrupted);
-        _lineage.EndLeadership();
         _permission.EndLeadership();
         ServerLists.Forget();
         _calls.Forget();

@@ -78,7 +78,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     public bool? IsAbandoned { get; private set; }
 
     /// <summary>Why this server must step down; null if it need not.</summary>
-    public string? MustStepDown { get; private set; }
+    public EpochDemand? Demand { get; private set; }
 
     /// <summary>
     /// See <see cref="CopyAges.CopiedAt"/>. It is also set when a wait for another tree is abandoned (<see cref="DependencyResult.Abandoned"/>).
@@ -91,9 +91,6 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     /// <summary>A generation reported by the other ensemble that is higher than the known generation; otherwise 0.</summary>
     public int HigherGeneration { get; private set; }
 
-    /// <summary>An epoch of the other ensemble. This server needs a later epoch to log that ensemble's transactions.</summary>
-    public Epoch RemoteEpoch { get; private set; }
-
     /// <summary>Whether this leader has logged all transactions that were committed at the time of the last response.</summary>
     public bool IsCaughtUp => _committedAtAnswer > Zxid.Zero && _received.Count == 0 && peer.LastLogged >= _committedAtAnswer;
 
@@ -102,7 +99,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         ? long.MaxValue
         : Math.Min(Math.Max(_fetcher.NextDeadline ?? _notBefore, _now.Monotonic + ProposalDelay), _positions.Count == MaxPositions ? long.MaxValue : _nextPosition);
 
-    private bool IsCopyingState => _copy is not null || MustStepDown is not null;
+    private bool IsCopyingState => _copy is not null || Demand is not null;
 
     private Zxid LastReceived => _received.Count > 0 ? _lastReceived : peer.LastLogged;
 
@@ -401,11 +398,8 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         _awaitTicket = 0;
     }
 
-    private void StepDownForEpoch(Epoch epoch)
-    {
-        RemoteEpoch = epoch;
-        MustStepDown = $"the other ensemble is in epoch {epoch}: a later epoch is needed to log its transactions";
-    }
+    private void StepDownForEpoch(Epoch epoch) => Demand =
+        new(epoch.Next(), $"the other ensemble is in epoch {epoch}: a later epoch is needed to log its transactions");
 
     /// <summary>Saves the transactions that exist only in this ensemble, then replaces this tree with a copy from the other ensemble.</summary>
     /// <param name="last">The last transaction that both ensembles have.</param>
@@ -506,7 +500,10 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
                     _copy = null;
                     peer.CompleteCopiedState(_effects);
                     CopiedAt = _now.Monotonic;
-                    MustStepDown = "this server has copied the state of the other ensemble, and will send it to the other servers as their next leader";
+                    Demand = new(
+                        peer.CurrentEpoch.Next(),
+                        "this server has copied the state of the other ensemble, and will send it to the other servers "
+                        + "as their next leader");
                     return;
                 }
             }

@@ -9,7 +9,8 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// This server's permission to serve the clients of the active ensemble: requests it from the standby, keeps and renews
 /// it, and decides on the other ensemble's requests for it.
 /// </summary>
-internal sealed class StandbyPermission(StandbyCoordinator pair, ZabPeer peer, RemoteCalls calls, Promotion promotion)
+internal sealed class StandbyPermission(
+    StandbyCoordinator pair, ZabPeer peer, TreeLineage lineage, RemoteCalls calls, Promotion promotion)
 {
     /// <summary>Milliseconds for which a server may serve clients after it last received the permission.</summary>
     public const int Lifetime = 10_000;
@@ -202,7 +203,7 @@ internal sealed class StandbyPermission(StandbyCoordinator pair, ZabPeer peer, R
             return null;
         }
 
-        pair.MoveAbove(epoch);
+        lineage.Demand(new(epoch.Next(), $"the other ensemble is in epoch {epoch}: a later epoch is needed"));
         return $"the standby must first elect a leader with an epoch above {epoch}";
     }
 

@@ -55,8 +55,8 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     /// <summary>Whether the standby has reported a complete copy of all trees.</summary>
     public bool IsStandbyComplete { get; private set; }
 
-    /// <summary>Whether a new epoch is needed, because the standby's own transactions may have the same zxids.</summary>
-    public bool NeedsNewEpoch { get; private set; }
+    /// <summary>The need for a later epoch, if the standby's own transactions may have the same zxids.</summary>
+    public EpochDemand? Demand { get; private set; }
 
     /// <summary>Monotonic ms at which <see cref="Flush"/> is due.</summary>
     public long NextDeadline => Math.Min(_waiting.Count == 0 ? long.MaxValue : _waiting[0].Until, _kept is null ? long.MaxValue : LastQuestionAt!.Value + CopyTimeout + 1);
@@ -94,7 +94,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
             if (question.Last != Zxid.Zero && state.LastApplied.Epoch < record.ActiveEpoch(1))
             {
                 // The standby's own transactions may have the same zxids as this ensemble's transactions, so begin a new epoch before the copy.
-                NeedsNewEpoch = true;
+                Demand = new(record.ActiveEpoch(1), "the standby has used the same epochs: a new epoch is needed");
                 Answer(ticket, new StandbyAnswer.Refused(0, null, $"the standby has used the same epochs as this ensemble: a new one begins after {state.LastApplied}"));
                 return;
             }
@@ -221,8 +221,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
                 && record.GenerationOf(question.After.Epoch) > record.GenerationOf(peer.CurrentEpoch))
             {
                 // The replaced ensemble has written in the epochs of a failed promotion. A copy must be newer.
-                peer.NoteAcceptedEpoch(question.After.Epoch);
-                NeedsNewEpoch = true;
+                Demand = new(question.After.Epoch.Next(), "the standby has used greater epochs: a new epoch is needed");
             }
 
             // The standby has copied from a later leader, so its history has not diverged.
