@@ -104,6 +104,8 @@ internal struct TransactionAnswerSurrogate
     [Id(10)] public int DefaultAcceptors;
     [Id(11)] public string[]? SpareIds;
     [Id(12)] public byte[][]? SpareSeals;
+    [Id(13)] public bool IsFinished;
+    [Id(14)] public bool IsFinishing;
 }
 
 [RegisterConverter]
@@ -118,6 +120,8 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         DefaultAcceptors = surrogate.DefaultAcceptors,
         SpareIds = surrogate.SpareIds ?? [],
         SpareSeals = surrogate.SpareSeals ?? [],
+        IsFinished = surrogate.IsFinished,
+        IsFinishing = surrogate.IsFinishing,
     };
 
     public TransactionAnswerSurrogate ConvertToSurrogate(in TransactionAnswer value) => new()
@@ -135,6 +139,8 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         DefaultAcceptors = value.DefaultAcceptors,
         SpareIds = value.SpareIds,
         SpareSeals = value.SpareSeals,
+        IsFinished = value.IsFinished,
+        IsFinishing = value.IsFinishing,
     };
 }
 

@@ -70,7 +70,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
 
             if (incarnation.Find(new TransactionRoleKey(id, TransactionRole.Coordinator)) is not { } role)
             {
-                return TransactionAnswerFactory.Unknown(id);
+                // A leader that was replaced does not know the transactions of its successor.
+                return TransactionAnswerFactory.Unknown(id) with { IsFinishing = id.Incarnation > incarnation.Number };
             }
 
             var known = TransactionAnswerFactory.Of(role);
@@ -80,7 +81,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
                 return null;
             }
 
-            return known;
+            var isEnded = role.Machine is CoordinatorStateMachine { IsEnded: true };
+            return known with { IsFinished = isEnded, IsFinishing = !isEnded };
         });
         return answer ?? await WaitAsync(id, caller, wait);
     }

@@ -21,6 +21,8 @@ public static class TransactionCallCodec
         writer.Int(answer.DefaultAcceptors);
         writer.Texts(answer.SpareIds);
         writer.ManyBytes(answer.SpareSeals);
+        writer.Bool(answer.IsFinished);
+        writer.Bool(answer.IsFinishing);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -34,6 +36,8 @@ public static class TransactionCallCodec
             DefaultAcceptors = reader.Int(),
             SpareIds = reader.Texts(),
             SpareSeals = reader.ManyBytes(),
+            IsFinished = reader.Bool(),
+            IsFinishing = reader.Bool(),
         };
 
     /// <summary>Writes the fields.</summary>

@@ -15,6 +15,12 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>The value of <see cref="Decision"/> if a promotion may have lost the decision.</summary>
     public const string Lost = "unknown";
 
+    /// <summary>The value of <see cref="Decision"/> if an operator has aborted such a transaction.</summary>
+    public const string Abort = "abort";
+
+    /// <summary>Begins the name of each of the <see cref="Barriers"/>. 32 hexadecimal digits follow.</summary>
+    public const string BarrierPrefix = "_tx_";
+
     /// <summary>The program that runs the transaction.</summary>
     public string Program { get; init; } = string.Empty;
 
@@ -29,11 +35,14 @@ internal sealed record EnlistedTransactionRecord
     /// </summary>
     public string? Transaction { get; init; }
 
-    /// <summary><see cref="Commit"/>, <see cref="Lost"/>, or null while nothing is decided.</summary>
+    /// <summary><see cref="Commit"/>, <see cref="Lost"/>, <see cref="Abort"/>, or null without a decision.</summary>
     public string? Decision { get; init; }
 
     /// <summary>The databases that take part.</summary>
     public IReadOnlyList<EnlistedDatabase> Databases { get; init; } = [];
+
+    /// <summary>The nodes that keep the next holders of locks waiting until it has finished, or null.</summary>
+    public IReadOnlyList<string>? Barriers { get; init; }
 
     /// <summary>The databases in which the transaction is or may be prepared, and may therefore hold locks.</summary>
     [JsonIgnore]
@@ -46,7 +55,16 @@ internal sealed record EnlistedTransactionRecord
     /// </summary>
     /// <param name="root">The root of the subtree. If it is itself a record or the parent of the records, the records are copied.</param>
     /// <param name="path">The node.</param>
-    public static bool IsOmitted(string root, string path) => IsPartOfRecords(path) && !IsPartOfRecords(root);
+    public static bool IsOmitted(string root, string path) =>
+        (IsPartOfRecords(path) && !IsPartOfRecords(root)) || (IsBarrier(path) && path != root);
+
+    /// <summary>Returns whether a path or name is that of one of the <see cref="Barriers"/> of a transaction.</summary>
+    public static bool IsBarrier(ReadOnlySpan<char> path)
+    {
+        var name = path[(path.LastIndexOf('/') + 1)..];
+        return name.StartsWith(BarrierPrefix, StringComparison.Ordinal) && name.Length > 47 && name[36] == '-'
+            && Guid.TryParseExact(name[4..36], "N", out _) && !name[^10..].ContainsAnyExceptInRange('0', '9');
+    }
 
     /// <summary>Returns the node's data.</summary>
     public byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, EnlistedTransactionJson.Default.EnlistedTransactionRecord);

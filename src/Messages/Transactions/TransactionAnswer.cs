@@ -47,6 +47,12 @@ public sealed record TransactionAnswer(
     /// <summary>The seal of each of the <see cref="SpareIds"/>.</summary>
     public byte[][] SpareSeals { get; init; } = [];
 
+    /// <summary>For a query: all participants have applied the decision. False from servers up to 0.4.0.</summary>
+    public bool IsFinished { get; init; }
+
+    /// <summary>For a query: a participant may not have applied it yet. False from servers up to 0.4.0.</summary>
+    public bool IsFinishing { get; init; }
+
     /// <summary>Whether <see cref="Leader"/> means server 0.</summary>
     public bool IsLeaderZero { get; init; }
 

@@ -200,6 +200,22 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
     }
 
     [Fact]
+    public async Task Token_that_is_already_cancelled_starts_no_commit()
+    {
+        var client = await ConnectAsync();
+        await using NpgsqlConnection orders = shop.Orders.CreateConnection(), stock = shop.Stock.CreateConnection();
+        await using (var transaction = Begin(client))
+        {
+            await OrderAsync(transaction, orders, stock);
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction.CommitAsync(new(canceled: true)));
+            Assert.Equal(0, await shop.CountPreparedAsync());
+        }
+
+        Assert.Equal((false, false), await shop.FindAsync(_order));
+        await AssertNothingRemainsAsync(client);
+    }
+
+    [Fact]
     public async Task Cancelled_commit_can_be_awaited_again()
     {
         var client = await ConnectAsync();
@@ -210,7 +226,10 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
 
         // A commit that is already complete returns its outcome despite the cancellation.
         Replica.SwitchOff(1, 2, 3);
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction.CommitAsync(new CancellationToken(canceled: true)));
+        using var cancel = new CancellationTokenSource();
+        var committing = transaction.CommitAsync(cancel.Token);
+        await cancel.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => committing);
         Replica.SwitchOn(1, 2, 3);
         Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
         Assert.Equal((true, true), await shop.FindAsync(_order));

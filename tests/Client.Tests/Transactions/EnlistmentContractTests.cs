@@ -1,6 +1,9 @@
+using System.Collections.Concurrent;
 using System.Reflection;
+using System.Transactions;
 using GrainKeeper.Client.Transactions;
 using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Infrastructure;
 using MySqlConnector;
 using Npgsql;
 using Xunit.Abstractions;
@@ -9,7 +12,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>
 /// The contract of every way to enlist: all databases agree with each other and with the reported outcome, and no
-/// transaction stays open or prepared.
+/// transaction stays open or prepared. The writes of <see cref="Bystanders"/> succeed and stay.
 /// </summary>
 [Collection(nameof(ShopDatabases))]
 public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers workers, ITestOutputHelper output)
@@ -30,7 +33,9 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
         ContractDatabase[] databases = way == ShopProgram.Mixed
             ? [Postgres("orders", shop.Orders, null), MySql("stock", true), MySql("depot", false)]
             : [Postgres("orders", shop.Orders, proxy), Postgres("taken", shop.Stock, proxy)];
-        var programs = Enumerable.Range(1, Seeds).Select(s => new RandomProgram(s, databases, shop.NextOrder)).ToList();
+        var bystanders = new Bystanders(workers.Client, shop.NextOrder);
+        var programs = Enumerable.Range(1, Seeds)
+            .Select(s => new RandomProgram(s, databases, shop.NextOrder, bystanders)).ToList();
         foreach (var program in programs)
         {
             await using var client = await GrainKeeperClient.ConnectAsync(workers.Server.ClientOptions);
@@ -58,9 +63,62 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
             Assert.True(!program.IsFaultless || (isCommitted && program.Writes.All(w => w.Succeeded)), $"{program}");
         }
 
+        Assert.All(bystanders.Writes, w => Assert.True(w.Error is null && rows[w.Database].Contains(w.Row), $"{w}"));
         NpgsqlConnection.ClearAllPools();
         output.WriteLine($"{way}: {programs.Count(p => p.IsCommitted == true)} of {Seeds} committed");
         Assert.Contains(programs, p => p.IsFaultless);
+    }
+
+    [Fact]
+    public async Task Requests_that_share_pooled_contexts_keep_exactly_their_acknowledged_writes()
+    {
+        var pool = new PooledDbContextFactory<PooledOrders>(
+            new DbContextOptionsBuilder<PooledOrders>().UseNpgsql(shop.Orders).Options);
+        var expected = new ConcurrentDictionary<int, bool>();
+        await Task.WhenAll(Enumerable.Range(0, 3).Select(seed => Task.Run(async () =>
+        {
+            for (var i = seed; i < seed + (Seeds / 4); i++)
+            {
+                await (i % 3 == 0 ? AbandonAsync() : UseScopeAsync(completes: i % 3 == 1));
+            }
+        })));
+
+        var rows = await Postgres("orders", shop.Orders, null).ReadRowsAsync();
+        Assert.All(expected, e => Assert.Equal(e.Value, rows.Contains(e.Key)));
+
+        async Task UseScopeAsync(bool completes)
+        {
+            using var scope = Bystanders.Scope(TransactionScopeOption.Required);
+            await SaveAsync(completes, (_, connection) => workers.Client.Transactions.EnlistScopeAsync([connection]));
+            await Bystanders.RunApartAsync(() => SaveAsync(true));
+            using (Bystanders.Scope(TransactionScopeOption.Suppress))
+            {
+                await SaveAsync(true);
+            }
+
+            await SaveAsync(completes);
+            if (completes)
+            {
+                scope.Complete();
+            }
+        }
+
+        async Task AbandonAsync()
+        {
+            await using var transaction = await workers.Client.Transactions.BeginAsync();
+            await SaveAsync(false, async (context, connection) =>
+                await context.Database.UseTransactionAsync(await transaction.EnlistAsync(connection)));
+            await Bystanders.RunApartAsync(() => SaveAsync(true));
+            Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        }
+
+        async Task SaveAsync(bool stays, Func<DbContext, NpgsqlConnection, Task>? enlist = null)
+        {
+            await using var context = await pool.CreateDbContextAsync();
+            await (enlist?.Invoke(context, (NpgsqlConnection)context.Database.GetDbConnection()) ?? Task.CompletedTask);
+            expected[context.Add(new Order { Id = shop.NextOrder() }).Entity.Id] = stays;
+            await context.SaveChangesAsync();
+        }
     }
 
     [Fact]
@@ -118,5 +176,11 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
             "SELECT pg_terminate_backend(pg_backend_pid())",
             "SELECT pg_sleep(0.05)",
             async () => await shop.CountConnectionsAsync(name, "state <> 'idle'") + await shop.CountPreparedAsync());
+    }
+
+    internal sealed class PooledOrders(DbContextOptions<PooledOrders> options) : DbContext(options)
+    {
+        protected override void OnModelCreating(ModelBuilder modelBuilder) => modelBuilder.Entity<Order>()
+            .ToTable("orders").Property(o => o.Id).HasColumnName("id").ValueGeneratedNever();
     }
 }

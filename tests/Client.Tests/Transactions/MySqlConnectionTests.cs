@@ -6,6 +6,7 @@ using GrainKeeper.Contracts.Transactions;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.Extensions.Logging.Abstractions;
 using MySqlConnector;
+using Npgsql;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
@@ -148,6 +149,9 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await using var transaction = Begin(await ConnectAsync());
         await (Task)recipe.GetMethod("EnlistAsync")!.Invoke(null, [transaction, context])!;
         context.AddRange(new Order { Id = rows[0] }, new Order { Id = rows[1] });
+        var missing = context.Remove(new Order { Id = shop.NextOrder() });
+        await Assert.ThrowsAsync<DbUpdateConcurrencyException>(() => context.SaveChangesAsync());
+        missing.State = EntityState.Detached;
         await context.SaveChangesAsync();
         context.Remove(await context.Set<Order>().SingleAsync(o => o.Id == _order));
         context.Add(new Order { Id = rows[2] });
@@ -156,6 +160,71 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         Assert.Equal(commits, await transaction.CommitAsync() is TransactionOutcome.Committed);
         var stored = await Task.WhenAll(rows.Select(_server.IsTakenAsync));
         Assert.Equal([false, commits, commits], stored);
+        await context.Database.UseTransactionAsync(null);
+        await using var later = await context.Database.BeginTransactionAsync();
+    }
+
+    [Fact]
+    public async Task Connection_with_a_transaction_object_is_usable_after_it_was_closed_too_early()
+    {
+        await using var stock = _server.Stock.CreateConnection();
+        await using var transaction = Begin(await ConnectAsync());
+        var local = await transaction.EnlistWithTransactionAsync(stock);
+        await XaCommands.RunAsync(stock, local, $"INSERT INTO taken VALUES ({_order})", default);
+        await Assert.ThrowsAsync<MySqlException>(() => local.CommitAsync());
+        await Assert.ThrowsAsync<MySqlException>(stock.CloseAsync);
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        await stock.OpenAsync();
+        await TakeAsync(stock, _order);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Read_only_session_takes_part_and_stays_usable(bool commits)
+    {
+        await using var stock = await _server.Stock.OpenConnectionAsync();
+        await XaCommands.RunAsync(stock, "SET SESSION TRANSACTION READ ONLY", default);
+        await using var transaction = Begin(await ConnectAsync());
+        await transaction.EnlistAsync(stock);
+        await XaCommands.QueryAsync(stock, "SELECT count(*) FROM taken", default);
+        transaction.Tree("root", new TreeOperation.Check(commits ? "/" : "/missing", -1));
+        Assert.Equal(commits, await transaction.CommitAsync() is TransactionOutcome.Committed);
+        await using var later = await stock.BeginTransactionAsync();
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task LockWait_limits_the_waits_in_both_databases_until_the_transaction_ends(bool waits)
+    {
+        var (client, insert) = (await ConnectAsync(), $"INSERT INTO orders VALUES ({_order})");
+        await using MySqlConnection stock = _server.Stock.CreateConnection(), taken = _server.Stock.CreateConnection();
+        await using var orders = shop.Orders.CreateConnection();
+        await using var ordered = shop.Orders.CreateConnection();
+        await using TransactionBuilder holder = Begin(client), waiter = Begin(client, TimeSpan.FromMilliseconds(20));
+        await holder.EnlistAsync(taken);
+        await holder.EnlistAsync(ordered);
+        await waiter.EnlistAsync(stock);
+        await waiter.EnlistAsync(orders);
+        await Task.WhenAll(TakeAsync(taken, _order), ShopDatabases.RunAsync(ordered, insert));
+        if (waits)
+        {
+            var mysql = await Assert.ThrowsAsync<MySqlException>(() => TakeAsync(stock, _order));
+            var other = await Assert.ThrowsAsync<PostgresException>(() => ShopDatabases.RunAsync(orders, insert));
+            Assert.Equal(
+                (MySqlErrorCode.LockWaitTimeout, PostgresErrorCodes.LockNotAvailable),
+                (mysql.ErrorCode, other.SqlState));
+        }
+
+        Assert.Equal(!waits, await waiter.CommitAsync() is TransactionOutcome.Committed);
+        foreach (var (mysql, postgres) in new[] { (stock, orders), (taken, ordered) })
+        {
+            await using var query = new NpgsqlCommand("SHOW lock_timeout", postgres);
+            Assert.Equal("0", await query.ExecuteScalarAsync());
+            var limit = await XaCommands.QueryAsync(mysql, "SELECT @@innodb_lock_wait_timeout", default);
+            Assert.Equal("50", limit[0][0]);
+        }
     }
 
     [Fact]
@@ -323,9 +392,9 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         Assert.Equal(ConnectionState.Closed, stock.State);
     }
 
-    private static TransactionBuilder Begin(GrainKeeperClient client) => new(
+    private static TransactionBuilder Begin(GrainKeeperClient client, TimeSpan? lockWait = null) => new(
         new TransactionClient(LoopbackReplica.Options(), new FakeRpcClientPool(), () => [], client),
-        new TransactionSettings(),
+        new TransactionSettings { LockWait = lockWait },
         new TransactionTicket("root:7:1", [], 0, []));
 
     private static Task TakeAsync(MySqlConnection stock, int order) =>

@@ -13,8 +13,14 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// <param name="seed">The seed.</param>
 /// <param name="databases">The databases. The first one has the table of <see cref="OrderContext"/>.</param>
 /// <param name="nextRow">Returns an unused key.</param>
-internal sealed class RandomProgram(int seed, IReadOnlyList<ContractDatabase> databases, Func<int> nextRow)
+/// <param name="bystanders">Write at the same time through the same pools, and borrow closed connections.</param>
+internal sealed class RandomProgram(
+    int seed, IReadOnlyList<ContractDatabase> databases, Func<int> nextRow, Bystanders bystanders)
 {
+    private static readonly TransactionScopeOption?[] _options =
+        [null, TransactionScopeOption.Suppress, TransactionScopeOption.RequiresNew];
+
+    private readonly List<Task> _concurrent = [];
     private readonly Random _random = new(seed);
     private readonly List<string> _steps = [];
     private DbConnection[] _connections = [];
@@ -44,12 +50,16 @@ internal sealed class RandomProgram(int seed, IReadOnlyList<ContractDatabase> da
                 await connection.OpenAsync();
             }
 
+            // EF Core opens a closed connection for each step, which a scope refuses with this setting.
+            IsFaultless = !usesContext || _connections[0].State == ConnectionState.Open
+                || new NpgsqlConnectionStringBuilder(_connections[0].ConnectionString).Enlist;
             await (usesScope ? RunInScopeAsync(client) : RunWithBuilderAsync(client));
         }
         finally
         {
             await DisposeConnectionsAsync();
             await (_context?.DisposeAsync() ?? default);
+            await Task.WhenAll(_concurrent);
         }
     }
 
@@ -156,7 +166,13 @@ internal sealed class RandomProgram(int seed, IReadOnlyList<ContractDatabase> da
         {
             var index = _random.Next(databases.Count);
             var (database, connection) = (databases[index], _connections[index]);
-            await (_random.Next(16) switch
+            var option = _options[_random.Next(_options.Length)];
+            _concurrent.Add(Bystanders.RunApartAsync(async () =>
+            {
+                await using var own = database.Create(true);
+                await bystanders.WriteAsync(database, own, option);
+            }));
+            await (_random.Next(20) switch
             {
                 0 => FaultAsync($"failed statement {index}", () => RunAsync(connection, "SELECT * FROM missing")),
                 1 => FaultAsync($"killed {index}", () => RunAsync(connection, database.Kill)),
@@ -168,6 +184,14 @@ internal sealed class RandomProgram(int seed, IReadOnlyList<ContractDatabase> da
                 }),
                 4 => FaultAsync("session ended", () => client.DisposeAsync().AsTask()),
                 < 8 => stepOfTheWay(),
+                < 10 => FaultAsync($"lent {index} with scope '{option}'", async () =>
+                {
+                    await connection.CloseAsync();
+                    await (option is not null && Transaction.Current is not null
+                        ? bystanders.WriteAsync(database, connection, option)
+                        : Bystanders.RunApartAsync(() => bystanders.WriteAsync(database, connection, option)));
+                }),
+                < 12 when Transaction.Current is not null => UseRepositoryAsync(database),
                 _ => WriteAsync(index),
             });
         }
@@ -176,6 +200,15 @@ internal sealed class RandomProgram(int seed, IReadOnlyList<ContractDatabase> da
         {
             await WriteAsync(index);
         }
+    }
+
+    private async Task UseRepositoryAsync(ContractDatabase database)
+    {
+        await using var own = database.Create(true);
+        var row = nextRow();
+        var insert = $"INSERT INTO {database.Table} VALUES ({row})";
+        Writes.Add((database, row, await TryAsync($"repository writes {row}", () => RunAsync(own, insert))));
+        await (_random.Next(2) == 0 ? FaultAsync("duplicate", () => RunAsync(own, insert)) : Task.CompletedTask);
     }
 
     private async Task WriteAsync(int index)

@@ -37,7 +37,12 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
             }
 
             await Assert.ThrowsAsync<InvalidOperationException>(() => TakeAsync(stock));
-            await Assert.ThrowsAnyAsync<TransactionException>(stock.OpenAsync);
+            await Assert.ThrowsAnyAsync<TransactionException>(async () =>
+            {
+                await stock.OpenAsync();
+                await TakeAsync(stock);
+            });
+            await stock.CloseAsync();
         }
 
         Assert.Equal((false, false), await shop.FindAsync(_order));
@@ -50,7 +55,7 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
     [InlineData("timeout")]
     [InlineData("rollback")]
     [InlineData("end")]
-    public async Task Early_abort_closes_a_connection_that_only_an_ended_inner_scope_has_named(string cause)
+    public async Task Early_abort_stops_a_connection_that_only_an_ended_inner_scope_has_named(string cause)
     {
         var client = await ConnectAsync();
         await using var stock = await shop.Stock.OpenConnectionAsync();
@@ -70,7 +75,8 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
 
         // The timer of .NET aborts a transaction with this exception.
         await RollBackWithoutContextAsync(cause == "timeout" ? new TimeoutException() : null);
-        await Assert.ThrowsAsync<InvalidOperationException>(() => TakeAsync(stock));
+        var expected = cause == "timeout" ? typeof(InvalidOperationException) : typeof(TransactionAbortedException);
+        await Assert.ThrowsAsync(expected, () => TakeAsync(stock));
     }
 
     [Fact]
@@ -273,6 +279,135 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
         await Assert.ThrowsAsync<TransactionAbortedException>(() => SoonAsync(ordering));
         Assert.Equal((0, ConnectionState.Open), (await shop.CountPreparedAsync(), orders.State));
     }
+
+    [Theory]
+    [InlineData(false, false)]
+    [InlineData(false, true)]
+    [InlineData(true, false)]
+    [InlineData(true, true)]
+    public async Task Abort_stops_a_connection_that_was_not_passed(bool filtersTraces, bool isComplete)
+    {
+        var client = await ConnectAsync();
+        await using var source = CreateStock(filtersTraces);
+        await using NpgsqlConnection passed = source.CreateConnection(), own = source.CreateConnection();
+        using var whole = new CommittableTransaction();
+        using (var scope = new TransactionScope(whole, TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([passed]);
+            await own.OpenAsync();
+            if (isComplete)
+            {
+                scope.Complete();
+            }
+
+            await TakeAsync(own);
+            whole.Rollback();
+            await Assert.ThrowsAsync<TransactionAbortedException>(() => TakeAsync(own));
+            await Assert.ThrowsAsync<TransactionAbortedException>(
+                () => own.BeginTextImportAsync("COPY taken FROM STDIN"));
+        }
+
+        Assert.Equal((false, false), await shop.FindAsync(_order));
+        await TakeAsync(own);
+    }
+
+    [Theory]
+    [InlineData("SELECT 1", false, true)]
+    [InlineData("SELECT 1", true, true)]
+    [InlineData("SELECT 1; SELECT 1 / 0", false, false)]
+    [InlineData("SELECT 1 / 0", true, false)]
+    [InlineData("ROLLBACK", false, false)]
+    [InlineData("ROLLBACK", true, false)]
+    [InlineData("SAVEPOINT s|SELECT 1 / 0|ROLLBACK TO s", false, true)]
+    public async Task Scope_commits_all_or_nothing_although_a_repository_ignores_errors(
+        string statements, bool filtersTraces, bool commits)
+    {
+        var client = await ConnectAsync();
+        await using var source = CreateStock(filtersTraces);
+        await using NpgsqlConnection orders = shop.Orders.CreateConnection(), stock = source.CreateConnection();
+        await using var outside = await shop.Orders.OpenConnectionAsync();
+        var failure = await Record.ExceptionAsync(async () =>
+        {
+            using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+            await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await ShopDatabases.RunAsync(outside, "SELECT 1");
+            await ShopDatabases.RunAsync(shop.Orders, $"INSERT INTO orders VALUES ({_order})");
+            await using var own = await source.OpenConnectionAsync();
+            await TakeAsync(own);
+            scope.Complete();
+            foreach (var statement in statements.Split('|'))
+            {
+                await Record.ExceptionAsync(() => ShopDatabases.RunAsync(own, statement));
+            }
+        });
+        Assert.True(commits ? failure is null : failure is TransactionAbortedException, $"{failure}");
+        Assert.Equal((0, (commits, commits)), (await shop.CountPreparedAsync(), await shop.FindAsync(_order)));
+    }
+
+    [Fact]
+    public async Task Connection_that_never_enlists_can_write_in_an_aborted_scope()
+    {
+        var client = await ConnectAsync();
+        await using var orders = shop.Orders.CreateConnection();
+        await using var log = new NpgsqlConnection(shop.TextOfPrimary("gk") + ";enlist = false");
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([orders]);
+            await RollBackWithoutContextAsync(null);
+            await log.OpenAsync();
+            await TakeAsync(log);
+        }
+
+        Assert.Equal((false, true), await shop.FindAsync(_order));
+    }
+
+    [Fact]
+    public async Task Abort_closes_an_open_reader_and_discards_its_session()
+    {
+        var client = await ConnectAsync();
+        await using var stock = new NpgsqlConnection(shop.TextOfPrimary("gk") + ";Maximum Pool Size=1");
+        await stock.OpenAsync();
+        var session = stock.ProcessID;
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock]);
+            await TakeAsync(stock);
+            await using var query = new NpgsqlCommand("SELECT generate_series(1, 1000000000)", stock);
+            await using var reader = await query.ExecuteReaderAsync();
+            await RollBackWithoutContextAsync(null);
+            Assert.Equal((true, ConnectionState.Closed), (reader.IsClosed, stock.State));
+        }
+
+        await stock.OpenAsync();
+        Assert.NotEqual(session, stock.ProcessID);
+        await TakeAsync(stock);
+    }
+
+    [Fact]
+    public async Task Rollback_of_a_prepared_inner_transaction_leaves_the_outer_one_intact()
+    {
+        var client = await ConnectAsync();
+        using (var outer = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await ShopDatabases.RunAsync(shop.Orders, $"INSERT INTO orders VALUES ({_order})");
+            await using var orders = shop.Orders.CreateConnection();
+            await using var stock = shop.Stock.CreateConnection();
+            using var inner = new TransactionScope(
+                TransactionScopeOption.RequiresNew, TransactionScopeAsyncFlowOption.Enabled);
+            await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await orders.OpenAsync();
+            await stock.OpenAsync();
+            await ShopDatabases.RunAsync(stock, "LISTEN news");
+            inner.Complete();
+            Assert.Throws<TransactionAbortedException>(inner.Dispose);
+            outer.Complete();
+        }
+
+        Assert.Equal((0, (true, false)), (await shop.CountPreparedAsync(), await shop.FindAsync(_order)));
+    }
+
+    private NpgsqlDataSource CreateStock(bool filtersTraces) => new NpgsqlDataSourceBuilder(shop.TextOfPrimary("gk"))
+        .ConfigureTracing(t => t.ConfigureCommandFilter(_ => !filtersTraces)).Build();
 
     private static Task RollBackWithoutContextAsync(Exception? cause)
     {

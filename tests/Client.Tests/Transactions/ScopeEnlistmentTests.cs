@@ -85,6 +85,20 @@ public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
     }
 
     [Fact]
+    public async Task Second_session_of_a_connection_that_does_not_enlist_itself_is_refused_and_aborts_the_scope()
+    {
+        var client = await ConnectAsync();
+        await using var stock = new NpgsqlConnection($"{shop.TextOfPrimary("gk")};Enlist=false");
+        using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+        await client.Transactions.EnlistScopeAsync([stock]);
+        await stock.OpenAsync();
+        await stock.CloseAsync();
+        var refusal = await Assert.ThrowsAsync<InvalidOperationException>(stock.OpenAsync);
+        Assert.Contains("keep the connection open", refusal.Message, StringComparison.Ordinal);
+        Assert.Equal(TransactionStatus.Aborted, Transaction.Current!.TransactionInformation.Status);
+    }
+
+    [Fact]
     public async Task Connection_with_a_transaction_of_its_own_is_refused_and_aborts_the_scope()
     {
         var client = await ConnectAsync();
@@ -138,7 +152,7 @@ public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
             scope.Complete();
         }
 
-        await AssertOutcomeAsync(order, isCommitted: true);
+        Assert.Equal((0, (true, true)), (await shop.CountPreparedAsync(), await shop.FindAsync(order)));
     }
 
     [Fact]

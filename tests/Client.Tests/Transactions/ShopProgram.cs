@@ -37,6 +37,12 @@ internal static class ShopProgram
 
     public static async Task Main(string[] args)
     {
+        if (args[0] == nameof(CounterProgram))
+        {
+            await CounterProgram.RunAsync(args[1..]);
+            return;
+        }
+
         var (way, wanted, order) = (args[0], args[1], int.Parse(args[2], CultureInfo.InvariantCulture));
         await using var client = await GrainKeeperClient.ConnectAsync(
             new GrainKeeperClientOptions { Servers = ConnectString.Parse("localhost:" + args[3]), ClusterId = TestSilo.Cluster, SessionTimeout = TimeSpan.FromSeconds(int.Parse(args[6], CultureInfo.InvariantCulture)) });
@@ -59,8 +65,9 @@ internal static class ShopProgram
             await orders.OpenAsync();
             await stock.OpenAsync();
             var local = await orders.BeginTransactionAsync();
-            var first = new PausingResource(await NpgsqlResource.BeginAsync(orders, local, default), 1, null);
-            transaction.Enlist(first).Enlist(new PausingResource(await NpgsqlResource.BeginAsync(stock, await stock.BeginTransactionAsync(), default), 2, first));
+            var first = new PausingResource(await NpgsqlResource.BeginAsync(orders, local, default), 1, null, Pause);
+            transaction.Enlist(first).Enlist(new PausingResource(
+                await NpgsqlResource.BeginAsync(stock, await stock.BeginTransactionAsync(), default), 2, first, Pause));
             await context.Database.UseTransactionAsync(local);
             Pause("begun");
             await WorkAsync();
@@ -74,10 +81,10 @@ internal static class ShopProgram
             await using var transaction = await client.Transactions.BeginAsync();
             await Task.WhenAll(postgres.OpenAsync(), mysql.OpenAsync());
             var local = await postgres.BeginTransactionAsync();
-            var first = new PausingResource(await NpgsqlResource.BeginAsync(postgres, local, default), 1, null);
+            var first = new PausingResource(await NpgsqlResource.BeginAsync(postgres, local, default), 1, null, Pause);
             var second = new MySqlResource(mysql, new(args[7]), await XaDatabase.ReadAsync(mysql, default));
             var branch = await transaction.Enlist(first)
-                .EnlistNamedAsync(new PausingResource(second, 2, first), default);
+                .EnlistNamedAsync(new PausingResource(second, 2, first, Pause), default);
             await second.BeginAsync(branch, null, default);
             Pause("begun");
             await ShopDatabases.RunAsync(postgres, $"INSERT INTO orders VALUES ({order})");
@@ -139,7 +146,9 @@ internal static class ShopProgram
     }
 
     /// <summary>Pauses between the steps of a connection. The second connection waits for the first one.</summary>
-    private sealed class PausingResource(ITransactionResource connection, int number, PausingResource? before) : ITransactionResource
+    internal sealed class PausingResource(
+        ITransactionResource connection, int number, PausingResource? before, Action<string> pause)
+        : ITransactionResource
     {
         private readonly TaskCompletionSource _prepared = new(TaskCreationOptions.RunContinuationsAsynchronously);
         private readonly TaskCompletionSource _committed = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -152,29 +161,20 @@ internal static class ShopProgram
         {
             await (before?._prepared.Task ?? Task.CompletedTask);
             var xid = await connection.PrepareAsync(branch, cancellationToken);
-            await Task.Run(() => Pause($"prepared {number}"), cancellationToken);
+            await Task.Run(() => pause($"prepared {number}"), cancellationToken);
             _prepared.SetResult();
             return xid;
         }
 
         public async Task CommitAsync(string branch, CancellationToken cancellationToken)
         {
-            await (before?._committed.Task ?? Task.Run(() => Pause(Decided), cancellationToken));
+            await (before?._committed.Task ?? Task.Run(() => pause(Decided), cancellationToken));
             await connection.CommitAsync(branch, cancellationToken);
-            await Task.Run(() => Pause($"committed {number}"), cancellationToken);
+            await Task.Run(() => pause($"committed {number}"), cancellationToken);
             _committed.SetResult();
         }
 
         public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => connection.RollbackAsync(branch, cancellationToken);
-
-        private static void Pause(string step)
-        {
-            if (step == Environment.GetCommandLineArgs()[2])
-            {
-                System.Console.WriteLine("at " + step);
-                System.Console.ReadLine();
-            }
-        }
     }
 
     /// <summary>Pauses between the connections of a scope, which .NET prepares and commits in the order of their opening.</summary>

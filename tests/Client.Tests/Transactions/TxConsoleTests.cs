@@ -105,12 +105,27 @@ public sealed class TxConsoleTests : IAsyncLifetime
         string[] past = ["begins in db1:5432/orders", "continues in db2:5432/st ock", "decides commit: all databases have prepared", "has finished, and holds no locks"];
         await ShowsAsync(transaction, [$"{committed} committed\n  db2:5432/st ock has not finished, and may hold locks", .. past]);
         await ShowsAsync(aborted + "/2", $"{aborted} aborted\n", "begins in db1:5432/orders, db2:5432/st ock", "can no longer commit: it has given up, or its session has ended");
-        var (code, _, refusal) = await GkAsync(["tx", "resolve", aborted + "/2", "abort"]);
-        Assert.Equal(2, code);
-        Assert.Matches($"{aborted} runs over a program's own connections.*AddGrainKeeperTransactions", refusal);
+        var (code, _, refusal) = await GkAsync(["tx", "resolve", aborted + "/2", "commit", "--yes"]);
+        Assert.Equal(ExitCode.Failed, code);
+        Assert.Matches($"{aborted} is aborted.*AddGrainKeeperTransactions", refusal);
         await store.DeleteAsync(committed, -1, default);
         await ShowsAsync(transaction, [$"{committed} committed\n", .. past, "is removed: all databases have committed"]);
         Assert.Contains("no server knows transaction", (await GkAsync(["tx", "show", Guid.NewGuid().ToString()])).Error, StringComparison.Ordinal);
+
+        foreach (var (decision, outcome) in new[] { ("commit", "committed"), ("abort", "aborted") })
+        {
+            var lost = Guid.NewGuid().ToString();
+            await store.MarkInDoubtAsync(lost, null, orders, default);
+            Assert.Matches("--yes", (await GkAsync(["tx", "resolve", lost, decision])).Error);
+            Assert.Equal(ExitCode.Ok, (await GkAsync(["tx", "resolve", lost + "/1", decision, "--yes"])).Code);
+            await ShowsAsync(lost, $"{lost} {outcome}\n", $"decides {decision} by hand");
+            Assert.Equal(outcome, $"{(await store.ReadAsync(lost, default))!.State}", ignoreCase: true);
+        }
+
+        var running = await store.CreateAsync(record);
+        Assert.Equal(ExitCode.Failed, (await GkAsync(["tx", "resolve", running, "commit", "--yes"])).Code);
+        Assert.Equal(ExitCode.Ok, (await GkAsync(["tx", "resolve", running, "abort", "--yes"])).Code);
+        Assert.False((await client.MultiAsync(EnlistedTransactionStore.Commit(running, record))).Succeeded);
 
         // The list is sorted by the time of creation, in milliseconds.
         async Task WaitForLaterTimeAsync(string id)

@@ -83,6 +83,7 @@ internal sealed class Contender
                     return continuity;
                 }
 
+                _ = Transactions.CommitBarrier.ClearWhenFinishedAsync(_client, _parent, names, cancellationToken);
                 await (anyOfThem ? _client.WaitForWatchAsync(changed.Task.WaitAsync(cancellationToken)) : WaitForDeletionAsync(_client, $"{_parent}/{before}", cancellationToken)).ConfigureAwait(false);
             }
         }

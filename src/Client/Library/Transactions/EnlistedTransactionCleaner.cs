@@ -16,6 +16,10 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
 
     private const int ChangeBatchSize = 100;
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
+
+    // A host must stop within five seconds, even if a database does not answer.
+    private static readonly TimeSpan FinishLimit = TimeSpan.FromSeconds(3);
+    private readonly HashSet<Task> _finishing = [];
     private readonly Lock _lock = new();
     private readonly Dictionary<string, RecordChange> _pending = new(StringComparer.Ordinal);
     private readonly CancellationTokenSource _disposing = new();
@@ -71,8 +75,53 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
         }
     }
 
-    /// <summary>Stops the retries, because the session ends.</summary>
-    public ValueTask DisposeAsync() => new(_disposing.CancelAsync());
+    /// <summary>Awaits the last phase of a decided transaction, and makes the disposal wait for it.</summary>
+    public async Task TrackAsync(Task finishing)
+    {
+        lock (_lock)
+        {
+            _finishing.Add(finishing);
+        }
+
+        try
+        {
+            await finishing.ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_lock)
+            {
+                _finishing.Remove(finishing);
+            }
+        }
+    }
+
+    /// <summary>Waits up to 3 s for decided transactions, and stops the retries, because the session ends.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        Task finishing;
+        lock (_lock)
+        {
+            finishing = _disposing.IsCancellationRequested ? Task.CompletedTask : Task.WhenAll(_finishing);
+        }
+
+        if (!finishing.IsCompleted)
+        {
+            using var limit = new CancellationTokenSource();
+            client.CancelAfter(limit, FinishLimit);
+            await finishing.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        if (!finishing.IsCompleted)
+        {
+            client.Logger?.LogWarning(
+                "Decided transactions have not finished within {Seconds} s of the client's disposal. They hold locks "
+                    + "until a worker finishes them: see 'gk tx list'",
+                FinishLimit.TotalSeconds);
+        }
+
+        await _disposing.CancelAsync().ConfigureAwait(false);
+    }
 
     private async Task RepeatAsync()
     {

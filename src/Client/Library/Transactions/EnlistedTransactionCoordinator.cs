@@ -48,6 +48,15 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     /// <summary>The client's logger.</summary>
     public ILogger? Logger => client.Logger;
 
+    /// <summary>The holdings on which the commit depends.</summary>
+    public RequiredHoldings Required { get; init; } = new();
+
+    /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
+    public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
+
+    /// <summary>The commit or rollback of the databases, once the outcome is known.</summary>
+    public Task Finishing { get; private set; } = Task.CompletedTask;
+
     private string Id => transaction ?? (_creating is { IsCompletedSuccessfully: true } ? _creating.Result : string.Empty);
 
     /// <summary>Returns the name of the transaction's record when it has been created.</summary>
@@ -118,7 +127,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         _committing = _committing switch
         {
             null => CountAndCommitAsync(operations, submit),
-            { IsCompletedSuccessfully: true, Result: TransactionOutcome.InDoubt } => DecideAgainAsync(operations, submit),
+            { IsCompletedSuccessfully: true, Result: TransactionOutcome.InDoubt }
+                when !cancellationToken.IsCancellationRequested => DecideAgainAsync(operations, submit),
             _ => _committing,
         };
         return transaction is null ? _committing : WaitAsync(_committing, cancellationToken);
@@ -230,6 +240,11 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
                 .ConfigureAwait(false);
         }).ConfigureAwait(false);
         var refusals = votes.Where(v => v.No is not null).Select(v => v.No!).ToList();
+        if (refusals.Count == 0 && await FindObjectionAsync().ConfigureAwait(false) is { } objection)
+        {
+            refusals.Add(new TransactionNo("the scope", objection));
+        }
+
         if (refusals.Count == 0 && submit is null && _groups is not null)
         {
             await _groups.Block(_groups.Join()).ConfigureAwait(false);
@@ -240,8 +255,10 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             return await AbortAsync(refusals, isPrepared: true).ConfigureAwait(false);
         }
 
+        Required.UseBarriers(id, submit is null ? null : transaction);
         _record = _record with
         {
+            Barriers = Required.Barriers,
             Databases = [.. _record.Databases.Select(d => d with { Xids = [.. _resources.Zip(votes).Where(r => r.First.DatabaseId == d.Id && r.Second.Xid is not null).Select(r => r.Second.Xid!)] })],
         };
         _decidedAt = _time.GetTimestamp();
@@ -254,6 +271,25 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
 
         return outcome;
+    }
+
+    private async Task<string?> FindObjectionAsync()
+    {
+        if (CheckPrepared is null)
+        {
+            return null;
+        }
+
+        using var limit = new CancellationTokenSource();
+        client.CancelAfter(limit, timeout);
+        try
+        {
+            return await CheckPrepared(limit.Token).ConfigureAwait(false);
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return e.Message;
+        }
     }
 
     private async Task<(string? Xid, TransactionNo? No)> PrepareAsync(ITransactionResource resource, string branch, CancellationToken cancellationToken)
@@ -274,7 +310,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
     private async Task<TransactionOutcome> DecideAsync(string id, IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit, bool isRepeated)
     {
-        IReadOnlyList<TreeOperation> all = [.. EnlistedTransactionStore.Commit(id, _record), .. operations];
+        IReadOnlyList<TreeOperation> all =
+            [.. EnlistedTransactionStore.Commit(id, _record), .. Required.Operations, .. operations];
         try
         {
             if (submit is null)
@@ -349,7 +386,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         {
             using var limit = new CancellationTokenSource();
             client.CancelAfter(limit, timeout);
-            if (await AllAsync((r, i) => r.CommitAsync(BranchOf(id, i), limit.Token), "committed").ConfigureAwait(false))
+            if (await AllAsync((r, i) => r.CommitAsync(BranchOf(id, i), limit.Token), "committed").ConfigureAwait(false)
+                && await Required.ClearBarriersAsync(client, timeout, limit.Token).ConfigureAwait(false))
             {
                 _ = transaction is null ? DeleteLaterAsync(id) : DeleteInGroupAsync(id);
             }
@@ -403,12 +441,12 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
     private Task UnlessScopeAsync(Func<Task> finish)
     {
-        var finishing = _gate.RunAsync(async () =>
+        Finishing = _gate.RunAsync(async () =>
         {
-            await finish().ConfigureAwait(false);
+            await client.TransactionCleaner.TrackAsync(finish()).ConfigureAwait(false);
             return true;
         });
-        return transaction is null ? Task.CompletedTask : finishing;
+        return transaction is null ? Task.CompletedTask : Finishing;
     }
 
     /// <returns>Whether all succeeded.</returns>
@@ -510,6 +548,13 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private TransactionNo Explain(MultiResult result, IReadOnlyList<TreeOperation> operations)
     {
         var error = result.Results[result.FailedAt].Error;
+        if (error == Core.Jute.ErrorCode.NoNode && operations[result.FailedAt] is TreeOperation.Check check
+            && Required.Paths.Contains(check.Path))
+        {
+            return new TransactionNo(
+                "tree." + client.Tree, $"the required lock {check.Path} is not held in this tree: acquire it again");
+        }
+
         return new TransactionNo("tree." + client.Tree, result.FailedAt == 0
             ? $"the session has ended since the transaction began, so other programs may have rolled it back ({error})"
             : $"{operations[result.FailedAt] switch { TreeOperation.Create o => "create " + o.Path, TreeOperation.Delete o => "delete " + o.Path, TreeOperation.SetData o => "setData " + o.Path, TreeOperation.Check o => "check " + o.Path, _ => "operation" }}: {error}");

@@ -116,7 +116,11 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         Forget(all);
         foreach (var transaction in ended.Values.Where(t => t.IsFinished && t.State == EnlistedTransactionState.Committed))
         {
-            _finished.TryAdd(transaction.Id, (transaction, _time.GetTimestamp()));
+            if (!_finished.ContainsKey(transaction.Id)
+                && await TryClearBarriersAsync(transaction, cancellationToken).ConfigureAwait(false))
+            {
+                _finished.TryAdd(transaction.Id, (transaction, _time.GetTimestamp()));
+            }
         }
 
         foreach (var transaction in all.Where(t => t.State == EnlistedTransactionState.Unknown && _reported.TryAdd((t.Id, string.Empty), true)))
@@ -161,6 +165,11 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             await DeleteOutdatedAsync(finished[true], all, cancellationToken).ConfigureAwait(false);
         }
     }
+
+    private async Task<bool> TryClearBarriersAsync(EnlistedTransaction transaction, CancellationToken token) =>
+        transaction.Record.Barriers is not { } barriers
+        || !(await Task.WhenAll(barriers.Select(b => CommitBarrier.TryClearAsync(client, b, token)))
+            .ConfigureAwait(false)).Contains(false);
 
     /// <summary>Deletes the records of finished transactions that no program needs any longer.</summary>
     private async Task DeleteOutdatedAsync(IEnumerable<EnlistedTransaction> finished, List<EnlistedTransaction> all, CancellationToken cancellationToken)
@@ -322,7 +331,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         {
             logger.LogError(
                 "Transaction {Id} stays prepared in {Database}, because the promotion of a standby may have lost its "
-                    + "decision. If another database has its changes, run COMMIT PREPARED, otherwise ROLLBACK PREPARED",
+                    + "decision. If another database has its changes, commit it with 'gk tx resolve', else abort it",
                 id,
                 database.Name);
         }

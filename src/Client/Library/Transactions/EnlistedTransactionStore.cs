@@ -151,11 +151,15 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     }
 
     /// <summary>Deletes the record of a transaction without an owner, unless it was changed or deleted.</summary>
-    public async Task DeleteAsync(string id, int version, CancellationToken cancellationToken)
+    public Task DeleteAsync(string id, int version, CancellationToken cancellationToken) =>
+        DeleteNodeAsync(PathOf(id), version, cancellationToken);
+
+    /// <summary>Deletes a record or a <see cref="CommitBarrier"/>, unless it was changed or deleted.</summary>
+    public async Task DeleteNodeAsync(string path, int version, CancellationToken cancellationToken)
     {
         try
         {
-            await client.DeleteAsync(PathOf(id), version, cancellationToken).ConfigureAwait(false);
+            await client.DeleteAsync(path, version, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when (e is NoNodeException or BadVersionException or NotEmptyException)
         {
@@ -199,7 +203,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             }
         }
 
-        if (found.Values.Where(t => t.State == EnlistedTransactionState.Aborted).ToList() is { Count: > 0 } undecided)
+        if (found.Values.Where(t => t is { State: EnlistedTransactionState.Aborted, Record.Decision: null }).ToList()
+            is { Count: > 0 } undecided)
         {
             var lineage = await ReadLineageAsync(cancellationToken).ConfigureAwait(false);
             foreach (var transaction in undecided.Where(t => lineage.MayHaveLost(t.Epoch)))
@@ -317,7 +322,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         {
             null => EnlistedTransactionState.Unknown,
             _ when hasOwner => EnlistedTransactionState.Open,
-            { Decision: null } => EnlistedTransactionState.Aborted,
+            { Decision: null or EnlistedTransactionRecord.Abort } => EnlistedTransactionState.Aborted,
             { Decision: EnlistedTransactionRecord.Commit } => EnlistedTransactionState.Committed,
             { Decision: EnlistedTransactionRecord.Lost } => EnlistedTransactionState.InDoubt,
             _ => EnlistedTransactionState.Unknown,

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.AtomicCommit;
@@ -17,6 +18,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     private readonly TransactionClient _client;
     private readonly TransactionSettings _settings;
     private readonly SortedDictionary<string, byte[]> _participants = new(StringComparer.Ordinal);
+    private readonly RequiredHoldings _required = new();
     private readonly bool _isContinued;
     private IReadOnlyList<TreeOperation> _ownOperations = [];
     private EnlistedTransactionCoordinator? _enlisted;
@@ -31,6 +33,45 @@ public sealed class TransactionBuilder : IAsyncDisposable
 
     /// <summary>The ticket with which the transaction can be committed again, also by another process. However often it is committed, the transaction runs once.</summary>
     public TransactionTicket Ticket { get; }
+
+    /// <summary>Marks the code that runs the transaction.</summary>
+    internal TransactionFlow Flow { get; init; } = new();
+
+    /// <summary>See <see cref="TransactionSettings.LockWait"/>.</summary>
+    internal TimeSpan? LockWait => _settings.LockWait;
+
+    private string OwnTree => "tree." + _client.Tree;
+
+    private bool HasOtherParticipants => _participants.Keys.Any(p => p != OwnTree);
+
+    // Only a coordinator of 2PC still knows after a crash whether all participants have finished.
+    private TransactionSettings Settings =>
+        _required.Barriers is null ? _settings : _settings with { Protocol = CommitProtocol.TwoPhase };
+
+    /// <summary>
+    /// Makes the transaction commit only while a lock, permit or leadership is held; otherwise it aborts. After a
+    /// commit, the next holder acquires it only when the changes are visible at all participants, even if this program
+    /// dies. So a holder may read and then write, without a fencing token. Acquire the lock before the first read.
+    /// </summary>
+    /// <remarks>With participants outside of the client's tree, the transaction uses 2PC.</remarks>
+    /// <param name="held">The holding, in the tree and chroot of this transaction's client.</param>
+    /// <exception cref="ArgumentException">The transaction requires more than 64 holdings.</exception>
+    /// <exception cref="InvalidOperationException">
+    /// The transaction was already submitted, or the client has no session.
+    /// </exception>
+    public TransactionBuilder Require(Holding held)
+    {
+        ArgumentNullException.ThrowIfNull(held);
+        RequireNotSubmitted();
+        if (_client.Session is null)
+        {
+            throw new InvalidOperationException(
+                "requiring a lock needs a session: begin the transaction with GrainKeeperClient.Transactions");
+        }
+
+        _required.Add(held);
+        return this;
+    }
 
     /// <summary>Adds a tree.</summary>
     /// <param name="name">The tree.</param>
@@ -106,14 +147,14 @@ public sealed class TransactionBuilder : IAsyncDisposable
             throw new InvalidOperationException($"transaction {Id} was continued with a ticket, and may have committed without this connection: begin another one");
         }
 
-        (_enlisted ??= _client.Coordinate(Ticket, _settings)).Enlist(resource);
+        (_enlisted ??= _client.Coordinate(Ticket, _settings, _required)).Enlist(resource);
         return this;
     }
 
     /// <summary>Submits the transaction and waits for the outcome. May be called again, even after it has failed or was cancelled: the transaction runs once under its id.</summary>
     /// <param name="cancellationToken">
     /// Cancels the wait, not the transaction. A statement on an enlisted connection ends first, and no further one runs
-    /// until this method or <see cref="DisposeAsync"/> is called.
+    /// until this method or <see cref="DisposeAsync"/> is called. A token that is already cancelled starts no commit.
     /// </param>
     /// <returns>Committed, aborted or in doubt. An unknown outcome does not throw.</returns>
     /// <exception cref="TransactionRefusedException">The servers reject the transaction because something is invalid or not permitted. It has not started, unless it was continued from a ticket:
@@ -126,30 +167,61 @@ public sealed class TransactionBuilder : IAsyncDisposable
             throw new InvalidOperationException("a transaction needs at least one participant: add a tree, a grain or a database");
         }
 
+        if (!_submitted && cancellationToken.IsCancellationRequested)
+        {
+            return Task.FromCanceled<TransactionOutcome>(cancellationToken);
+        }
+
         _submitted = true;
+        Flow.End();
         if (_enlisted is null)
         {
-            return CommitOnServersAsync(cancellationToken);
+            return _required.Paths.Count == 0
+                ? CommitOnServersAsync(cancellationToken)
+                : CommitUnderLocksAsync(cancellationToken);
         }
 
         // If the session's tree is the only other participant, no server-coordinated transaction is needed: a single multi is faster.
-        var own = "tree." + _client.Tree;
-        return _enlisted.CommitAsync(_ownOperations, _participants.Keys.All(p => p == own) ? null : SubmitAsync, cancellationToken);
+        return _enlisted.CommitAsync(_ownOperations, HasOtherParticipants ? SubmitAsync : null, cancellationToken);
 
         Task<TransactionOutcome> SubmitAsync(IReadOnlyList<TreeOperation> operations)
         {
-            _participants[own] = Encode(_client.Tree, operations);
-            return _client.CommitAsync(Ticket, _settings, [.. _participants.Keys], [.. _participants.Values], mayRun: false, CancellationToken.None);
+            _participants[OwnTree] = Encode(_client.Tree, operations);
+            return _client.CommitAsync(
+                Ticket, Settings, [.. _participants.Keys], [.. _participants.Values], mayRun: false,
+                CancellationToken.None);
         }
     }
 
     /// <summary>Rolls back the enlisted connections unless <see cref="CommitAsync"/> has committed them. If it is still running, this waits for it. Has no effect on transactions without enlisted connections.</summary>
-    public ValueTask DisposeAsync() => _enlisted?.DisposeAsync() ?? ValueTask.CompletedTask;
+    public ValueTask DisposeAsync()
+    {
+        Flow.End();
+        return _enlisted?.DisposeAsync() ?? ValueTask.CompletedTask;
+    }
 
     /// <summary>Adds a connection that needs the name of its branch before its transaction begins.</summary>
     /// <returns>That name.</returns>
     internal Task<string> EnlistNamedAsync(ITransactionResource resource, CancellationToken cancellationToken) =>
         Enlist(resource)._enlisted!.GetLastBranchAsync(cancellationToken);
+
+    private async Task<TransactionOutcome> CommitUnderLocksAsync(CancellationToken token)
+    {
+        // The tree locks the holders' nodes only until it has applied its own operations.
+        if (HasOtherParticipants)
+        {
+            _required.UseBarriers(null, Id);
+        }
+
+        _participants[OwnTree] = Encode(_client.Tree, [.. _required.Operations, .. _ownOperations]);
+        var outcome = await CommitOnServersAsync(token).ConfigureAwait(false);
+        if (outcome is TransactionOutcome.Committed)
+        {
+            await _required.ClearBarriersAsync(_client.Session!, _settings.Timeout, token).ConfigureAwait(false);
+        }
+
+        return outcome;
+    }
 
     private async Task<TransactionOutcome> CommitOnServersAsync(CancellationToken cancellationToken)
     {
@@ -159,7 +231,9 @@ public sealed class TransactionBuilder : IAsyncDisposable
         _mayRun = true;
         try
         {
-            return await _client.CommitAsync(Ticket, _settings, [.. _participants.Keys], [.. _participants.Values], mayRun, cancellationToken).ConfigureAwait(false);
+            return await _client.CommitAsync(
+                Ticket, Settings, [.. _participants.Keys], [.. _participants.Values], mayRun, cancellationToken)
+                .ConfigureAwait(false);
         }
         catch (TransactionRefusedException)
         {

@@ -40,19 +40,9 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     }
 
     /// <inheritdoc/>
-    public async Task<TransactionBuilder> BeginAsync(TransactionSettings? settings = null, CancellationToken cancellationToken = default)
-    {
-        settings ??= new TransactionSettings();
-        settings.Validate();
-        var answer = await AllocateAsync(settings, cancellationToken).ConfigureAwait(false);
-        if (answer is not { Status: TransactionStatus.Allotted, Transaction: { } id })
-        {
-            throw new TransactionRefusedException($"no transaction can start in tree '{settings.Home}': {answer.Reason}");
-        }
-
-        var sites = SitesOf(settings, answer.Sites, answer.DefaultAcceptors);
-        return new TransactionBuilder(this, settings, new TransactionTicket(id, sites, answer.Until, answer.Seal));
-    }
+    public Task<TransactionBuilder> BeginAsync(
+        TransactionSettings? settings = null, CancellationToken cancellationToken = default) =>
+        BeginInFlowAsync(new TransactionFlow().Enter(), settings, cancellationToken);
 
     /// <inheritdoc/>
     public TransactionBuilder Continue(TransactionTicket ticket, TransactionSettings? settings = null)
@@ -162,12 +152,18 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <summary>The client's tree.</summary>
     internal string Tree => _options.Tree;
 
+    /// <summary>The client's session; null if it has none.</summary>
+    internal IProgramSession? Session => _session;
+
     /// <summary>Returns the coordinator for a program's own connections.</summary>
     /// <param name="ticket">The transaction; null for a <c>TransactionScope</c>.</param>
     /// <param name="settings">Its settings.</param>
+    /// <param name="required">The holdings on which it depends; null for an empty list.</param>
     /// <exception cref="InvalidOperationException">The client has no session.</exception>
-    internal EnlistedTransactionCoordinator Coordinate(TransactionTicket? ticket, TransactionSettings settings) => _session is { } session
-        ? new EnlistedTransactionCoordinator(session, ticket?.Id, settings.Timeout)
+    internal EnlistedTransactionCoordinator Coordinate(
+        TransactionTicket? ticket, TransactionSettings settings, RequiredHoldings? required = null) =>
+        _session is { } session
+        ? new EnlistedTransactionCoordinator(session, ticket?.Id, settings.Timeout) { Required = required ?? new() }
         : throw new InvalidOperationException("enlisting a connection requires a session, which is used to detect a crash of the program: begin the transaction with GrainKeeperClient.Transactions");
 
     internal Chroot ChrootOf(string tree) => new(tree == _options.Tree ? _options.Servers.Chroot : string.Empty);
@@ -182,7 +178,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     internal async Task<TransactionOutcome> CommitAsync(TransactionTicket ticket, TransactionSettings settings, string[] participants, byte[][] operations, bool mayRun, CancellationToken cancellationToken)
     {
         var trace = TransactionTrace.Start();
-        var submission = new TransactionSubmission(ticket.Id, (int)settings.Protocol, participants, operations, [.. ticket.Sites])
+        int[] sites = settings.Protocol == CommitProtocol.PaxosCommit ? [.. ticket.Sites] : [];
+        var submission = new TransactionSubmission(ticket.Id, (int)settings.Protocol, participants, operations, sites)
         {
             Proofs = _proofs(),
             Until = ticket.Until.ToUnixTimeMilliseconds(),
@@ -203,6 +200,57 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             trace.End(ticket.Id, participants.Length, e.GetType().Name);
             throw;
         }
+    }
+
+    /// <summary>Waits until all participants have applied a transaction that 2PC has committed.</summary>
+    /// <returns>False after the timeout, a cancellation or an error.</returns>
+    internal async Task<bool> WaitUntilFinishedAsync(string id, TimeSpan timeout, CancellationToken token)
+    {
+        var (query, until) = (QueryOf(id), Environment.TickCount64 + (long)timeout.TotalMilliseconds);
+        try
+        {
+            for (var pause = 1; Environment.TickCount64 < until; pause = Math.Min(2 * pause, 250))
+            {
+                var limit = Environment.TickCount64 + (long)ServerTimeout.TotalMilliseconds;
+                var calls = new LeaderRpcClient(_servers, _leaders, TransactionId.Parse(id).Home, limit);
+                await using var callsEnd = calls.ConfigureAwait(false);
+                var answer = await calls.CallAsync((grain, _) => grain.QueryTransaction(query, 0), TimeSpan.Zero, token)
+                    .ConfigureAwait(false);
+
+                // A coordinator forgets only finished commits. Servers up to 0.4.0 show the end only in the timeline.
+                if (answer is { IsFinished: true } or { Status: TransactionStatus.Unknown, IsFinishing: false }
+                    || (answer is { Status: TransactionStatus.Committed, IsFinishing: false }
+                        && (await ShowAsync(id, token).ConfigureAwait(false)).Lines
+                            .Any(l => l.Party == "coordinator" && l.What.StartsWith("done", StringComparison.Ordinal))))
+                {
+                    return true;
+                }
+
+                await Task.Delay(pause, token).ConfigureAwait(false);
+            }
+
+            return false;
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return false;
+        }
+    }
+
+    private async Task<TransactionBuilder> BeginInFlowAsync(
+        TransactionFlow flow, TransactionSettings? settings, CancellationToken cancellationToken)
+    {
+        settings ??= new TransactionSettings();
+        settings.Validate();
+        var answer = await AllocateAsync(settings, cancellationToken).ConfigureAwait(false);
+        if (answer is not { Status: TransactionStatus.Allotted, Transaction: { } id })
+        {
+            throw new TransactionRefusedException($"no transaction can start in tree '{settings.Home}': {answer.Reason}");
+        }
+
+        var sites = SitesOf(settings, answer.Sites, answer.DefaultAcceptors);
+        var ticket = new TransactionTicket(id, sites, answer.Until, answer.Seal);
+        return new TransactionBuilder(this, settings, ticket) { Flow = flow };
     }
 
     private async Task<TransactionOutcome> SubmitAsync(

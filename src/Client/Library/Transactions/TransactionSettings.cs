@@ -23,6 +23,10 @@ public sealed record TransactionSettings
     /// How long participants may wait for locks of other transactions. After that they vote No, which resolves deadlocks. Null (default): the servers' limit, 5 s unless configured otherwise.
     /// 1 ms to 1 h; a longer value than the servers' limit has the effect of that limit.
     /// </summary>
+    /// <remarks>
+    /// A value also limits each wait for a lock on enlisted connections, in MySQL rounded up to seconds. With null they
+    /// keep the settings of their databases.
+    /// </remarks>
     public TimeSpan? LockWait { get; init; }
 
     /// <summary>

@@ -17,6 +17,8 @@ internal sealed class MySqlResource(
     private readonly MySqlConnection _template = connection.Clone();
     private string? _branch;
     private string? _marker;
+    private string _restoreLimits = string.Empty;
+    private bool _isReadOnly;
     private volatile bool _hasSession;
 
     // The session may hold a prepared branch, or may have failed between the statements that prepare it.
@@ -27,6 +29,18 @@ internal sealed class MySqlResource(
     public string DatabaseId => database.Id;
 
     public string? Server => database.Server;
+
+    /// <summary>Decides who may open the connection after it was closed.</summary>
+    public ReopeningRule Reopening { get; init; } = new(null);
+
+    /// <summary>See <see cref="TransactionSettings.LockWait"/>.</summary>
+    public TimeSpan? LockWait { get; init; }
+
+    /// <summary>The isolation level of <see cref="Local"/>; null if the program needs no such object.</summary>
+    public System.Data.IsolationLevel? LocalIsolation { get; init; }
+
+    /// <summary>The driver's transaction object, which stands for the branch.</summary>
+    public MySqlTransaction? Local { get; private set; }
 
     private string Xid => database.XidOf(_branch!);
 
@@ -43,9 +57,17 @@ internal sealed class MySqlResource(
         connection.StateChange += Observe;
         try
         {
+            var limits = await ReadLimitsAsync(token).ConfigureAwait(false);
             var level = isolation is null ? string.Empty : $"SET TRANSACTION ISOLATION LEVEL {isolation}; ";
-            var begin = $"{level}XA START {Xid}; DO GET_LOCK({XaCommands.LockOf(branch)}, 0)";
-            await XaCommands.RunAsync(connection, begin, token).ConfigureAwait(false);
+            var begin = $"{level}XA START {Xid}; DO GET_LOCK({XaCommands.LockOf(branch)}, 0){limits}";
+            if (LocalIsolation is { } local)
+            {
+                // The driver creates its object only with a local transaction, which the branch then replaces.
+                Local = await connection.BeginTransactionAsync(local, token).ConfigureAwait(false);
+                begin = "ROLLBACK; " + begin;
+            }
+
+            await ExecuteAsync(begin, token).ConfigureAwait(false);
         }
         catch (MySqlException e) when (e.Number is XaCommands.WrongState or XaCommands.LocalTransaction
             or (int)MySqlErrorCode.CannotChangeTransactionIsolation)
@@ -72,12 +94,18 @@ internal sealed class MySqlResource(
         }
 
         (_marker, _isAttached) = (database.NewMarker(branch), true);
-        var prepare = $"{database.Insert(_marker)}; {database.Prepare(branch)}";
+        var prepare = $"{database.Insert(_marker)}; {database.Prepare(branch)}{_restoreLimits}";
         try
         {
-            await XaCommands.RunAsync(
-                connection, database.DetachesOnPrepare ? $"{prepare}; {Unlock}" : prepare, cancellationToken)
+            await ExecuteAsync(database.DetachesOnPrepare ? $"{prepare}; {Unlock}" : prepare, cancellationToken)
                 .ConfigureAwait(false);
+        }
+        catch (MySqlException e) when (e.Number == XaCommands.ReadOnlyTransaction)
+        {
+            // The branch has no changes that must survive a crash. It keeps its read locks until the outcome.
+            (_marker, _isAttached, _isReadOnly) = (null, false, true);
+            await ExecuteAsync($"XA END {Xid}{_restoreLimits}", cancellationToken).ConfigureAwait(false);
+            return null;
         }
         catch (MySqlException e) when (e.Number == XaCommands.WrongState || XaCommands.IsRolledBack(e))
         {
@@ -90,9 +118,8 @@ internal sealed class MySqlResource(
 
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)
     {
-        var commit = $"XA COMMIT {Xid}; {Unlock}";
-        if (await TryInSessionAsync(() => XaCommands.RunAsync(connection, commit, cancellationToken))
-            .ConfigureAwait(false))
+        var commit = $"XA COMMIT {Xid}{(_isReadOnly ? " ONE PHASE" : string.Empty)}; {Unlock}";
+        if (await TryInSessionAsync(() => ExecuteAsync(commit, cancellationToken)).ConfigureAwait(false) || _isReadOnly)
         {
             return;
         }
@@ -115,6 +142,24 @@ internal sealed class MySqlResource(
             await using var end = separate.ConfigureAwait(false);
             await separate.RollbackAsync(_branch!, cancellationToken).ConfigureAwait(false);
         }
+    }
+
+    private Task ExecuteAsync(string statements, CancellationToken token) =>
+        XaCommands.RunAsync(connection, Local, statements, token);
+
+    /// <summary>Returns the statement that applies <see cref="LockWait"/> to locks of rows and tables.</summary>
+    private async Task<string> ReadLimitsAsync(CancellationToken token)
+    {
+        if (LockWait is not { } wait)
+        {
+            return string.Empty;
+        }
+
+        const string Query = "SELECT @@innodb_lock_wait_timeout, @@lock_wait_timeout";
+        var own = (await XaCommands.QueryAsync(connection, Query, token).ConfigureAwait(false))[0];
+        var seconds = (int)Math.Ceiling(wait.TotalSeconds);
+        _restoreLimits = $"; SET innodb_lock_wait_timeout = {own[0]}, lock_wait_timeout = {own[1]}";
+        return $"; SET innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}";
     }
 
     /// <summary>Finishes the branch in its session. Returns false if another session has to finish it.</summary>
@@ -142,6 +187,11 @@ internal sealed class MySqlResource(
         }
         finally
         {
+            if (_hasSession && Local is not null)
+            {
+                await Local.DisposeAsync().AsTask().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+
             Release();
         }
     }
@@ -151,13 +201,13 @@ internal sealed class MySqlResource(
         // XA END fails if the branch is prepared, or after a deadlock. XA ROLLBACK is needed nevertheless.
         await RunAsync($"XA END {Xid}", XaCommands.WrongState).ConfigureAwait(false);
         await RunAsync($"XA ROLLBACK {Xid}", XaCommands.UnknownXid).ConfigureAwait(false);
-        await XaCommands.RunAsync(connection, Unlock + database.EndReplayMode, token).ConfigureAwait(false);
+        await ExecuteAsync(Unlock + database.EndReplayMode + _restoreLimits, token).ConfigureAwait(false);
 
         async Task RunAsync(string statement, int harmless)
         {
             try
             {
-                await XaCommands.RunAsync(connection, statement, token).ConfigureAwait(false);
+                await ExecuteAsync(statement, token).ConfigureAwait(false);
             }
             catch (MySqlException e) when (e.Number == harmless || XaCommands.IsRolledBack(e))
             {
@@ -172,7 +222,7 @@ internal sealed class MySqlResource(
         if (_hasSession)
         {
             using var limit = new CancellationTokenSource(Limit);
-            await XaCommands.RunAsync(connection, "KILL CONNECTION_ID()", limit.Token)
+            await ExecuteAsync("KILL CONNECTION_ID()", limit.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             await connection.CloseAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
@@ -186,18 +236,20 @@ internal sealed class MySqlResource(
 
     private void Observe(object sender, StateChangeEventArgs change)
     {
-        if (change.CurrentState == ConnectionState.Connecting)
+        if (change.CurrentState == ConnectionState.Connecting && !Reopening.IsNextUser)
         {
             // The statements of a new session would commit by themselves, although the transaction aborts.
             connection.Close();
-            throw new InvalidOperationException(
-                $"the connection to {Name} was closed within a transaction, which cannot commit any longer: "
-                + "dispose of the transaction before you open the connection again");
+            throw ReopeningRule.Refusal(Name);
         }
 
         if (_hasSession)
         {
             _hasSession = false;
+            Reopening.OnClosed();
+
+            // The driver keeps this object if its ROLLBACK has failed, and would refuse all later commands.
+            Local?.Dispose();
             if (settings.Pooling && _marker is null)
             {
                 _ = Task.Run(ResetPooledAsync);

@@ -29,7 +29,7 @@ public static class MySqlTransactionExtensions
     /// <exception cref="NotSupportedException">The driver would enlist the connection in an active scope.</exception>
     /// <exception cref="MySqlException">The database is not available.</exception>
     /// <exception cref="Errors.GrainKeeperException">The record of the transaction cannot be created.</exception>
-    public static async Task EnlistAsync(
+    public static Task EnlistAsync(
         this TransactionBuilder transaction,
         MySqlConnection connection,
         IsolationLevel isolation = IsolationLevel.Unspecified,
@@ -37,6 +37,51 @@ public static class MySqlTransactionExtensions
     {
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
+        transaction.Flow.Enter();
+        return BeginAsync(transaction, connection, isolation, hasLocal: false, cancellationToken);
+    }
+
+    /// <summary>
+    /// Like <see cref="EnlistAsync"/>, for libraries that need a <see cref="MySqlTransaction"/>, as EF Core does for
+    /// its savepoints. All commands on the connection need that object. Do not commit it, or dispose of it.
+    /// </summary>
+    /// <param name="transaction">The transaction.</param>
+    /// <param name="connection">
+    /// The connection; opened if it is closed. Closing it before the outcome throws, and aborts the transaction.
+    /// </param>
+    /// <param name="isolation">The isolation level; by default REPEATABLE READ, as in MySqlConnector.</param>
+    /// <param name="cancellationToken">Cancels the attempt.</param>
+    /// <returns>The connection's transaction, for <c>UseTransaction</c> of EF Core.</returns>
+    public static Task<MySqlTransaction> EnlistWithTransactionAsync(
+        this TransactionBuilder transaction,
+        MySqlConnection connection,
+        IsolationLevel isolation = IsolationLevel.Unspecified,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(transaction);
+        ArgumentNullException.ThrowIfNull(connection);
+        transaction.Flow.Enter();
+        return BeginAsync(transaction, connection, isolation, hasLocal: true, cancellationToken)!;
+    }
+
+    /// <summary>Always refuses: MySQL and MariaDB cannot take part in a <c>TransactionScope</c>.</summary>
+    /// <param name="transactions">The session's transactions.</param>
+    /// <param name="connections">The connections.</param>
+    /// <param name="cancellationToken">Not used.</param>
+    /// <exception cref="NotSupportedException">Always.</exception>
+    [Obsolete(NoScopes, error: true)]
+    public static Task EnlistScopeAsync(
+        this ITransactions transactions,
+        IReadOnlyCollection<DbConnection> connections,
+        CancellationToken cancellationToken = default) => throw new NotSupportedException(NoScopes);
+
+    private static async Task<MySqlTransaction?> BeginAsync(
+        TransactionBuilder transaction,
+        MySqlConnection connection,
+        IsolationLevel isolation,
+        bool hasLocal,
+        CancellationToken cancellationToken)
+    {
         var level = isolation switch
         {
             IsolationLevel.Unspecified => null,
@@ -65,19 +110,14 @@ public static class MySqlTransactionExtensions
         }
 
         var database = await XaDatabase.ReadAsync(connection, cancellationToken).ConfigureAwait(false);
-        var resource = new MySqlResource(connection, settings, database);
+        var resource = new MySqlResource(connection, settings, database)
+        {
+            Reopening = new ReopeningRule(transaction.Flow),
+            LockWait = transaction.LockWait,
+            LocalIsolation = hasLocal ? isolation : null,
+        };
         var branch = await transaction.EnlistNamedAsync(resource, cancellationToken).ConfigureAwait(false);
         await resource.BeginAsync(branch, level, cancellationToken).ConfigureAwait(false);
+        return resource.Local;
     }
-
-    /// <summary>Always refuses: MySQL and MariaDB cannot take part in a <c>TransactionScope</c>.</summary>
-    /// <param name="transactions">The session's transactions.</param>
-    /// <param name="connections">The connections.</param>
-    /// <param name="cancellationToken">Not used.</param>
-    /// <exception cref="NotSupportedException">Always.</exception>
-    [Obsolete(NoScopes, error: true)]
-    public static Task EnlistScopeAsync(
-        this ITransactions transactions,
-        IReadOnlyCollection<DbConnection> connections,
-        CancellationToken cancellationToken = default) => throw new NotSupportedException(NoScopes);
 }

@@ -16,6 +16,9 @@ internal static class XaCommands
     /// <summary>The session has a local transaction.</summary>
     public const int LocalTransaction = 1400;
 
+    /// <summary>The transaction is read-only.</summary>
+    public const int ReadOnlyTransaction = 1792;
+
     /// <summary>Returns whether an error means that the server has rolled back the XA transaction.</summary>
     public static bool IsRolledBack(MySqlException error) => error.Number is 1402 or 1613 or 1614;
 
@@ -36,9 +39,14 @@ internal static class XaCommands
         }.ConnectionString);
 
     /// <summary>Runs statements in one round trip. The first error ends them.</summary>
-    public static async Task RunAsync(MySqlConnection connection, string statements, CancellationToken token)
+    public static Task RunAsync(MySqlConnection connection, string statements, CancellationToken token) =>
+        RunAsync(connection, null, statements, token);
+
+    /// <summary>Runs statements on a connection for which the driver may have a transaction object.</summary>
+    public static async Task RunAsync(
+        MySqlConnection connection, MySqlTransaction? local, string statements, CancellationToken token)
     {
-        using var command = new MySqlCommand(statements, connection);
+        using var command = new MySqlCommand(statements, connection, local);
         await command.ExecuteNonQueryAsync(token).ConfigureAwait(false);
     }
 

@@ -33,6 +33,9 @@ internal sealed class NpgsqlResource : ITransactionResource
 
     public string? Server { get; }
 
+    /// <summary>Decides who may open the connection after it was closed.</summary>
+    public ReopeningRule Reopening { get; set; } = new(null);
+
     /// <summary>The connection still has its session with the server. Otherwise the pool has replaced it, and the transaction was rolled back.</summary>
     private bool IsSameSession =>
         !_wasClosed && _connection.State == ConnectionState.Open && _connection.ProcessID == _session;
@@ -142,11 +145,13 @@ internal sealed class NpgsqlResource : ITransactionResource
     private void Observe(object sender, StateChangeEventArgs change)
     {
         _wasClosed = true;
-        if (change.CurrentState == ConnectionState.Open && System.Transactions.Transaction.Current is null)
+        if (change.CurrentState != ConnectionState.Open)
         {
-            throw new InvalidOperationException(
-                $"the connection to {Name} was closed within a transaction, which cannot commit any longer: "
-                + "dispose of the transaction before you open the connection again");
+            Reopening.OnClosed();
+        }
+        else if (!Reopening.IsNextUser && System.Transactions.Transaction.Current is null)
+        {
+            throw ReopeningRule.Refusal(Name);
         }
     }
 }

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Transactions;
+using GrainKeeper.Client.Recipes;
 using Microsoft.Extensions.Logging;
 using Npgsql;
 
@@ -14,7 +15,8 @@ public static class NpgsqlScopeExtensions
     /// For new code prefer <see cref="NpgsqlTransactionExtensions.EnlistAsync"/>, which returns the reason of an abort and can also change nodes.
     /// </summary>
     /// <remarks>
-    /// If the transaction aborts before the scope ends, as after a timeout, the connections are closed.
+    /// If the transaction aborts before the scope ends, as after a timeout, its further statements are refused, and the
+    /// connections may be closed.
     /// </remarks>
     /// <example>
     /// <code>
@@ -78,6 +80,25 @@ public static class NpgsqlScopeExtensions
             throw;
         }
     }
+
+    /// <summary>
+    /// Makes a scope commit only while a lock, permit or leadership is held, like
+    /// <see cref="TransactionBuilder.Require"/>. Call it after <see cref="EnlistScopeAsync"/>.
+    /// </summary>
+    /// <param name="transaction">The scope's transaction, <see cref="Transaction.Current"/>.</param>
+    /// <param name="held">The holding, in the tree and chroot of the client that controls the scope.</param>
+    /// <exception cref="InvalidOperationException">GrainKeeper does not control the transaction.</exception>
+    /// <exception cref="TransactionAbortedException">The transaction has aborted.</exception>
+    public static void Require(this Transaction transaction, Holding held)
+    {
+        ArgumentNullException.ThrowIfNull(transaction);
+        ArgumentNullException.ThrowIfNull(held);
+        var committer = ScopeCommitter.Find(transaction)
+            ?? throw (transaction.TransactionInformation.Status == TransactionStatus.Aborted
+                ? new TransactionAbortedException()
+                : new InvalidOperationException("GrainKeeper does not control the scope: call EnlistScopeAsync first"));
+        committer.Require(held);
+    }
 }
 
 /// <summary>
@@ -87,7 +108,10 @@ public static class NpgsqlScopeExtensions
 /// </summary>
 internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 {
-    private static readonly Guid PromoterType = new("5a0e1c1e-73a5-4c58-8f0e-6f2b8c1d9a47");
+    /// <summary>Marks the transactions that this class controls.</summary>
+    public static readonly Guid PromoterType = new("5a0e1c1e-73a5-4c58-8f0e-6f2b8c1d9a47");
+
+    private static readonly TimeSpan FinishLimit = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
     private static readonly ConcurrentDictionary<Transaction, ScopeCommitter> _active = new();
     private readonly Transaction _transaction;
@@ -95,22 +119,22 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     private readonly ConcurrentDictionary<NpgsqlConnection, ScopeConnection> _connections = new();
     private readonly ConcurrentQueue<ScopeConnection> _withNewPasswords = new();
     private readonly ScopeDatabases _named = new();
-
-    // Whether a TransactionScope has created the transaction. Otherwise the program ends it, outside of any scope.
-    private readonly bool _belongsToScope;
+    private readonly ConcurrentQueue<NpgsqlScopeResource> _resources = new();
+    private readonly ExecutionContext? _caller = ExecutionContext.Capture();
     private Guid _id;
+    private Task? _abandoning;
+    private TransactionScope? _outside;
 
     // The thread that has begun to prepare; 0 before that. While it runs, the program does not use the connections.
     private volatile int _preparingThread;
 
-    // The transaction has aborted while the program was still within the scope.
-    private volatile bool _isScopeAborted;
-
     public ScopeCommitter(Transaction transaction, EnlistedTransactionCoordinator coordinator)
     {
         (_transaction, _coordinator) = (transaction.Clone(), coordinator);
-        _belongsToScope = transaction is not (CommittableTransaction or DependentTransaction);
+        coordinator.CheckPrepared = CheckOtherSessionsAsync;
     }
+
+    private ScopeStatements Statements => _named.Statements;
 
     /// <summary>Returns the committer of a transaction that has not ended, or null.</summary>
     public static ScopeCommitter? Find(Transaction transaction) => _active.GetValueOrDefault(transaction);
@@ -118,8 +142,8 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     /// <summary>Adds a connection, unless it was added before. Nested scopes may call this concurrently.</summary>
     public async Task AddAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
     {
-        var observed = new ScopeConnection(
-            connection, _transaction, ScopeSettings.Of(connection).EnlistsItself);
+        var enlistsItself = ScopeSettings.Of(connection).EnlistsItself;
+        var observed = new ScopeConnection(connection, _transaction, enlistsItself);
         if (!_connections.TryAdd(connection, observed))
         {
             return;
@@ -135,6 +159,8 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         lock (_named)
         {
             _coordinator.Enlist(resource);
+            _resources.Enqueue(resource);
+            Statements.HasExplicitEnlistment |= !enlistsItself;
             resource.Connection = observed;
             observed.Attach();
         }
@@ -143,19 +169,21 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     /// <summary>Enlists a connection that was added, if it is open.</summary>
     public void EnlistIfOpen(NpgsqlConnection connection) => _connections[connection].EnlistIfOpen();
 
-    /// <summary>Ends a transaction that will not commit, and removes its record.</summary>
-    public ValueTask AbandonAsync()
+    /// <summary>Makes the commit depend on a holding.</summary>
+    public void Require(Holding held)
     {
-        // A rollback must not miss a connection that is being added.
         lock (_named)
         {
-            if (!_isScopeAborted)
-            {
-                ForEach(_connections.Values, c => c.Detach());
-            }
-
-            return _coordinator.DisposeAsync();
+            _coordinator.Required.Add(held);
         }
+    }
+
+    /// <summary>Ends a transaction that will not commit, and removes its record.</summary>
+    public Task AbandonAsync()
+    {
+        var abandoning = EndCoordinatorAsync();
+        ForEach(_connections.Values, c => c.Detach());
+        return abandoning;
     }
 
     /// <summary>Takes control of the transaction's commit.</summary>
@@ -169,13 +197,20 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
                 + "call EnlistScopeAsync before the first connection is opened in the scope");
         }
 
+        ScopeGuard.Add(_transaction, Statements);
         _transaction.GetPromotedToken();
 
         // .NET notifies the first of these enlistments before those of Npgsql.
         _transaction.EnlistVolatile(
-            new ScopeNotification(Park, Commit, Abort), EnlistmentOptions.EnlistDuringPrepareRequired);
+            new ScopeNotification(BeforePreparing, BeginFinishing, Abort),
+            EnlistmentOptions.EnlistDuringPrepareRequired);
         _transaction.EnlistVolatile(new ScopeNotification(BeginPreparing), EnlistmentOptions.None);
-        _transaction.TransactionCompleted += (_, _) => ForEach(_connections.Values, c => c.Restore());
+        _transaction.TransactionCompleted += (_, _) =>
+        {
+            Statements.HasEnded = true;
+            ForEach(_connections.Values, c => c.Detach());
+            ForEach(_connections.Values, c => c.Restore());
+        };
     }
 
     public void Initialize() => _active[_transaction] = this;
@@ -190,7 +225,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     public void Rollback(SinglePhaseEnlistment singlePhaseEnlistment)
     {
         _active.TryRemove(_transaction, out _);
-        _ = AbandonAsync().AsTask();
+        _ = EndCoordinatorAsync();
         singlePhaseEnlistment.Aborted();
     }
 
@@ -221,8 +256,31 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         }
     }
 
-    // Npgsql commits for an open connection on another one, and creates a pool for each password that it receives.
-    private void Park() => ForEach(_withNewPasswords, c => c.Park());
+    private Task EndCoordinatorAsync()
+    {
+        // A rollback must not miss a connection that is being added.
+        lock (_named)
+        {
+            return _abandoning ??= _coordinator.DisposeAsync().AsTask();
+        }
+    }
+
+    private void BeforePreparing()
+    {
+        // Npgsql commits for an open connection on another one, and creates a pool for each password that it receives.
+        ForEach(_withNewPasswords, c => c.Park());
+        try
+        {
+            // .NET notifies this enlistment after those of Npgsql.
+            _transaction.EnlistVolatile(
+                new ScopeNotification(() => { }, EndFinishing, EndFinishing), EnlistmentOptions.None);
+        }
+        catch (TransactionException)
+        {
+            // It has just aborted, and nothing is prepared.
+            return;
+        }
+    }
 
     private void BeginPreparing()
     {
@@ -230,37 +288,63 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         ForEach(_connections.Values, c => c.Detach());
     }
 
-    private void Commit() => AvoidOwnPools(isCommitted: true);
+    /// <summary>Finds sessions that were not passed, and for which Npgsql has prepared nothing.</summary>
+    private async Task<string?> CheckOtherSessionsAsync(CancellationToken token)
+    {
+        var isLost = Statements.HasUnexplainedError;
+        if (!isLost && Statements.HasUnpreparedSessions)
+        {
+            var checks = _resources.Select(r => r.HasEmptyPreparationAsync(_id, token));
+            isLost = (await Task.WhenAll(checks).ConfigureAwait(false)).Contains(true);
+        }
+
+        return isLost
+            ? "a statement has failed or ended its transaction, so PostgreSQL may have rolled back the changes of a "
+                + "connection: do not complete a scope after an error"
+            : null;
+    }
+
+    private void BeginFinishing() => ScopeGuard.BeginFinishing(Statements);
+
+    // The program expects that its changes are visible, and its locks released, when the scope has ended.
+    private void EndFinishing()
+    {
+        Statements.HasEnded = true;
+        _outside?.Dispose();
+        if (Statements.IsLeftPrepared)
+        {
+            Task.WaitAny([WaitAsync()], FinishLimit);
+        }
+
+        async Task WaitAsync()
+        {
+            await (_abandoning ?? Task.CompletedTask).ConfigureAwait(false);
+            await _coordinator.Finishing.ConfigureAwait(false);
+        }
+    }
 
     private void Abort()
     {
-        _isScopeAborted = _preparingThread == 0 && (_connections.Values.Any(c => c.IsScopeActive)
-            || (_belongsToScope ? !IsDisposingScope() : HasTimedOut()));
+        _ = EndCoordinatorAsync();
+        if (_preparingThread == 0)
+        {
+            // The guard cannot see statements that lack the ambient transaction, or a COPY without a trace.
+            var isEarly = IsAmbientIn(ExecutionContext.Capture()) || IsAmbientIn(_caller) || HasTimedOut();
+            EndSessions([.. _connections.Values.Where(c => isEarly || c.IsBusy)]);
+            return;
+        }
 
-        // Do not wait for Npgsql's rollback, which may wait for a connection of a full pool.
-        _ = AbandonAsync().AsTask();
-        if (_isScopeAborted)
-        {
-            EndSessions();
-        }
-        else
-        {
-            AvoidOwnPools(isCommitted: false);
-        }
-    }
+        BeginFinishing();
 
-    private void AvoidOwnPools(bool isCommitted)
-    {
-        if (_preparingThread == Environment.CurrentManagedThreadId)
-        {
-            ForEach(_connections.Values, c => c.AvoidOwnPool(isCommitted));
-        }
+        // Npgsql's connection for the rollback would join an outer scope, and make that transaction fail.
+        _outside = _preparingThread == Environment.CurrentManagedThreadId ? ScopeGuard.Suppress() : null;
     }
 
     // Takes the connections in turn, so that a busy one does not keep the locks of the others.
-    private void EndSessions()
+    private void EndSessions(List<ScopeConnection> busy)
     {
-        var (began, busy) = (Stopwatch.GetTimestamp(), _connections.Values.ToList());
+        using var outside = busy.Count > 0 ? ScopeGuard.Suppress() : null;
+        var began = Stopwatch.GetTimestamp();
         while (true)
         {
             var (waited, tried) = (Stopwatch.GetElapsedTime(began), busy);
@@ -275,10 +359,25 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         }
     }
 
-    // Only the stack distinguishes the end of a scope from a rollback by another thread, if all code that has used the
-    // connections has left its inner scope. Without information on the stack, connections are closed in both cases.
-    private static bool IsDisposingScope() => new StackTrace().GetFrames().Select(DiagnosticMethodInfo.Create)
-        .Any(m => m?.Name == nameof(IDisposable.Dispose) && m.DeclaringTypeName == typeof(TransactionScope).FullName);
+    // .NET removes the transaction of a scope from all execution contexts before the scope's end rolls it back.
+    private bool IsAmbientIn(ExecutionContext? context)
+    {
+        var isAmbient = false;
+        try
+        {
+            if (context is not null)
+            {
+                ExecutionContext.Run(context, _ => isAmbient = _transaction.Equals(Transaction.Current), null);
+            }
+
+            return isAmbient;
+        }
+        catch (InvalidOperationException)
+        {
+            // The program has called Complete, but has not left the scope.
+            return true;
+        }
+    }
 
     // An aborted transaction reveals its cause only in the exception with which it refuses a clone.
     private bool HasTimedOut()

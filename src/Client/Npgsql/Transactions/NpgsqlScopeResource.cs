@@ -58,15 +58,16 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         var listing = await _named
             .ShareListingAsync(_database, () => _observers.UseAsync(ListAndConfirmAsync, cancellationToken))
             .ConfigureAwait(false);
-        if (listing.Prepared.FindIndex(p => !_named.Contains(_database, p.Oid)) is >= 0 and var index)
+        if (listing.Prepared.FindIndex(p => !_named.Contains(_database, p.Database)) is >= 0 and var index)
         {
-            var other = await FindNameAsync(listing.Prepared[index].Oid, cancellationToken).ConfigureAwait(false);
+            var other = listing.Prepared[index].Database;
             throw new InvalidOperationException(
                 $"the scope has also used the database '{other}', which was not named: "
                 + "pass all connections to EnlistScopeAsync");
         }
 
         var prepared = listing.Of(_database);
+        _named.Statements.AddPrepared(_database.Address, prepared.Keys);
         (_xids, _hasStandby) = ([.. prepared.Values], listing.HasStandby);
         return sessions.All(prepared.ContainsKey)
             ? sessions.Select(s => prepared[s]).FirstOrDefault()
@@ -81,6 +82,20 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
             await ConfirmAsync(observer, cancellationToken).ConfigureAwait(false);
             return found;
         }
+    }
+
+    /// <summary>
+    /// Returns whether a session has run Npgsql's PREPARE TRANSACTION without an effect. That is still its last
+    /// statement. Sessions of other roles may be hidden, and a pooler may have reused the session.
+    /// </summary>
+    public async Task<bool> HasEmptyPreparationAsync(Guid id, CancellationToken token)
+    {
+        var query = $"SELECT 1 FROM pg_stat_activity WHERE starts_with(query, 'PREPARE TRANSACTION ''{id}/') "
+            + "AND split_part(query, '''', 2) NOT IN (SELECT gid FROM pg_prepared_xacts)";
+        var results = await _observers
+            .UseAsync(observer => PreparedTransactionCommands.QueryAsync(observer, [query], token), token)
+            .ConfigureAwait(false);
+        return results[0].Count > 0;
     }
 
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)
@@ -142,7 +157,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         async Task<bool> TryAsync(NpgsqlConnection observer)
         {
             var prepared = (await ListAsync(observer, branch, token).ConfigureAwait(false)).Of(_database);
-            if (Stopwatch.GetElapsedTime(began) < HeadStart)
+            if (!_named.Statements.HasEnded && Stopwatch.GetElapsedTime(began) < HeadStart)
             {
                 return prepared.Count == 0;
             }
@@ -171,14 +186,5 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         var listing = await ScopeListing.QueryAsync(observer, PrefixOf(branch), token).ConfigureAwait(false);
         _hasStandby = listing.HasStandby;
         return listing;
-    }
-
-    private async Task<object> FindNameAsync(uint oid, CancellationToken token)
-    {
-        var query = $"SELECT coalesce((SELECT datname::text FROM pg_database WHERE oid = '{oid}'), '{oid}')";
-        var results = await _observers
-            .UseAsync(observer => PreparedTransactionCommands.QueryAsync(observer, [query], token), token)
-            .ConfigureAwait(false);
-        return results[0][0][0];
     }
 }

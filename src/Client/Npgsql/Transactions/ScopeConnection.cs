@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using System.Data;
 using System.Transactions;
 using Npgsql;
@@ -6,9 +5,9 @@ using Npgsql;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Keeps a program's connection in a <see cref="TransactionScope"/>: enlists it each time it is opened, and makes its
-/// statements fail if the transaction aborts before the scope ends. Thread-safe, because a timeout aborts the
-/// transaction on a timer's thread.
+/// A connection that was passed to a <see cref="TransactionScope"/>. It belongs to the scope only while it is open with
+/// a session of that scope: in between, other requests may use the same object. Thread-safe, because a timeout aborts
+/// the transaction on a timer's thread.
 /// </summary>
 /// <param name="connection">The connection.</param>
 /// <param name="scope">The scope's transaction.</param>
@@ -22,14 +21,12 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     private static readonly TimeSpan ReaderLimit = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan StatementLimit = TimeSpan.FromSeconds(5);
     private readonly Lock _lock = new();
+
+    // Keeps the connection from reaching its next user while an abort uses it.
+    private readonly Lock _aborting = new();
     private readonly HashSet<int> _sessions = [];
-    private readonly ConcurrentBag<int> _prepared = [];
-    private readonly ExecutionContext? _firstCaller = ExecutionContext.Capture();
-    private ExecutionContext? _lastCaller;
-    private bool _isEnlisted;
-    private bool _isAborted;
+    private volatile bool _isEnlisted;
     private bool _isParked;
-    private (NpgsqlSession Session, NpgsqlConnection StandIn)? _redirection;
 
     /// <summary>The backend process ids of all sessions that the connection had in the scope.</summary>
     public int[] Sessions
@@ -43,11 +40,8 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         }
     }
 
-    /// <summary>
-    /// Whether this thread, or code that has used the connection, is still within the scope. .NET has no event for the
-    /// end of a scope, but removes its transaction from all execution contexts before it commits or rolls back.
-    /// </summary>
-    public bool IsScopeActive => IsAmbient() || IsAmbientIn(_firstCaller) || IsAmbientIn(_lastCaller);
+    /// <summary>Whether a statement or reader of the scope occupies the connection.</summary>
+    public bool IsBusy => _isEnlisted && HasState(ConnectionState.Executing | ConnectionState.Fetching);
 
     /// <summary>Starts to observe the connection.</summary>
     public void Attach() => connection.StateChange += Observe;
@@ -58,7 +52,6 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     /// <summary>Enlists the connection if it is open. Npgsql enlists a connection only while it opens it.</summary>
     public void EnlistIfOpen()
     {
-        _lastCaller = ExecutionContext.Capture();
         if (connection.State != ConnectionState.Open)
         {
             return;
@@ -76,37 +69,34 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         }
     }
 
-    /// <summary>
-    /// Ends the connection's session, and refuses to open it within the scope. Call it until it succeeds, before Npgsql
-    /// rolls back, because each later statement would commit by itself.
-    /// </summary>
+    /// <summary>Ends the connection's session. Call it until it succeeds, before Npgsql rolls back.</summary>
     /// <param name="waited">The time since the first call.</param>
     /// <returns>False if the connection is busy, for at most five seconds.</returns>
     public bool TryAbort(TimeSpan waited)
     {
-        if (MarkAborted())
+        lock (_aborting)
         {
-            ProvokeProtocolViolation();
-        }
+            if (_isEnlisted)
+            {
+                ProvokeProtocolViolation(connection);
+            }
 
-        if (!MarkAborted())
-        {
-            return true;
+            if (_isEnlisted && waited >= CancelDelay)
+            {
+                CancelStatement();
+            }
         }
 
         // A program that has left a reader open may be waiting for this thread.
-        if (waited >= StatementLimit || (waited >= ReaderLimit && IsFetching()))
+        if (_isEnlisted && enlistsItself && waited >= ReaderLimit && HasState(ConnectionState.Fetching))
         {
-            NpgsqlSession.Break(connection, new TransactionAbortedException());
+            var closing = new Thread(CloseWithReader) { IsBackground = true };
+            closing.UnsafeStart();
+            closing.Join(StatementLimit - ReaderLimit);
             return true;
         }
 
-        if (waited >= CancelDelay)
-        {
-            CancelStatement();
-        }
-
-        return false;
+        return !_isEnlisted || waited >= (enlistsItself ? StatementLimit : ReaderLimit);
     }
 
     /// <summary>Closes the connection for the commit. Npgsql then finishes the transaction in its session.</summary>
@@ -119,35 +109,9 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         }
     }
 
-    /// <summary>
-    /// Makes Npgsql finish a prepared connection through a separate pool. It would wait for a second connection from
-    /// the program's pool, whose users may all be doing the same. Call it after the decision, before Npgsql learns it.
-    /// </summary>
-    /// <param name="isCommitted">The decision. For a commit Npgsql uses the pool of <c>Enlist=false</c>.</param>
-    public void AvoidOwnPool(bool isCommitted)
-    {
-        if ((isCommitted && enlistsItself) || connection.FullState != ConnectionState.Open
-            || !_prepared.Contains(connection.ProcessID) || NpgsqlSession.Of(connection) is not { } session)
-        {
-            return;
-        }
-
-        // The settings are those of the connections that observe the scope.
-        var settings = new NpgsqlConnectionStringBuilder(connection.ConnectionString) { Enlist = false };
-        settings.MaxPoolSize += settings.MaxPoolSize < int.MaxValue ? 1 : -1;
-        var standIn = connection.CloneWith(settings.ConnectionString);
-        _redirection = (session, standIn);
-        session.Owner = standIn;
-    }
-
-    /// <summary>Undoes <see cref="AvoidOwnPool"/> and <see cref="Park"/>.</summary>
+    /// <summary>Undoes <see cref="Park"/>.</summary>
     public void Restore()
     {
-        if (_redirection is var (session, standIn) && session.Owner == standIn)
-        {
-            session.Owner = connection;
-        }
-
         if (_isParked)
         {
             using var outside = new TransactionScope(
@@ -156,21 +120,40 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         }
     }
 
-    /// <returns>Whether the connection is still open in the transaction.</returns>
-    private bool MarkAborted()
-    {
-        lock (_lock)
-        {
-            _isAborted = true;
-            return _isEnlisted;
-        }
-    }
-
-    private bool IsFetching()
+    // Npgsql would wait for ten seconds before it closes the reader. The session must not return to the pool, because
+    // its next user would get the same reader object. A connection that is opened in the scope receives that session.
+    private void CloseWithReader()
     {
         try
         {
-            return connection.FullState.HasFlag(ConnectionState.Fetching);
+            using var successor = (NpgsqlConnection)((ICloneable)connection).Clone();
+            lock (_aborting)
+            {
+                if (!_isEnlisted)
+                {
+                    return;
+                }
+
+                connection.Close();
+            }
+
+            Transaction.Current = scope;
+            successor.Open();
+            Transaction.Current = null;
+            ProvokeProtocolViolation(successor);
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            // The session has ended, or the program has closed the connection.
+            return;
+        }
+    }
+
+    private bool HasState(ConnectionState any)
+    {
+        try
+        {
+            return (connection.FullState & any) != 0;
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
@@ -183,11 +166,11 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     // excludes statements, and has no reader, which a concurrent Close would consume. The server answers the zero byte
     // with a protocol violation, even in a failed transaction, and Npgsql then ends the session. It does the same
     // after an export, in case a proxy drops that byte.
-    private void ProvokeProtocolViolation()
+    private static void ProvokeProtocolViolation(NpgsqlConnection target)
     {
         try
         {
-            connection.BeginBinaryImport("COPY (SELECT) TO STDOUT\0").Dispose();
+            target.BeginBinaryImport("COPY (SELECT) TO STDOUT\0").Dispose();
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
@@ -214,25 +197,27 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     // transaction uses.
     private void Observe(object sender, StateChangeEventArgs change)
     {
-        bool isAborted;
-        lock (_lock)
-        {
-            (_isEnlisted, isAborted) = (false, _isAborted);
-        }
-
+        _isEnlisted = false;
         if (change.CurrentState != ConnectionState.Open)
         {
-            return;
+            // With a limit, because Npgsql holds a lock of its own if the session has failed.
+            if (_aborting.TryEnter(ReaderLimit))
+            {
+                _aborting.Exit();
+            }
         }
+        else if (scope.Equals(ScopeGuard.GetAmbient()))
+        {
+            if (!enlistsItself && Sessions.Length > 0)
+            {
+                var refusal = new InvalidOperationException(
+                    "a connection with Enlist=false was opened twice in a scope, and would not see its own changes: "
+                    + "remove this setting, or keep the connection open until the scope ends");
+                scope.Rollback(refusal);
+                throw refusal;
+            }
 
-        if (IsAmbient())
-        {
-            _lastCaller = ExecutionContext.Capture();
             Enlist();
-        }
-        else if (isAborted && !IsScopeActive)
-        {
-            Detach();
         }
     }
 
@@ -240,63 +225,10 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     {
         // Has no effect if Npgsql has enlisted the connection. It does not with Enlist=false.
         connection.EnlistTransaction(scope);
-        bool isAborted;
-        int? added = null;
         lock (_lock)
         {
-            isAborted = _isAborted;
-            if (!isAborted)
-            {
-                added = _sessions.Add(connection.ProcessID) ? connection.ProcessID : null;
-                _isEnlisted = true;
-            }
+            _sessions.Add(connection.ProcessID);
+            _isEnlisted = true;
         }
-
-        if (isAborted)
-        {
-            connection.Close();
-        }
-        else if (added is { } session)
-        {
-            ObservePreparation(session);
-        }
-    }
-
-    // .NET prepares enlistments in their order, and stops at the first No.
-    private void ObservePreparation(int session)
-    {
-        try
-        {
-            scope.EnlistVolatile(new ScopeNotification(() => _prepared.Add(session)), EnlistmentOptions.None);
-        }
-        catch (TransactionException)
-        {
-            // The transaction has just aborted, which closes the connection.
-            return;
-        }
-    }
-
-    private bool IsAmbient()
-    {
-        try
-        {
-            return scope.Equals(Transaction.Current);
-        }
-        catch (InvalidOperationException)
-        {
-            // The program has called Complete, but has not left the scope.
-            return true;
-        }
-    }
-
-    private bool IsAmbientIn(ExecutionContext? context)
-    {
-        var isAmbient = false;
-        if (context is not null)
-        {
-            ExecutionContext.Run(context, _ => isAmbient = IsAmbient(), null);
-        }
-
-        return isAmbient;
     }
 }

@@ -8,24 +8,27 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class ScopeDatabases
 {
     private readonly Lock _lock = new();
-    private readonly HashSet<(string Server, uint Oid)> _named = [];
+    private readonly HashSet<(string Server, string Database)> _named = [];
     private readonly Dictionary<string, Task<ScopeListing>> _listings = new(StringComparer.Ordinal);
+
+    /// <summary>The statements of the scope, in these and other databases.</summary>
+    public ScopeStatements Statements { get; } = new();
 
     /// <summary>Adds a database.</summary>
     public void Add(ObservedDatabase database)
     {
         lock (_lock)
         {
-            _named.Add((database.Instance, database.Oid));
+            _named.Add((database.Instance, database.OwnName));
         }
     }
 
     /// <summary>Whether a database on the same server as another one was added.</summary>
-    public bool Contains(ObservedDatabase neighbour, uint oid)
+    public bool Contains(ObservedDatabase neighbour, string name)
     {
         lock (_lock)
         {
-            return _named.Contains((neighbour.Instance, oid));
+            return _named.Contains((neighbour.Instance, name));
         }
     }
 
@@ -45,7 +48,9 @@ internal sealed class ScopeDatabases
 /// <param name="Name">See <see cref="ITransactionResource.Name"/>.</param>
 /// <param name="Id">See <see cref="PreparedTransactionCommands.DatabaseId"/>.</param>
 /// <param name="Server">See <see cref="PreparedTransactionCommands.Server"/>.</param>
-internal sealed record ObservedDatabase(string Name, string Id, string Server)
+/// <param name="Address">See <see cref="ScopeStatements.AddressOf"/>.</param>
+/// <param name="OwnName">Its name on its server. A pooler may give it another one.</param>
+internal sealed record ObservedDatabase(string Name, string Id, string Server, string Address, string OwnName)
 {
     /// <summary>
     /// The time in ms for which other scopes use an identity. To them it is as if they had begun that much earlier.
@@ -56,9 +61,6 @@ internal sealed record ObservedDatabase(string Name, string Id, string Server)
 
     /// <summary>Identifies the running server: its system identifier and its start time.</summary>
     public string Instance { get; } = $"{Id.Split('/')[0]}/{Server}";
-
-    /// <summary>The database's number on its server.</summary>
-    public uint Oid { get; } = uint.Parse(Id.Split('/')[1], CultureInfo.InvariantCulture);
 
     /// <summary>Returns the database that connections reach.</summary>
     public static async Task<ObservedDatabase> IdentifyAsync(SeparateConnections observers, CancellationToken token)
@@ -76,9 +78,10 @@ internal sealed record ObservedDatabase(string Name, string Id, string Server)
 
         async Task<ObservedDatabase> QueryAsync(NpgsqlConnection observer)
         {
-            var (id, server, _) = await PreparedTransactionCommands.IdentifyAsync(observer, "''::text", token)
-                .ConfigureAwait(false);
-            return new ObservedDatabase(PreparedTransactionCommands.NameOf(observer), id, server);
+            var (id, server, name) = await PreparedTransactionCommands
+                .IdentifyAsync(observer, "current_database()::text", token).ConfigureAwait(false);
+            var address = ScopeStatements.AddressOf(observer.Host, observer.Port, observer.Database);
+            return new ObservedDatabase(PreparedTransactionCommands.NameOf(observer), id, server, address, name);
         }
     }
 }
@@ -86,16 +89,15 @@ internal sealed record ObservedDatabase(string Name, string Id, string Server)
 /// <summary>The prepared transactions of a scope on one server.</summary>
 /// <param name="HasStandby">See <see cref="PreparedTransactionCommands.HasStandby"/>.</param>
 /// <param name="Prepared">The database, the connection's backend process id and the transaction id of each.</param>
-internal sealed record ScopeListing(bool HasStandby, List<(uint Oid, int Session, string Xid)> Prepared)
+internal sealed record ScopeListing(bool HasStandby, List<(string Database, int Session, string Xid)> Prepared)
 {
     /// <summary>Queries the transactions whose names begin with a prefix.</summary>
     /// <exception cref="InvalidOperationException">The server is a standby, which lists none.</exception>
     public static async Task<ScopeListing> QueryAsync(NpgsqlConnection observer, string prefix, CancellationToken token)
     {
-        // The view pg_prepared_xacts adds two joins to this function, and takes several times as long to plan.
         var query = $"SELECT pg_is_in_recovery(), {PreparedTransactionCommands.HasStandby}, "
-            + "pg_snapshot_xmax(pg_current_snapshot())::text, dbid, gid, transaction "
-            + $"FROM (SELECT) AS one LEFT JOIN pg_prepared_xact() ON starts_with(gid, '{prefix}')";
+            + "pg_snapshot_xmax(pg_current_snapshot())::text, database::text, gid, transaction "
+            + $"FROM (SELECT) AS one LEFT JOIN pg_prepared_xacts ON starts_with(gid, '{prefix}')";
         var rows = (await PreparedTransactionCommands.QueryAsync(observer, [query], token).ConfigureAwait(false))[0];
         if ((bool)rows[0][0])
         {
@@ -106,12 +108,12 @@ internal sealed record ScopeListing(bool HasStandby, List<(uint Oid, int Session
         // The list has only the lower 32 bits of each id. An id differs from the latest by less than 2^31.
         var highest = long.Parse((string)rows[0][2], CultureInfo.InvariantCulture) + (1L << 31);
         return new ScopeListing((bool)rows[0][1], [.. rows.Where(row => row[3] is not DBNull).Select(row => (
-            (uint)row[3],
+            (string)row[3],
             int.Parse(((string)row[4]).AsSpan(prefix.Length), CultureInfo.InvariantCulture),
             (highest - ((highest - (uint)row[5]) & uint.MaxValue)).ToString(CultureInfo.InvariantCulture)))]);
     }
 
     /// <summary>Returns the transaction ids in a database, by backend process id.</summary>
     public Dictionary<int, string> Of(ObservedDatabase database) =>
-        Prepared.Where(p => p.Oid == database.Oid).ToDictionary(p => p.Session, p => p.Xid);
+        Prepared.Where(p => p.Database == database.OwnName).ToDictionary(p => p.Session, p => p.Xid);
 }

@@ -62,6 +62,7 @@ internal sealed class SeparateConnections(NpgsqlConnection original, string sett
     /// </summary>
     public async Task<T> UseAsync<T>(Func<NpgsqlConnection, Task<T>> use, CancellationToken cancellationToken)
     {
+        using var outside = ScopeGuard.Suppress();
         for (var isRepeated = false; ; isRepeated = true)
         {
             var connection = await OpenAsync(cancellationToken).ConfigureAwait(false);

@@ -183,6 +183,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         (EnlistedTransactionState.InDoubt, _) => new TransactionOutcome.InDoubt(Id!, TwoPhaseCoordinator.LostDecision),
         (_, null or { Decision: EnlistedTransactionRecord.Lost }) => null,
         (_, { Decision: EnlistedTransactionRecord.Commit }) => new TransactionOutcome.Committed(Id!),
+        (_, { Decision: EnlistedTransactionRecord.Abort }) => new TransactionOutcome.Aborted(Id!, [], "by hand"),
         (null, _) when !IsComplete => null,
         _ => new TransactionOutcome.Aborted(Id!, [], "its program has rolled it back, or its session has ended before the decision"),
     };
@@ -216,7 +217,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Add(change, "record", _last switch
             {
                 null or { Decision: EnlistedTransactionRecord.Lost } => "is removed",
-                { Decision: null } => "is removed: all databases have rolled back",
+                { Decision: null or EnlistedTransactionRecord.Abort } => "is removed: all databases have rolled back",
                 _ => "is removed: all databases have committed",
             });
         }
@@ -245,7 +246,12 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Add(change, program, $"{(change.Type == NodeChangeType.Created ? "begins" : "continues")} in {joined}");
         }
 
-        if (record.Decision is not (null or EnlistedTransactionRecord.Lost) && _last?.Decision is null)
+        if ((_last?.Decision, record.Decision) is (EnlistedTransactionRecord.Lost, EnlistedTransactionRecord.Commit)
+            or (not EnlistedTransactionRecord.Abort, EnlistedTransactionRecord.Abort))
+        {
+            Add(change, "operator", $"decides {record.Decision} by hand");
+        }
+        else if (record.Decision is not (null or EnlistedTransactionRecord.Lost) && _last?.Decision is null)
         {
             _ownerDeleted = null;
             Add(change, program, $"decides {EnlistedTransactionReader.Plain(record.Decision)}: all databases have prepared");

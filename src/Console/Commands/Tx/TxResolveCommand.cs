@@ -32,9 +32,13 @@ internal static class TxResolveCommand
     {
         if (Guid.TryParseExact(resolveArguments.Id.Split('/')[0], "D", out var record))
         {
-            throw new UsageException(
-                $"{record} runs over a program's own connections, which no server can finish: start a program with "
-                + "AddGrainKeeperTransactions. If it stays in doubt, finish it in the databases of 'gk tx show'");
+            return resolveArguments.Participant is not null
+                ? throw new UsageException($"{record} has one decision for all its databases: omit --participant")
+                : await context.WithClientAsync(
+                    parsed,
+                    session => ResolveRecordAsync(
+                        context, new(session), resolveArguments with { Id = record.ToString() }, json, token),
+                    token);
         }
 
         if (!TransactionId.TryParse(resolveArguments.Id, out var id))
@@ -102,6 +106,59 @@ internal static class TxResolveCommand
     /// <summary>Returns the line of a timeline in which a party makes the opposite decision, or null.</summary>
     internal static TransactionLine? FindOtherDecision(IEnumerable<TransactionLine> lines, Decision decision) =>
         lines.FirstOrDefault(l => l.What.StartsWith($"decides {(decision == Decision.Commit ? Decision.Abort : Decision.Commit)}", StringComparison.Ordinal));
+
+    /// <summary>Writes the decision for a program's own connections. Workers carry it out.</summary>
+    private static async Task<int> ResolveRecordAsync(
+        CommandContext context,
+        EnlistedTransactionStore store,
+        ResolveArguments arguments,
+        bool json,
+        CancellationToken token)
+    {
+        var (id, commits) = (arguments.Id, arguments.Decision == Decision.Commit);
+        var found = await store.ReadAsync(id, token);
+        var objection = found?.State switch
+        {
+            null => "has no record in this tree and chroot: check 'gk tx list'",
+            EnlistedTransactionState.Unknown => "has a record that this user or version cannot read",
+            EnlistedTransactionState.Open when commits => "is still running, so only its program can commit it",
+            EnlistedTransactionState.Committed => "is committed: a program with AddGrainKeeperTransactions finishes it",
+            EnlistedTransactionState.Aborted => "is aborted: a program with AddGrainKeeperTransactions finishes it",
+            _ => null,
+        };
+        if (objection is not null)
+        {
+            await context.Terminal.Error.WriteLineAsync($"gk: nothing was decided: {id} {objection}");
+            return ExitCode.Failed;
+        }
+
+        var isRunning = found!.State == EnlistedTransactionState.Open;
+        var databases = string.Join(", ", found.Unfinished.Select(d => EnlistedTransactionReader.Plain(d.Name)));
+        var what = $"this decides {arguments.Decision} manually for {databases}. " + (isRunning
+            ? "Its program can then no longer commit"
+            : "Commit only if a database has its changes, and otherwise abort, or they stay inconsistent permanently");
+        if (!await Confirmation.AskAsync(context.Terminal, arguments.IsSure, what, token))
+        {
+            return ExitCode.Failed;
+        }
+
+        if (!isRunning)
+        {
+            var decision = commits ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
+            await store.WriteAsync(id, found.Record with { Decision = decision }, found.Version, token);
+        }
+        else if (await store.EndAsync(id, token) != EnlistedTransactionState.Aborted)
+        {
+            await context.Terminal.Error.WriteLineAsync($"gk: nothing was decided: {id} has ended: see 'gk tx show'");
+            return ExitCode.Failed;
+        }
+
+        var result = commits ? "committed by hand" : "aborted by hand";
+        context.Terminal.Line(json
+            ? ResultJson.Write(new { id, result }, System.Text.Json.JsonSerializerOptions.Default)
+            : $"{id}: {result}. A program with AddGrainKeeperTransactions finishes it in {databases}");
+        return ExitCode.Ok;
+    }
 
     /// <returns>The reason why no manual decision is needed or allowed; null when it is.</returns>
     private static async Task<string?> ObjectionAsync(TransactionClient client, TransactionInfo known, ResolveArguments resolveArguments, CancellationToken token)

@@ -1,0 +1,113 @@
+using System.Security.Cryptography;
+using System.Text;
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Contracts.Transactions;
+using Microsoft.Extensions.Logging;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// A persistent node in the queue of a lock, with the kind and the sequence number of the holder's node. The decision
+/// to commit creates it, and it is deleted when all participants have committed. So later contenders wait for the
+/// changes even if the holder's session ends, and that end waits for no database.
+/// </summary>
+/// <param name="Path">Its path below the chroot of the program.</param>
+/// <param name="Record">The record of the program's own connections; null without any.</param>
+/// <param name="Transaction">The transaction that the servers coordinate; null without one.</param>
+internal sealed record CommitBarrier(string Path, string? Record, string? Transaction)
+{
+    // The length of "_c_" and a UUID, which precede the kind in the name of a holder's node.
+    private const int HolderIdLength = 39;
+    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(500);
+    private const int RoundsBeforeWarning = 30;
+
+    /// <summary>Returns the barrier of a transaction beside a holder's node.</summary>
+    public static CommitBarrier Beside(string holder, string? record, string? transaction)
+    {
+        var name = holder.LastIndexOf('/') + 1;
+        var hash = SHA256.HashData(Encoding.UTF8.GetBytes($"{holder} {record} {transaction}"));
+        var id = EnlistedTransactionRecord.BarrierPrefix + Convert.ToHexStringLower(hash, 0, 16);
+        return new CommitBarrier(holder[..name] + id + holder[(name + HolderIdLength)..], record, transaction);
+    }
+
+    /// <summary>Deletes the barriers in a queue when their transactions have finished. Never throws.</summary>
+    /// <param name="client">The session of a contender.</param>
+    /// <param name="parent">The queue.</param>
+    /// <param name="names">The entries for which the contender waits.</param>
+    /// <param name="token">Cancelled when it no longer waits for them.</param>
+    public static async Task ClearWhenFinishedAsync(
+        GrainKeeperClient client, string parent, IEnumerable<string> names, CancellationToken token)
+    {
+        var left = names.Where(n => EnlistedTransactionRecord.IsBarrier(n)).Select(n => $"{parent}/{n}").ToList();
+        for (var round = 1; left.Count > 0; round++)
+        {
+            // A running program deletes its barrier within milliseconds.
+            await ((IProgramSession)client).PauseAsync(Interval, token)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (token.IsCancellationRequested || client.IsSessionEnded)
+            {
+                return;
+            }
+
+            var cleared = await Task.WhenAll(left.Select(p => TryClearAsync(client, p, token))).ConfigureAwait(false);
+            left = [.. left.Where((_, i) => !cleared[i])];
+            if (round == RoundsBeforeWarning && left.Count > 0)
+            {
+                client.Logger?.LogWarning(
+                    "{Lock} waits for a transaction of an earlier holder, which {Barrier} names: check with "
+                        + "'gk tx list' that its databases run, and that a worker recovers them",
+                    parent,
+                    left[0]);
+            }
+        }
+    }
+
+    /// <summary>Deletes a barrier if its transaction has finished.</summary>
+    /// <returns>False if it may still exist.</returns>
+    public static async Task<bool> TryClearAsync(IGrainKeeperClient client, string path, CancellationToken token)
+    {
+        try
+        {
+            var node = await client.GetDataAsync(path, null, ReadConsistency.Linearizable, token).ConfigureAwait(false);
+            if (JsonSerializer.Deserialize(node.Data.Span, CommitBarrierJson.Default.CommitBarrier) is not { } barrier
+                || !EnlistedTransactionRecord.IsBarrier(path)
+                || !await barrier.IsFinishedAsync(client, path, token).ConfigureAwait(false))
+            {
+                return false;
+            }
+
+            await client.DeleteAsync(path, -1, token).ConfigureAwait(false);
+            return true;
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return e is NoNodeException;
+        }
+    }
+
+    /// <summary>Returns the operation that creates it.</summary>
+    public TreeOperation Create() => new TreeOperation.Create(
+        Path, JsonSerializer.SerializeToUtf8Bytes(this, CommitBarrierJson.Default.CommitBarrier));
+
+    private async Task<bool> IsFinishedAsync(IGrainKeeperClient client, string path, CancellationToken token)
+    {
+        // A client with another chroot would not find the record, although it exists.
+        if (Record is not null && (path != Path
+            || await new EnlistedTransactionStore(client).ReadAsync(Record, token).ConfigureAwait(false)
+                is { IsFinished: false }))
+        {
+            return false;
+        }
+
+        return Transaction is null || (client.Transactions is TransactionClient servers
+            && await servers.WaitUntilFinishedAsync(Transaction, Interval, token).ConfigureAwait(false));
+    }
+}
+
+[JsonSourceGenerationOptions(
+    PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase,
+    DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]
+[JsonSerializable(typeof(CommitBarrier))]
+internal sealed partial class CommitBarrierJson : JsonSerializerContext;

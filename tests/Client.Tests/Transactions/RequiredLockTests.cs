@@ -1,0 +1,250 @@
+using System.Transactions;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Contracts.Transactions;
+using Xunit.Abstractions;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>Tests transactions that commit only while a lock is held, and keep the next holder waiting.</summary>
+[Collection(nameof(ShopDatabases))]
+public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, ITestOutputHelper output)
+    : IClassFixture<ShopWorkers>
+{
+    private static readonly TimeSpan Limit = TimeSpan.FromMinutes(2);
+    private static readonly string[] _ways = ["tree", "trees", "connection", "connection and trees", "scope"];
+    private readonly int _order = shop.NextOrder();
+
+    public static TheoryData<string> Ways => new(_ways);
+
+    private string Queue => $"/lock-{_order}";
+
+    [Theory]
+    [MemberData(nameof(Ways))]
+    public async Task Transaction_commits_only_while_the_lock_is_held(string way)
+    {
+        await using var client = await ConnectAsync();
+        await using var other = await GrainKeeperClient.ConnectAsync(
+            workers.Server.ClientOptions with { Tree = way == "tree" ? "root" : "other" });
+        await using var held = await AcquireAsync("lock", client);
+        foreach (var isHeld in new[] { true, false })
+        {
+            var order = shop.NextOrder();
+            await (isHeld ? Task.CompletedTask : workers.Client.DeleteAsync(held.Path));
+            Assert.Equal(isHeld, await (way == "scope" ? CompleteAsync(order) : CommitAsync(order)));
+            await Eventually.Is(async () => !await HasBarrierAsync(Queue), "the deletion of the barrier");
+            await Eventually.Is(
+                async () => await other.ExistsAsync($"/{order}") is not null == (isHeld && Has("tree")), "the node");
+            Assert.Equal(isHeld && (Has("connection") || Has("scope")), (await shop.FindAsync(order)).Ordered);
+        }
+
+        bool Has(string part) => way.Contains(part, StringComparison.Ordinal);
+
+        async Task<bool> CommitAsync(int order)
+        {
+            await using var orders = shop.Orders.CreateConnection();
+            await using var transaction = await client.Transactions.BeginAsync(
+                new() { Protocol = Core.AtomicCommit.CommitProtocol.PaxosCommit });
+            transaction.Require(held).Require(held);
+            if (Has("tree"))
+            {
+                transaction.Tree(Has("trees") ? "other" : "root", new TreeOperation.Create($"/{order}", default));
+            }
+
+            if (Has("connection"))
+            {
+                await transaction.EnlistAsync(orders);
+                await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order})");
+            }
+
+            var outcome = await transaction.CommitAsync();
+            Assert.Matches($"^Committed|^Aborted.*{held.Path}", $"{outcome}");
+            return outcome is TransactionOutcome.Committed;
+        }
+
+        async Task<bool> CompleteAsync(int order) => await Record.ExceptionAsync(async () =>
+        {
+            await using var orders = shop.Orders.CreateConnection();
+            using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+            await client.Transactions.EnlistScopeAsync([orders]);
+            Transaction.Current!.Require(held);
+            await ShopDatabases.RunAsync(shop.Orders, $"INSERT INTO orders VALUES ({order})");
+            scope.Complete();
+        }) is not TransactionAbortedException;
+    }
+
+    [Theory]
+    [InlineData("lock")]
+    [InlineData("writer")]
+    [InlineData("semaphore")]
+    [InlineData("leadership")]
+    public async Task Next_holder_waits_while_a_database_is_down_although_the_session_has_ended(string kind)
+    {
+        await using var client = await ConnectAsync();
+        var held = await AcquireAsync(kind, client);
+        var next = AcquireAsync(kind == "writer" ? "reader" : kind, workers.Client);
+        await using var transaction = await client.Transactions.BeginAsync();
+        transaction.Require(held).Enlist(new SlowDatabase(() => throw new IOException("it is down")));
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        await client.DisposeAsync();
+        await Eventually.Is(async () => await workers.Client.ExistsAsync(held.Path) is null, "the end of the session");
+
+        var store = workers.Client.EnlistedTransactions;
+        var found = await store.ListAsync().SingleAsync(t => t.Record.Transaction == transaction.Id);
+        var barrier = Assert.Single(found.Record.Barriers!);
+        await using var below = await GrainKeeperClient.ConnectAsync(workers.Server.ClientOptions with
+        {
+            Servers = ConnectString.Parse($"localhost:{workers.Server.GatewayPort}{Queue}"),
+        });
+        Assert.False(await CommitBarrier.TryClearAsync(workers.Client, barrier, default));
+        Assert.False(await CommitBarrier.TryClearAsync(below, barrier[Queue.Length..], default));
+        Assert.True(EnlistedTransactionRecord.IsOmitted("/", barrier));
+        Assert.False(next.IsCompleted);
+
+        // A worker of 0.4.0 drops the list of barriers, so the contender has to delete this one.
+        await store.WriteAsync(found.Id, found.Record with { Databases = [], Barriers = null });
+        await using var acquired = await next.WaitAsync(Limit);
+    }
+
+    [Fact]
+    public async Task Disposal_of_the_client_waits_for_a_decided_commit_and_deletes_its_barrier()
+    {
+        var (client, commit) = (await ConnectAsync(), new TaskCompletionSource());
+        await using var scope = new EnlistedTransactionCoordinator(client, null, Limit);
+        scope.Required.Add(await AcquireAsync("lock", client));
+        scope.Enlist(new SlowDatabase(() => commit.Task));
+        Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync([], null, default));
+        var disposing = client.DisposeAsync().AsTask();
+        Assert.Equal((true, false), (await HasBarrierAsync(Queue), disposing.IsCompleted));
+        commit.SetResult();
+        await disposing;
+        Assert.False(await HasBarrierAsync(Queue));
+    }
+
+    /// <summary>In a long run, three programs of each kind are killed or suspended 100 times.</summary>
+    [Fact]
+    public async Task Updates_under_a_lock_are_lost_only_without_Require()
+    {
+        const string Create = "CREATE TABLE counters (guarded bool PRIMARY KEY, n bigint); "
+            + "INSERT INTO counters VALUES (true, 0), (false, 0)";
+        await ShopDatabases.RunAsync(shop.Orders, Create + "; CREATE TABLE increments (guarded bool)");
+        await shop.MySql.RunAsync("USE stock; " + Create);
+        var run = TestDepth.Of<Func<bool, Task<int>>>(OvertakeAsync, DisturbProgramsAsync);
+        var acknowledged = await Task.WhenAll(run(true), run(false));
+        await Eventually.Is(async () => await shop.CountPreparedAsync() == 0, "the end of the transactions");
+        await Eventually.Is(async () => !await HasBarrierAsync("/counter-True"), "the deletion of the barriers");
+        foreach (var (requires, reported) in new[] { (true, acknowledged[0]), (false, acknowledged[1]) })
+        {
+            var row = $"WHERE guarded = {requires}";
+            var commits = await QueryAsync($"SELECT count(*) FROM increments {row}");
+            var postgres = await QueryAsync($"SELECT n FROM counters {row}");
+            var mysql = await shop.MySql.CountAsync($"SELECT n FROM stock.counters {row}");
+            output.WriteLine($"Require {requires}: {commits} commits, PostgreSQL {postgres}, MariaDB {mysql}");
+            Assert.InRange(reported, 1, commits);
+            Assert.Equal(requires, postgres == commits && mysql == commits);
+        }
+
+        async Task<long> QueryAsync(string query)
+        {
+            await using var command = shop.Orders.CreateCommand(query);
+            return (long)(await command.ExecuteScalarAsync())!;
+        }
+    }
+
+    /// <summary>A holder loses the lock after its reads, and the next one increments. Returns the commits.</summary>
+    private async Task<int> OvertakeAsync(bool requires)
+    {
+        var commits = 0;
+        await IncrementAsync(async held =>
+        {
+            await workers.Client.DeleteAsync(held.Path);
+            await IncrementAsync(_ => Task.CompletedTask);
+        });
+        return commits;
+
+        async Task IncrementAsync(Func<Holding, Task> afterReads)
+        {
+            await using var held = await new DistributedLock(workers.Client, $"/counter-{requires}").AcquireAsync();
+            var outcome = await Task.Run(() => CounterProgram.IncrementAsync(
+                workers.Client, held, requires, shop.Orders.ConnectionString, shop.MySql.TextOf("stock"),
+                step => (step == "read" ? afterReads(held) : Task.CompletedTask).Wait()));
+            commits += outcome is TransactionOutcome.Committed ? 1 : 0;
+        }
+    }
+
+    /// <summary>Returns the number of commits that the programs have reported.</summary>
+    private async Task<int> DisturbProgramsAsync(bool requires)
+    {
+        const int Faults = 100;
+        var (faults, seeds, commits) = (0, 0, 0);
+        await Task.WhenAll(Enumerable.Range(0, 3).Select(async _ =>
+        {
+            while (Volatile.Read(ref faults) < Faults)
+            {
+                var seed = Interlocked.Increment(ref seeds);
+                using var program = CounterProgram.Start(requires, seed, workers.Server, shop);
+                for (var next = 0; ;)
+                {
+                    (var line, next) = await program.WaitForLineAsync(
+                        l => l.StartsWith("at ", StringComparison.Ordinal), Limit, next);
+                    if (Interlocked.Increment(ref faults) is var fault && (fault % 2 == 0 || fault > Faults))
+                    {
+                        break;
+                    }
+
+                    program.Signal(Signals.Stop);
+                    var holder = line.Split(": ")[1];
+                    await Eventually.Is(async () => await workers.Client.ExistsAsync(holder) is null, "the expiry");
+
+                    // The suspension lasts while the next holder works.
+                    await Task.Delay(500);
+                    program.Signal(Signals.Continue);
+                    await program.WriteLineAsync("continue");
+                }
+
+                await program.KillAsync();
+                var reported = program.Lines.Count(l => l.StartsWith("Committed", StringComparison.Ordinal));
+                Interlocked.Add(ref commits, reported);
+            }
+        }));
+        return commits;
+    }
+
+    private Task<GrainKeeperClient> ConnectAsync() => GrainKeeperClient.ConnectAsync(workers.Server.ClientOptions);
+
+    private Task<Holding> AcquireAsync(string kind, GrainKeeperClient client) => kind switch
+    {
+        "lock" => new DistributedLock(client, Queue).AcquireAsync(),
+        "writer" => new DistributedReadWriteLock(client, Queue).AcquireWriteAsync(),
+        "reader" => new DistributedReadWriteLock(client, Queue).AcquireReadAsync(),
+        "semaphore" => new DistributedSemaphore(client, Queue, 1).AcquireAsync(),
+        _ => new LeaderElection(client, Queue).CampaignAsync("candidate"),
+    };
+
+    private async Task<bool> HasBarrierAsync(string queue)
+    {
+        try
+        {
+            var children = await workers.Client.GetChildrenAsync(queue);
+            return children.Names.Any(name => EnlistedTransactionRecord.IsBarrier(name));
+        }
+        catch (Errors.NoNodeException)
+        {
+            return false;
+        }
+    }
+
+    private sealed class SlowDatabase(Func<Task> commit) : ITransactionResource
+    {
+        public string Name => "slow";
+
+        public string DatabaseId => Name;
+
+        public Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken) =>
+            Task.FromResult<string?>(null);
+
+        public Task CommitAsync(string branch, CancellationToken cancellationToken) => commit();
+
+        public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => Task.CompletedTask;
+    }
+}
