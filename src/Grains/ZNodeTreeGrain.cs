@@ -87,6 +87,7 @@ internal sealed class ZNodeTreeGrain(LocalServer local, TreeHosts trees, GrainKe
             DamagedTrees = trees.Damaged,
             SecurityWarning = options.SecurityWarning,
             ServerListWarning = options.FindServerListWarning?.Invoke(),
+            SetAsideWarning = trees.SetAsideWarning,
         });
     }
 

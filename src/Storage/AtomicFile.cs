@@ -10,11 +10,19 @@ internal static class AtomicFile
 {
     private const int MaxLength = 4096;
 
-    public static string Read(IFileSystem files, string path)
+    /// <summary>Reads a file. If the disk cannot read it, the text is empty, which no format accepts.</summary>
+    public static string Read(IFileSystem files, string path, int offset = 0, int maxLength = MaxLength)
     {
-        using var file = files.OpenRead(path);
-        var bytes = new byte[MaxLength];
-        return Encoding.UTF8.GetString(bytes.AsSpan(0, file.Read(0, bytes)));
+        try
+        {
+            using var file = files.OpenRead(path);
+            var bytes = new byte[Math.Min(file.Length, maxLength)];
+            return Encoding.UTF8.GetString(bytes.AsSpan(0, file.Read(offset, bytes)));
+        }
+        catch (StorageCorruptException)
+        {
+            return string.Empty;
+        }
     }
 
     public static void Replace(IFileSystem files, string directory, string name, string content)
@@ -116,6 +124,19 @@ internal static class EpochFile
         }
 
         return new Epoch(value);
+    }
+
+    /// <summary>Reads the file; null if it is missing or damaged.</summary>
+    public static Epoch? Find(IFileSystem files, string directory, string name)
+    {
+        try
+        {
+            return Read(files, directory, name);
+        }
+        catch (StorageCorruptException)
+        {
+            return null;
+        }
     }
 
     /// <summary>Replaces the file durably.</summary>

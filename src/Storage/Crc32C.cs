@@ -1,6 +1,8 @@
+using System.Globalization;
 using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using System.Text;
 
 namespace GrainKeeper.Storage;
 
@@ -54,6 +56,10 @@ internal static class Crc32C
 
     /// <summary>Returns the checksum of the bytes.</summary>
     public static uint Of(ReadOnlySpan<byte> data) => Finish(Add(Seed, data));
+
+    /// <summary>Returns the checksum of a text in UTF-8, as 8 hexadecimal digits.</summary>
+    public static string TextOf(string text) =>
+        Of(Encoding.UTF8.GetBytes(text)).ToString("x8", CultureInfo.InvariantCulture);
 
     private static uint Multiply(uint left, uint right)
     {

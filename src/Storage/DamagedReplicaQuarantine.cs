@@ -14,7 +14,7 @@ namespace GrainKeeper.Storage;
 /// </summary>
 public static class DamagedReplicaQuarantine
 {
-    /// <summary>The maximum number of quarantined sets. They are never deleted automatically, and a disk that damages data repeatedly must not fill up with them.</summary>
+    /// <summary>The maximum number of sets. A further one replaces the last, unless that has an alarm.</summary>
     public const int MostSets = 3;
 
     private const string SetPrefix = "damaged-";
@@ -129,14 +129,14 @@ public static class DamagedReplicaQuarantine
     internal static bool IsEmptied(IFileSystem files, string directory)
     {
         var path = Path.Combine(directory, FileNames.Lost);
-        return files.FileExists(path) && AtomicFile.Read(files, path) == EmptiedMark;
+        return files.FileExists(path) && AtomicFile.Read(files, path) != LostMark;
     }
 
     /// <summary>
     /// Whether a file name proves that a replica has used the directory. The caller excludes <c>lock</c> and epoch files with their initial value.
     /// </summary>
     internal static bool IsOwnFile(string name) =>
-        name is FileNames.Identity or FileNames.Lost or FileNames.AcceptedEpoch or FileNames.CurrentEpoch || IsHistory(name) || name.StartsWith(SetPrefix, StringComparison.Ordinal);
+        name is FileNames.Identity or FileNames.Lost or FileNames.AcceptedEpoch or FileNames.CurrentEpoch || IsHistory(name) || SetAsideRecords.Contains(name);
 
     /// <summary>Called at startup. Returns whether the history is lost. Removes what an interrupted synchronization with a leader has left.</summary>
     internal static bool IsHistoryLost(IFileSystem files, string directory)
@@ -184,7 +184,7 @@ public static class DamagedReplicaQuarantine
                 }
             }
 
-            return files.FileExists(Path.Combine(directory, FileNames.CurrentEpoch)) && CurrentIn(files, directory) > accepted ? null : accepted;
+            return EpochFile.Find(files, directory, FileNames.CurrentEpoch) > accepted ? null : accepted;
         }
         catch (StorageCorruptException)
         {
@@ -194,7 +194,7 @@ public static class DamagedReplicaQuarantine
 
     private static void MoveHistory(IFileSystem files, string directory, ILogger logger)
     {
-        var set = NextSet(files, directory);
+        var set = NextSet(files, directory, logger);
         var isEmpty = !files.List(directory).Any(n => n == FileNames.CurrentEpoch || IsHistory(n));
 
         // Once currentEpoch is moved away, recovery never treats the remaining files as complete.
@@ -227,20 +227,8 @@ public static class DamagedReplicaQuarantine
         }
     }
 
-    private static Epoch CurrentIn(IFileSystem files, string directory)
-    {
-        try
-        {
-            return EpochFile.Read(files, directory, FileNames.CurrentEpoch);
-        }
-        catch (StorageCorruptException)
-        {
-            return Epoch.None;
-        }
-    }
-
     private static bool IsHistory(string name) =>
-        name is FileNames.Install or FileNames.HistoryId or FileNames.Voter or FileNames.Diverged
+        name is FileNames.Install or FileNames.HistoryId or FileNames.Voter or FileNames.Diverged or FileNames.Extent
         || FileNames.TryParseLogSegment(name, out _) || FileNames.TryParseSnapshot(name, out _);
 
     /// <summary>
@@ -271,7 +259,7 @@ public static class DamagedReplicaQuarantine
     /// Returns the file name prefix for the next set of quarantined files. If a crash has interrupted the renaming of a set, the prefix of that set
     /// is returned again, so that the remaining files join it.
     /// </summary>
-    private static string NextSet(IFileSystem files, string directory)
+    private static string NextSet(IFileSystem files, string directory, ILogger logger)
     {
         var names = files.List(directory);
         for (var i = 1; i <= MostSets; i++)
@@ -284,8 +272,16 @@ public static class DamagedReplicaQuarantine
             }
         }
 
+        var aside = new SetAsideRecords(files, directory, logger);
+        if (aside.List().Find(s => s.Prefix == $"{SetPrefix}{MostSets}.") is { HasAlarm: false } last)
+        {
+            aside.Remove(last);
+            return last.Prefix;
+        }
+
         throw new StorageException(
-            $"{directory} already holds {MostSets} sets of damaged files ({SetPrefix}1.* to {SetPrefix}{MostSets}.*): replace the disk, or remove the sets that are no longer needed");
+            $"{directory} already holds {MostSets} sets of damaged files ({SetPrefix}1.* to {SetPrefix}{MostSets}.*), "
+            + "and the last may contain acknowledged writes: run 'gk log export --remove', and check the disk");
     }
 
     private static void Move(IFileSystem files, string directory, string name, string set)

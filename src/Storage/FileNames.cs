@@ -11,6 +11,7 @@ internal static class FileNames
     public const string AcceptedEpoch = "acceptedEpoch";
     public const string CurrentEpoch = "currentEpoch";
     public const string HistoryId = "history";
+    public const string Extent = "extent";
 
     /// <summary>Marks an empty replica that has nothing to recover, so that it counts in every quorum.</summary>
     public const string Voter = "voter";

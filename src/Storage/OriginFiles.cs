@@ -32,11 +32,14 @@ internal static class OriginFiles
     }
 
     /// <summary>Reads the identity from the disk; <see cref="HistoryId.None"/> if it is missing or damaged.</summary>
-    public static HistoryId FindId(string directory)
+    public static HistoryId FindId(string directory) => FindId(DiskFileSystem.Instance, directory);
+
+    /// <inheritdoc cref="FindId(string)"/>
+    public static HistoryId FindId(IFileSystem files, string directory)
     {
         try
         {
-            return ReadId(DiskFileSystem.Instance, directory);
+            return ReadId(files, directory);
         }
         catch (Exception e) when (e is StorageException or IOException)
         {
@@ -52,8 +55,9 @@ internal static class OriginFiles
     public static EmptyReason ReadEmptyReason(IFileSystem files, StorageOptions options)
     {
         var path = Path.Combine(options.Directory, FileNames.Voter);
-        return files.FileExists(path)
-            ? AtomicFile.Read(files, path) == VoterMark ? EmptyReason.NothingToRecover : EmptyReason.LossAccepted
+        var mark = files.FileExists(path) ? AtomicFile.Read(files, path) : null;
+        return mark == VoterMark ? EmptyReason.NothingToRecover
+            : mark == LossMark ? EmptyReason.LossAccepted
             : options.JoinedLater ? EmptyReason.JoinedLater : EmptyReason.Unknown;
     }
 

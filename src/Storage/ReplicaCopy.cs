@@ -70,11 +70,11 @@ internal sealed class ReplicaCopy(string source, string target)
         }
     }
 
-    private static bool IsOther(string name) => name is not (FileNames.Lock or FileNames.Install)
+    private static bool IsOther(string name) => name is not (FileNames.Lock or FileNames.Install or FileNames.Extent)
         && !name.EndsWith("." + FileNames.Lock, StringComparison.Ordinal)
         && !name.EndsWith(FileNames.TemporarySuffix, StringComparison.Ordinal)
         && !name.EndsWith(FileNames.DamagedSuffix, StringComparison.Ordinal)
-        && !name.StartsWith("damaged-", StringComparison.Ordinal)
+        && !SetAsideRecords.Contains(name)
         && !FileNames.TryParseLogSegment(name, out _)
         && !FileNames.TryParseSnapshot(name, out _);
 
@@ -113,7 +113,7 @@ internal sealed class ReplicaCopy(string source, string target)
             to.Write(buffer, 0, read > 0 ? read : throw new StorageException($"the server has purged {path}"));
         }
 
-        to.Flush(flushToDisk: true);
+        DiskFile.Flush(to);
     }
 
     private List<(string Path, Zxid First)> ListSegments()

@@ -16,6 +16,10 @@ namespace GrainKeeper.Storage;
 public sealed class ReplicaStorage : IAsyncDisposable
 {
     private const int ReaderJobs = 1024;
+
+    /// <summary>The time in ms between two writes of the extent while the log is busy. They are not flushed.</summary>
+    private const int ExtentInterval = 250;
+
     private static readonly TimeSpan CloseLimit = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan FastFlushLimit = TimeSpan.FromMilliseconds(2);
 
@@ -45,6 +49,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
     private long _lastQueued;
 
     private long _reported;
+    private long _nextExtent;
     private int _isPurging;
     private Exception? _failure;
     private Task? _closing;
@@ -65,6 +70,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
         _snapshotWorker = new SerialWorker($"snapshot {name}", capacity: 16);
         _readWorker = new SerialWorker($"log reader {name}", ReaderJobs);
         _engine = new StorageEngine(files, options, recovered, PrepareSpare, logger);
+        Verifier = new ReplicaVerifier(files, options, _engine, logger);
         _reader = new LogReader(files, _engine.Log.Catalog, logger);
         _writer = new Thread(Write) { IsBackground = true, Name = $"log writer {name}", Priority = ThreadPriority.AboveNormal };
         _writer.Start();
@@ -87,6 +93,12 @@ public sealed class ReplicaStorage : IAsyncDisposable
 
     /// <summary>The bytes that were passed to the log since it was opened, and are durable or queued.</summary>
     internal long LoggedBytes => _engine.Log.Statistics.Bytes + _queue.Bytes;
+
+    /// <summary>Finds and repairs damage.</summary>
+    internal ReplicaVerifier Verifier { get; }
+
+    /// <summary>The files. Only its thread-safe members may be used.</summary>
+    internal StorageEngine Engine => _engine;
 
     /// <summary>The number of snapshots completed since the storage was opened.</summary>
     internal long SnapshotsWritten => _engine.Snapshots.Written;
@@ -118,6 +130,8 @@ public sealed class ReplicaStorage : IAsyncDisposable
                 FlushLatencies = flushes.Latencies.Counts,
                 PreallocatedBytes = _engine.Log.PreallocatedBytes,
                 LastSnapshot = _engine.Snapshots.Last,
+                DamagedFiles = Verifier.Found,
+                SetAsideAlarms = _engine.Alarms,
             };
         }
     }
@@ -187,7 +201,12 @@ public sealed class ReplicaStorage : IAsyncDisposable
                 AbandonSnapshot();
                 last = install.Zxid.Value;
                 break;
-            case ZabEffect.WriteAcceptedEpoch or ZabEffect.WriteCurrentEpoch or ZabEffect.BeginSnapshotInstall
+            case ZabEffect.BeginSnapshotInstall:
+                // A snapshot in progress would keep the old tree in memory.
+                AbandonSnapshot();
+                break;
+
+            case ZabEffect.WriteAcceptedEpoch or ZabEffect.WriteCurrentEpoch
                 or ZabEffect.SnapshotInstallChunk or ZabEffect.AbandonSnapshotInstall or ZabEffect.WriteHistoryId:
                 break;
             default:
@@ -430,7 +449,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
 
                 if (effects.Count == 0)
                 {
-                    _engine.Log.AppendDurabilityMark();
+                    _engine.MarkDurable();
                     _queue.Done();
                     continue;
                 }
@@ -440,7 +459,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
 
             if (Volatile.Read(ref _failure) is null)
             {
-                _engine.Log.AppendDurabilityMark();
+                _engine.MarkDurable();
             }
         }
         catch (Exception e)
@@ -458,6 +477,12 @@ public sealed class ReplicaStorage : IAsyncDisposable
         }
 
         _engine.Sync();
+        if (Environment.TickCount64 >= _nextExtent)
+        {
+            _nextExtent = Environment.TickCount64 + ExtentInterval;
+            _engine.RecordExtent(flush: false);
+        }
+
         var durable = _engine.DurableToken;
         _queue.Done();
         Report(durable);
@@ -660,4 +685,10 @@ public readonly record struct StorageMetrics(
 
     /// <summary>The zxid of the newest snapshot; null if none exists.</summary>
     public Zxid? LastSnapshot { get; init; }
+
+    /// <summary>The number of files in which the verification has found damage.</summary>
+    internal int DamagedFiles { get; init; }
+
+    /// <summary>The number of sets of records that are set aside, and may contain acknowledged writes.</summary>
+    internal int SetAsideAlarms { get; init; }
 }

@@ -1,5 +1,6 @@
 using GrainKeeper.Core;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Log;
@@ -20,7 +21,19 @@ internal sealed class StorageEngine : IDisposable
     private readonly IFileSystem _files;
     private readonly StorageOptions _options;
     private readonly ILogger _logger;
+    private readonly ExtentFile _extent;
+    private readonly SetAsideRecords _aside;
+
+    /// <summary>Held while the files change, because repairs run on another thread.</summary>
+    private readonly Lock _gate = new();
     private SnapshotFileWriter? _install;
+    private HistoryId _id;
+    private Zxid _committedBefore;
+    private long _committed;
+    private long _rolls;
+    private volatile bool _isClosed;
+    private volatile int _alarms;
+    private volatile bool _hasSets;
     private Epoch _acceptedEpoch;
     private Epoch _currentEpoch;
     private long _lastToken;
@@ -35,6 +48,24 @@ internal sealed class StorageEngine : IDisposable
         _acceptedEpoch = recovered.History.AcceptedEpoch;
         _currentEpoch = recovered.History.CurrentEpoch;
         _isLost = recovered.History.IsLost;
+        _id = recovered.History.Id;
+        _aside = new SetAsideRecords(files, options.Directory, logger);
+        _extent = new ExtentFile(files, options.Directory);
+        CountSets();
+        if (_currentEpoch != Epoch.None)
+        {
+            var (last, isOwn) = (recovered.History.LastLogged, _extent.Value?.Epoch >= _currentEpoch);
+            _committedBefore = new Zxid(isOwn ? Math.Min(_extent.Value!.Value.Committed.Value, last.Value) : 0);
+            if (isOwn && _extent.IsIntact())
+            {
+                _extent.Raise(ExtentAt(last), flush: true);
+            }
+            else
+            {
+                _extent.Replace(ExtentAt(last));
+            }
+        }
+
         Log = new TransactionLog(files, options, recovered.Catalog, prepareSpare);
         Snapshots = new SnapshotStore(files, options, recovered.Catalog, Log.Pool, recovered.Snapshots, logger);
     }
@@ -46,9 +77,24 @@ internal sealed class StorageEngine : IDisposable
     /// <summary>All effects with a token up to this one are durable.</summary>
     public long DurableToken { get; private set; }
 
+    /// <summary>Whether the files are released. Thread-safe.</summary>
+    public bool IsClosed => _isClosed;
+
+    /// <summary>Whether records are set aside. Thread-safe.</summary>
+    public bool HasSets => _hasSets;
+
+    /// <summary>The number of sets of them that may contain acknowledged writes. Thread-safe.</summary>
+    public int Alarms => _alarms;
+
+    private Zxid Committed => new(Math.Max(_committedBefore.Value, Volatile.Read(ref _committed)));
+
+    /// <summary>Records how far the replica has committed since it was loaded. Thread-safe.</summary>
+    public void NoteCommitted(Zxid zxid) => Volatile.Write(ref _committed, zxid.Value);
+
     /// <summary>Executes one effect. Appended transactions may be durable only after <see cref="Sync"/>.</summary>
     public void Execute(ZabEffect effect)
     {
+        using var held = _gate.EnterScope();
         switch (effect)
         {
             case ZabEffect.Append append:
@@ -91,6 +137,8 @@ internal sealed class StorageEngine : IDisposable
                 Sync();
                 TakeToken(history.Token);
                 OriginFiles.WriteId(_files, _options.Directory, history.Id);
+                _id = history.Id;
+                RecordExtent(flush: true);
                 _logger.LogInformation("{Directory} belongs to history {Id}", _options.Directory, history.Id);
                 DurableToken = history.Token;
                 break;
@@ -124,15 +172,142 @@ internal sealed class StorageEngine : IDisposable
     /// <summary>Makes all executed effects durable.</summary>
     public void Sync()
     {
+        using var held = _gate.EnterScope();
         Log.Sync();
+        if (_rolls != Log.Rolls)
+        {
+            _rolls = Log.Rolls;
+            RecordExtent(flush: true);
+        }
+
         DurableToken = _lastToken;
     }
 
+    /// <summary>Records inside and outside the log that it is durable, in an idle moment or before a stop.</summary>
+    public void MarkDurable()
+    {
+        using var held = _gate.EnterScope();
+        Log.AppendDurabilityMark();
+        RecordExtent(flush: true);
+    }
+
+    /// <summary>Stores how far the log is durable.</summary>
+    public void RecordExtent(bool flush)
+    {
+        using var held = _gate.EnterScope();
+        if (_currentEpoch != Epoch.None)
+        {
+            _extent.Raise(ExtentAt(Log.Catalog.LastDurable), flush);
+        }
+    }
+
+    /// <summary>Reads the small files, and writes those again that differ from memory. Thread-safe.</summary>
+    /// <param name="damaged">Receives the name of each.</param>
+    public void RepairSmallFiles(Action<string> damaged)
+    {
+        var directory = _options.Directory;
+        Repair(FileNames.Extent, _extent.IsIntact, () => _extent.Replace(ExtentAt(Log.Catalog.LastDurable)));
+        RepairEpoch(FileNames.AcceptedEpoch, () => _acceptedEpoch);
+        RepairEpoch(FileNames.CurrentEpoch, () => _currentEpoch);
+        Repair(
+            FileNames.HistoryId,
+            () => OriginFiles.FindId(_files, directory) == _id,
+            () => OriginFiles.WriteId(_files, directory, _id));
+        Repair(
+            FileNames.Identity,
+            () => ServerIdentity.IsSound(_files, _options),
+            () => ServerIdentity.Write(_files, _options));
+
+        void RepairEpoch(string name, Func<Epoch> epoch) => Repair(
+            name,
+            () => EpochFile.Find(_files, directory, name) >= epoch(),
+            () => EpochFile.Write(_files, directory, name, epoch()));
+
+        // The first check reads the disk without delaying writes. It may overlap with one, and is then repeated.
+        void Repair(string name, Func<bool> isIntact, Action write)
+        {
+            _files.DropFromCache(Path.Combine(directory, name));
+            if (!isIntact())
+            {
+                WhileOpen(() =>
+                {
+                    if (_currentEpoch != Epoch.None && !isIntact())
+                    {
+                        damaged(name);
+                        write();
+                    }
+                });
+            }
+        }
+    }
+
+    /// <summary>Changes files between two effects, unless the files are released. Thread-safe.</summary>
+    public void WhileOpen(Action change)
+    {
+        using var held = _gate.EnterScope();
+        if (!_isClosed)
+        {
+            change();
+        }
+    }
+
+    /// <summary>See <see cref="TransactionLog.TryClose"/>. Thread-safe.</summary>
+    public bool TryClose(LogSegment segment)
+    {
+        using var held = _gate.EnterScope();
+        return !_isClosed && Log.TryClose(segment);
+    }
+
+    /// <summary>Deletes the damaged snapshots, and the log up to a damaged segment. Thread-safe.</summary>
+    /// <param name="segment">The segment, which is closed; or null.</param>
+    /// <param name="replacement">An intact later snapshot, which no truncation can reach.</param>
+    public bool TryRemoveDamaged(LogSegment? segment, SnapshotInfo replacement)
+    {
+        using var held = _gate.EnterScope();
+        using var snapshots = Snapshots.Gate.EnterScope();
+        if (_isClosed || !Snapshots.All.Contains(replacement))
+        {
+            return false;
+        }
+
+        Snapshots.Remove(s => s.IsDamaged || s.Zxid < segment?.Last);
+        foreach (var removed in segment is null ? [] : Log.Catalog.RemoveUpTo(segment))
+        {
+            _files.Delete(removed.Path);
+            _files.FlushDirectory(_options.Directory);
+        }
+
+        return true;
+    }
+
+    /// <summary>Reviews the records that are set aside. Thread-safe.</summary>
+    /// <param name="epoch">The epoch in which the replica is synchronized.</param>
+    /// <param name="gaps">The losses of its history.</param>
+    /// <param name="isDiskShort">Whether the disk is nearly full.</param>
+    public void ReviewSets(Epoch epoch, IReadOnlyList<HistoryGap> gaps, bool isDiskShort) => WhileOpen(() =>
+    {
+        if (epoch == _acceptedEpoch)
+        {
+            _aside.Review(_id, gaps, isDiskShort ? 0 : SetAsideRecords.MaxUnneededBytes);
+            CountSets();
+        }
+    });
+
     public void Dispose()
     {
+        using var held = _gate.EnterScope();
+        _isClosed = true;
         _install?.Dispose();
         _install = null;
         Log.Dispose();
+    }
+
+    private DurableExtent ExtentAt(Zxid last) => new(_currentEpoch, last, Committed < last ? Committed : last, _id);
+
+    private void CountSets()
+    {
+        var sets = _aside.List();
+        (_hasSets, _alarms) = (sets.Count > 0, sets.Count(s => s.HasAlarm));
     }
 
     private void TakeToken(long token)
@@ -151,6 +326,18 @@ internal sealed class StorageEngine : IDisposable
     private void WriteCurrentEpoch(Epoch epoch)
     {
         Invariant.That(epoch >= _currentEpoch && epoch <= _acceptedEpoch, $"current epoch {epoch} is not in {_currentEpoch} to {_acceptedEpoch}");
+
+        // The extent comes first: with an earlier epoch than the current one, a start would ignore it.
+        var extent = ExtentAt(Log.LastAppended) with { Epoch = epoch };
+        if (_currentEpoch != Epoch.None)
+        {
+            _extent.Raise(extent, flush: true);
+        }
+        else if (epoch != Epoch.None)
+        {
+            _extent.Replace(extent);
+        }
+
         EpochFile.Write(_files, _options.Directory, FileNames.CurrentEpoch, epoch);
         _currentEpoch = epoch;
         OriginFiles.ClearVoterMark(_files, _options.Directory);
@@ -171,9 +358,71 @@ internal sealed class StorageEngine : IDisposable
 
         lock (Snapshots.Gate)
         {
-            Snapshots.RemoveTracesAfter(keepUpTo);
-            Log.Truncate(keepUpTo);
+            GiveUpRecords(() =>
+            {
+                Snapshots.CheckTruncation(keepUpTo);
+                var set = _aside.Begin(Log.LastAppended);
+                if (Log.Catalog.All.FirstOrDefault(s => s.Last > keepUpTo).Segment is { } cut
+                    && cut.Header.After < keepUpTo)
+                {
+                    CopyEnd(set, cut, keepUpTo);
+                }
+
+                LowerExtent(set, keepUpTo);
+                Snapshots.RemoveTracesAfter(keepUpTo);
+                Log.Truncate(keepUpTo, set);
+                RecordExtent(flush: false);
+            });
         }
+    }
+
+    private void CopyEnd(string set, LogSegment segment, Zxid after)
+    {
+        try
+        {
+            _aside.CopyEnd(set, segment.Path, after);
+        }
+        catch (DiskFullException) when (BallastFile.Delete(_files, _options.Directory))
+        {
+            CopyEnd(set, segment, after);
+        }
+        catch (DiskFullException) when (Committed <= after)
+        {
+            // Otherwise every election on full disks could stop the servers.
+            _logger.LogWarning("The disk has no space to keep the uncommitted transactions after zxid {After}", after);
+        }
+    }
+
+    /// <summary>If the change is impossible, the next load sets all files aside, and copies the leader.</summary>
+    private void GiveUpRecords(Action change)
+    {
+        try
+        {
+            change();
+            CountSets();
+        }
+        catch (StorageCorruptException)
+        {
+            DamagedReplicaQuarantine.MarkDiverged(_files, _options.Directory);
+            throw;
+        }
+    }
+
+    /// <summary>Prepares the removal of the transactions after a zxid, which go to a set.</summary>
+    private void LowerExtent(string set, Zxid last)
+    {
+        if (Committed > last)
+        {
+            _aside.RaiseAlarm(set, last);
+        }
+
+        // The committed zxid stays until the next write, so that a repetition after a crash raises the alarm too.
+        if (_extent.Value?.Last > last)
+        {
+            _extent.Lower(ExtentAt(Log.LastAppended) with { Last = last });
+        }
+
+        (_committedBefore, _committed) = (ExtentAt(last).Committed, 0);
     }
 
     private void AbandonInstall()
@@ -197,14 +446,28 @@ internal sealed class StorageEngine : IDisposable
         _install = null;
         lock (Snapshots.Gate)
         {
+            // Only a later state of the same epoch certainly contains the whole log.
+            var last = Log.LastAppended;
+            if (_currentEpoch != Epoch.None && last != Zxid.Zero && (last > zxid || last.Epoch != zxid.Epoch))
+            {
+                GiveUpRecords(() =>
+                {
+                    var set = _aside.Begin(last);
+                    _aside.KeepReplaced(set);
+                    LowerExtent(set, zxid);
+                });
+            }
+
             SnapshotInstaller.Commit(_files, _options.Directory);
             Log.Reset(zxid);
+            _aside.MoveReplaced();
             Snapshots.RemoveAll();
             SnapshotInstaller.RemoveLeftovers(_files, _options.Directory);
             _files.FlushDirectory(_options.Directory);
             Snapshots.Publish(Path.Combine(_options.Directory, FileNames.Install), zxid, zxid);
         }
 
+        RecordExtent(flush: true);
         _logger.LogInformation("Installed the leader's snapshot of zxid {Zxid}", zxid);
     }
 }

@@ -10,6 +10,8 @@ public sealed record StorageOptions
     /// <summary>The default of <see cref="SegmentBytes"/>.</summary>
     public const int UsualSegmentBytes = 64 * 1024 * 1024;
 
+    internal const int UsualVerifyBytesPerSecond = 4 * 1024 * 1024;
+
     /// <summary>The replica's own directory (one per server and tree); created if it is missing.</summary>
     public required string Directory { get; init; }
 
@@ -78,6 +80,9 @@ public sealed record StorageOptions
     /// </summary>
     public int IdleMarkAfter { get; init; } = 200;
 
+    /// <summary>The rate at which a server reads its files to find damage; 0 = never. Default 4 MiB.</summary>
+    public long VerifyBytesPerSecond { get; init; } = UsualVerifyBytesPerSecond;
+
     /// <summary>The allowed range of each number.</summary>
     public static OptionRanges<StorageOptions> Ranges { get; } = new(
         (nameof(SegmentBytes), o => o.SegmentBytes, 4096, 1 << 30),
@@ -89,6 +94,7 @@ public sealed record StorageOptions
         (nameof(WitnessLogBytes), o => o.WitnessLogBytes, 1 << 20, 1L << 40),
         (nameof(RecentTxns), o => o.RecentTxns, 0, ZabOptions.Ranges[nameof(ZabOptions.RecentTxns)].Most),
         (nameof(RecentBytes), o => o.RecentBytes, 0, ZabOptions.Ranges[nameof(ZabOptions.RecentBytes)].Most),
+        (nameof(VerifyBytesPerSecond), o => o.VerifyBytesPerSecond, 0, 1 << 30),
         (nameof(IdleMarkAfter), o => o.IdleMarkAfter, 0, 60_000));
 
     /// <summary>Checks every limit.</summary>

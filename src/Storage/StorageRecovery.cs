@@ -23,6 +23,7 @@ internal sealed class StorageRecovery
     private readonly Queue<Txn> _recent = new();
     private readonly List<StorageCorruptException> _damaged = [];
     private long _recentBytes;
+    private bool _hasReplayed;
 
     private StorageRecovery(IFileSystem files, StorageOptions options, IRecoveryTarget state, ILogger logger)
     {
@@ -85,18 +86,27 @@ internal sealed class StorageRecovery
 
         var current = EpochFile.Read(_files, directory, FileNames.CurrentEpoch);
         var id = OriginFiles.ReadId(_files, directory);
-        if (SnapshotInstaller.FinishInterrupted(_files, directory))
+        var extent = DurableExtent.Read(_files, directory, current);
+        if (SnapshotInstaller.FinishInterrupted(_files, directory, new SetAsideRecords(_files, directory, _logger)))
         {
             _logger.LogInformation("Finished the install of the leader's snapshot that a crash had interrupted");
         }
 
-        _log.Open(accepted);
         var snapshots = FindSnapshots();
-        var start = LoadState(snapshots);
+        var start = Load(snapshots, accepted, current, extent?.Last ?? Zxid.Zero);
         var last = _log.Last ?? start;
-        CheckEpochs(accepted, current, last);
-        _state.ExpectReplay(_log.BytesAfter(start));
-        _log.Replay(start, Replay, _state.Prefetch);
+        if (extent is null && id.IsOriginal && current != Epoch.None && last == Zxid.Zero)
+        {
+            // The first leader of a root tree writes the server list, as soon as the history has its identity.
+            throw Corrupt(directory, $"the replica has entered epoch {current}, but its log is missing");
+        }
+
+        if (id == HistoryId.None && extent is { Id: var known } && known != id)
+        {
+            _logger.LogError("Restored the missing file '{Name}' of {Directory}", FileNames.HistoryId, directory);
+            OriginFiles.WriteId(_files, directory, id = known);
+        }
+
         SetAsideDamaged();
         var catalog = new LogCatalog(_log.Segments, start);
         _logger.LogInformation(
@@ -113,6 +123,53 @@ internal sealed class StorageRecovery
             EmptyReason = OriginFiles.ReadEmptyReason(_files, _options),
         };
         return new RecoveryResult(history, catalog, snapshots);
+    }
+
+    /// <summary>Loads a snapshot and the log after it, and returns the snapshot's zxid.</summary>
+    private Zxid Load(List<SnapshotInfo> snapshots, Epoch accepted, Epoch current, Zxid durable)
+    {
+        StorageCorruptException? skipped = null;
+        try
+        {
+            _log.Open(accepted, durable);
+        }
+        catch (StorageCorruptException e) when (snapshots.Count > 0)
+        {
+            skipped = e;
+            _log.Open(accepted, durable, snapshots[^1].Zxid);
+        }
+
+        var start = LoadState(snapshots);
+        var last = _log.Last ?? start;
+        if (last < durable)
+        {
+            throw LogRecovery.Short(_options.Directory, 0, last, durable);
+        }
+
+        CheckEpochs(accepted, current, last);
+        _state.ExpectReplay(_log.BytesAfter(start));
+        try
+        {
+            _log.Replay(start, Replay, _state.Prefetch);
+        }
+        catch (StorageCorruptException e) when (snapshots.Count > 0 && skipped is null && !_hasReplayed)
+        {
+            skipped = e;
+            _log.Open(accepted, durable, start);
+            _log.Replay(start, Replay, _state.Prefetch);
+        }
+
+        if (skipped is not null)
+        {
+            _logger.LogError(
+                "{File} is damaged at offset {Offset}: {What}. A snapshot replaces this part. Check the disk",
+                skipped.File,
+                skipped.Offset,
+                skipped.What);
+            _log.SetSkippedAside();
+        }
+
+        return start;
     }
 
     private void RemoveTemporaryFiles()
@@ -323,6 +380,7 @@ internal sealed class StorageRecovery
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private void Replay(Zxid zxid, TxnKind kind, ReadOnlySpan<byte> payload, long behind)
     {
+        _hasReplayed = true;
         if (behind > _options.RecentBytes + ((_options.RecentTxns + 1L) * 2 * LogFormat.RecordSize(0)))
         {
             _state.Replay(zxid, kind, payload);

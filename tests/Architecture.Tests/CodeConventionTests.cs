@@ -39,6 +39,16 @@ public sealed partial class CodeConventionTests
         where PlatformSpecific().IsMatch(line)
         select $"{Repository.Relative(file)}: {line.Trim()}");
 
+    // FileStream.Flush(true) and RandomAccess.FlushToDisk report success after a failed fsync.
+    [Fact]
+    public void Only_DiskFile_flushes_files_to_the_disk() => Assert.Empty(
+        from file in Repository.SourceFiles("src")
+        where Repository.Relative(file) != "src/Storage/Files/DiskFile.cs"
+        from line in File.ReadLines(file)
+        where line.Contains("flushToDisk", StringComparison.OrdinalIgnoreCase)
+            || line.Contains(".Flush(true", StringComparison.Ordinal)
+        select $"{Repository.Relative(file)}: call DiskFile.Flush instead of {line.Trim()}");
+
     [Fact]
     public void Type_names_are_unique_across_namespaces()
     {

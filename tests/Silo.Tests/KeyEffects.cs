@@ -73,6 +73,7 @@ internal static class KeyEffects
             ["snapCount"] = ("5000", c => c.Replica.SnapshotEvery, 5000),
             ["commitLogCount"] = ("50", c => c.StorageOf("t").RecentTxns, 50),
             ["autopurge.snapRetainCount"] = ("10", c => c.StorageOf("t").SnapshotsToRetain, 10),
+            ["verify.bytesPerSecond"] = ("0", c => c.StorageOf("t").VerifyBytesPerSecond, 0L),
             ["log.directIo"] = ("false", c => c.StorageOf("t").DirectIo, false),
             ["log.segmentBytes"] = ("1048576", c => c.StorageOf("t").SegmentBytes, 1_048_576),
             ["witness.logBytes"] = ("0x80000000", c => c.StorageOf("t").WitnessLogBytes, 2_147_483_648L),

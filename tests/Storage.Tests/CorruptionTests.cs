@@ -130,13 +130,14 @@ public sealed class CorruptionTests
     }
 
     [Fact]
-    public void Truncated_last_segment_loses_only_the_missing_records()
+    public void Truncated_last_segment_without_an_extent_loses_only_the_missing_records()
     {
         var files = WriteLog([8]);
         var sound = files.ReadAll(FirstSegment);
         for (var length = LogFormat.HeaderSize; length < sound.Length; length++)
         {
             files.Overwrite(FirstSegment, sound[..length]);
+            files.Remove(StorageHarness.Path(FileNames.Extent));
             using var storageHarness = Open(files);
             Assert.Equal((length - LogFormat.HeaderSize) / LogFormat.RecordSize(40), (int)storageHarness.History.LastLogged.Counter);
         }
@@ -153,6 +154,7 @@ public sealed class CorruptionTests
             storageHarness.Snapshot(zxid: Z(1, 5));
         }
 
+        files.Remove(StorageHarness.Path(FileNames.Extent));
         files.Overwrite(FirstSegment, files.ReadAll(FirstSegment)[..^LogFormat.RecordSize(40)]);
         var error = Assert.Throws<StorageCorruptException>(() => Open(files));
         Assert.Contains("the log ends at zxid 0x100000007, but it was durable up to 0x100000008", error.Message, StringComparison.Ordinal);

@@ -222,7 +222,7 @@ public sealed class CrashPointTests(ITestOutputHelper output)
             scriptRun.Truncate(storageHarness, Z(1, 27));
             scriptRun.Append(storageHarness, 2, 1, 2, size: 900);
             scriptRun.Sync(storageHarness);
-            storageHarness.Storage.Log.AppendDurabilityMark();
+            storageHarness.Storage.MarkDurable();
         },
         ["a truncation takes the snapshot with traces of what is cut"] = (storageHarness, scriptRun) =>
         {
@@ -261,7 +261,7 @@ public sealed class CrashPointTests(ITestOutputHelper output)
             {
                 scriptRun.Append(storageHarness, 1, i, i);
                 scriptRun.Sync(storageHarness);
-                storageHarness.Storage.Log.AppendDurabilityMark();
+                storageHarness.Storage.MarkDurable();
             }
         },
     };

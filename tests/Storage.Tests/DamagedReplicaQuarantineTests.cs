@@ -120,7 +120,7 @@ public sealed class DamagedReplicaQuarantineTests
     public void Number_of_quarantined_file_sets_is_limited()
     {
         var files = Damaged();
-        for (var i = 1; i <= DamagedReplicaQuarantine.MostSets; i++)
+        for (var i = 1; i <= DamagedReplicaQuarantine.MostSets + 1; i++)
         {
             SetAside(files, Epoch.None);
             using (var storageHarness = Open(files))
@@ -132,7 +132,11 @@ public sealed class DamagedReplicaQuarantineTests
             EpochFile.Write(files, StorageHarness.Directory, FileNames.CurrentEpoch, new Epoch(5));
         }
 
-        Assert.Contains("replace the disk", Assert.Throws<StorageException>(() => SetAside(files, Epoch.None)).Message, StringComparison.Ordinal);
+        var records = new SetAsideRecords(files, StorageHarness.Directory, NullLogger.Instance);
+        Assert.Equal(["damaged-1.", "damaged-2.", "damaged-3."], records.List().Select(s => s.Prefix));
+        records.RaiseAlarm("damaged-3.", Zxid.Zero);
+        var error = Assert.Throws<StorageException>(() => SetAside(files, Epoch.None));
+        Assert.Contains("gk log export --remove", error.Message, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -288,11 +288,13 @@ public sealed class SnapshotTests
                 storageHarness.Snapshot(zxid: Z(1, i + 2));
             }
 
-            var error = Assert.Throws<StorageException>(() => storageHarness.Truncate(Z(1, 46)));
+            var error = Assert.Throws<StorageCorruptException>(() => storageHarness.Truncate(Z(1, 46)));
             Assert.Contains("every snapshot may contain traces", error.Message, StringComparison.Ordinal);
             Assert.Contains("copies the data from the leader", error.Message, StringComparison.Ordinal);
         }
 
+        // The replica needs a copy, and its files are unchanged.
+        _files.Remove(Assert.Throws<StorageCorruptException>(() => Open(_files)).File);
         using var again = Open(_files);
         Assert.Equal(Z(1, 60), again.History.LastLogged);
     }
@@ -308,7 +310,9 @@ public sealed class SnapshotTests
             storageHarness.Append(1, 1, 20, size: 700);
             storageHarness.Snapshot();
             storageHarness.Install(Z(2, 25), leader, perSlice: 4);
-            Assert.Equal(["acceptedEpoch", "currentEpoch", "server", "snapshot.0000000200000019"], _files.List(StorageHarness.Directory));
+            Assert.Equal(
+                ["acceptedEpoch", "currentEpoch", "extent", "server", "snapshot.0000000200000019"],
+                _files.List(StorageHarness.Directory).Where(n => !SetAsideRecords.Contains(n)));
             Assert.Null(storageHarness.Reader.Read(Z(1, 20), Z(2, 30), 1000));
             storageHarness.Append(2, 26, 32);
         }

@@ -236,7 +236,7 @@ public sealed class TransactionLogTests
         {
             storageHarness.WriteEpochs(1, 1);
             storageHarness.Append(1, 1, 1);
-            storageHarness.Append(1, 2, 2, size: 4000);
+            storageHarness.AppendUnsynced(1, 2, 2, size: 4000);
         }
 
         var name = StorageHarness.Path("log.0000000100000002");

@@ -42,6 +42,21 @@ groups:
           description: "servers have different data after the same transaction"
           remedy: "replace the data of the server that its log names"
           manual: "docs/use/operations.md#replicas-that-differ"
+      - alert: GrainKeeperSetAside
+        expr: grainkeeper_tree_set_aside > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has set aside writes that tree {{ $labels.tree }} lacks"
+          description: "writes may be lost"
+          remedy: "run `gk log export`"
+          manual: "docs/use/operations.md#writes-that-are-set-aside"
+      - alert: GrainKeeperDamagedFiles
+        expr: delta(grainkeeper_tree_damaged_files[1h]) > 0
+        labels: { severity: warn }
+        annotations:
+          summary: "Files of tree {{ $labels.tree }} were damaged on {{ $labels.instance }}"
+          description: "a running server has found damaged files, and repairs them"
+          remedy: "check the disk"
       - alert: GrainKeeperPeerAway
         expr: grainkeeper_peer_up == 0
         for: 2m

@@ -3,6 +3,7 @@ using System.Security.Cryptography.Pkcs;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Console.Certificates;
 
@@ -123,7 +124,7 @@ internal sealed class CertificateFolder(string directory)
 
         using var stream = new FileStream(file, options);
         stream.Write(content);
-        stream.Flush(flushToDisk: true);
+        DiskFile.Flush(stream);
     }
 }
 

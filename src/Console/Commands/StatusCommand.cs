@@ -64,6 +64,7 @@ internal static class StatusCommand
     private static async Task WarnAsync(Terminal terminal, EnsembleReport report)
     {
         var warnings = report.Servers.GroupBy(s => s.Status?.SecurityWarning, s => s.Server.Id)
+            .Concat(report.Servers.GroupBy(s => s.Status?.SetAsideWarning, s => s.Server.Id))
             .Concat(report.Servers.GroupBy(s => s.Status?.ServerListWarning, s => s.Server.Id));
         foreach (var servers in warnings.Where(w => w.Key is not null))
         {

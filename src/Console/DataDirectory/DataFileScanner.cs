@@ -1,6 +1,8 @@
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Console.DataDirectory;
 
@@ -14,9 +16,25 @@ internal static class DataFileScanner
     internal static IReadOnlyList<DataFileReport> Of(string directory)
     {
         var files = new List<DataFileReport>();
-        LogInspector.Read(directory, summarize: false, item => Take(files, item));
-        files.AddRange(SnapshotInspection.ReadAll(directory).Select(s => new DataFileReport(
+        var disk = DiskFileSystem.Instance;
+        var (extent, last) = (DurableExtent.Find(disk, directory), Zxid.Zero);
+        LogInspector.Read(directory, summarize: false, item =>
+        {
+            last = item is LogInspectionItem.Entry entry ? entry.Zxid : last;
+            Take(files, item);
+        });
+        var snapshots = SnapshotInspection.ReadAll(directory).ToList();
+        files.AddRange(snapshots.Select(s => new DataFileReport(
             s.File, "snapshot", null, $"0x{s.Zxid.Value:x}", null, s.Length, s.Problem is null ? Intact : Damaged, s.Problem)));
+        if (extent is { } known && known.Last > last && snapshots.TrueForAll(s => known.Last > s.Zxid)
+            && known.Epoch >= EpochFile.Find(disk, directory, FileNames.CurrentEpoch))
+        {
+            var path = Path.Combine(directory, FileNames.Extent);
+            var problem = $"the log ends at zxid {last}, but it was durable up to {known.Last}";
+            files.Add(new DataFileReport(
+                path, "end of the log", null, $"{known.Last}", null, disk.OpenReadLength(path), Damaged, problem));
+        }
+
         return files;
     }
 

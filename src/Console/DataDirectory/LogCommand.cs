@@ -14,6 +14,7 @@ internal static class LogCommand
     internal static Command Make(CommandContext context) => new("log", "Inspect the log and snapshots of a server on this machine; needs no server and does not disturb a running one")
     {
         List(context), Show(context),
+        LogExportCommand.Make(context, DirectoryArgument()),
     };
 
     private static Command List(CommandContext context)

@@ -64,7 +64,7 @@ internal sealed class OutputFile : IAsyncDisposable
         await Stream.FlushAsync(token);
         if (_file is not null && _target is not null)
         {
-            _file.Flush(flushToDisk: true);
+            DiskFile.Flush(_file);
             await _file.DisposeAsync();
             File.Move(_file.Name, _target, overwrite: true);
             DiskFileSystem.Instance.FlushDirectory(ScratchDirectory);

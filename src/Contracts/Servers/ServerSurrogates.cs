@@ -86,6 +86,7 @@ internal struct ServerStatusSurrogate
     [Id(26)] public string? LeadershipObstacle;
     [Id(27)] public string? SecurityWarning;
     [Id(28)] public string? ServerListWarning;
+    [Id(29)] public string? SetAsideWarning;
 }
 
 [RegisterConverter]
@@ -122,6 +123,7 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         LeadershipObstacle = surrogate.LeadershipObstacle,
         SecurityWarning = surrogate.SecurityWarning,
         ServerListWarning = surrogate.ServerListWarning,
+        SetAsideWarning = surrogate.SetAsideWarning,
     };
 
     public ServerStatusSurrogate ConvertToSurrogate(in ServerStatus value) => new()
@@ -155,5 +157,6 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         LeadershipObstacle = value.LeadershipObstacle,
         SecurityWarning = value.SecurityWarning,
         ServerListWarning = value.ServerListWarning,
+        SetAsideWarning = value.SetAsideWarning,
     };
 }

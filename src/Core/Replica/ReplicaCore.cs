@@ -226,7 +226,10 @@ public sealed class ReplicaCore : IZabApplication
 
     QuorumConfiguration? IZabApplication.CommittedConfiguration => _state.CommittedMembership?.Quorum;
 
-    private ServiceState Service => ServiceState.Of(
+    /// <inheritdoc/>
+    public bool IsStateReleased => _state.IsReleased;
+
+    private ServiceState Service => IsStateReleased ? ServiceState.Copying : ServiceState.Of(
         _followsZooKeeper ? PairRole.Migrating : _standby.Role,
         _isServing,
         _options.Zab.IsWitness,
@@ -242,6 +245,12 @@ public sealed class ReplicaCore : IZabApplication
     /// condition before it copies the dependent log entry of another tree. Between steps only.
     /// </summary>
     public bool Has(TransactionDependency dependency) => _peer.Phase == ZabPhase.Broadcast && TransactionDependencies.IsMet(dependency, _state.TransactionRecordTable);
+
+    /// <summary>The last zxid that is known to be committed. Between steps only.</summary>
+    public Zxid LastCommitted => _peer.LastCommitted;
+
+    /// <summary>The zxids that promotions, detachments and restores have lost. Between steps only.</summary>
+    public IReadOnlyList<HistoryGap> Gaps => [.. LineageNode.ReadGaps(_state.Tree), .. _state.Standby?.Gaps ?? []];
 
     /// <summary>Whether clients have created nodes. Between steps only.</summary>
     public bool HasNodes => _state.HasNodes;
@@ -261,6 +270,11 @@ public sealed class ReplicaCore : IZabApplication
     {
         // A snapshot skips transactions. A held client would miss their events, and repeat its own writes.
         _clients.Hold.CloseAll("this server receives another copy of the tree");
+        if (TreeBytes > _options.MaxBytesBesideCopy && _peer.OutstandingCount == 0)
+        {
+            _state.Release();
+        }
+
         return _state.BeginRestore();
     }
 
@@ -686,7 +700,7 @@ public sealed class ReplicaCore : IZabApplication
             {
                 _standby.Leave("this leader ignored forwarded requests before it could serve clients, and the learners expect an outcome for each");
             }
-            else if (_peer.OutstandingCount == 0)
+            else if (_peer.OutstandingCount == 0 && !IsStateReleased)
             {
                 // Start serving only when all proposals are applied, as they are at the beginning of a leadership.
                 StartServing(_peer.Role, _peer.Leader, _now, effects);

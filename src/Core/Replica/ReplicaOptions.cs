@@ -175,6 +175,9 @@ public sealed record ReplicaOptions
     /// </summary>
     public int SnapshotSliceBytes { get; init; } = 256 * 1024;
 
+    /// <summary>The size above which a tree is released as soon as another copy of it begins to arrive.</summary>
+    internal long MaxBytesBesideCopy { get; init; } = 4 * 1024 * 1024;
+
     /// <summary>The approximate size of the parts in which a standby ensemble asks for transactions. Default 128 KiB.</summary>
     public int StandbyRangeBytes { get; init; } = 128 * 1024;
 

@@ -10,6 +10,9 @@ internal readonly record struct ServiceState(ServiceMode Mode, string? Refusal =
     /// <summary>The refusal of a server that stops.</summary>
     public const string ShuttingDown = "this server is shutting down; try another server";
 
+    /// <summary>The state of a server that has released its tree.</summary>
+    public static ServiceState Copying => Refuse("this server receives another copy of the tree; try another server");
+
     /// <summary>Computes the state from everything on which it depends.</summary>
     /// <param name="role">The role of the ensemble.</param>
     /// <param name="hasLeader">Whether requests reach a leader that may serve clients.</param>

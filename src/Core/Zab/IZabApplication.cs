@@ -75,6 +75,12 @@ public interface IZabApplication
 
     /// <summary>Starts to build a state from a snapshot. The present state stays in use until <see cref="IStateWriter.Complete"/>.</summary>
     IStateWriter BeginRestore();
+
+    /// <summary>
+    /// Whether <see cref="BeginRestore"/> has released the present state, because two may not fit into memory. Unless
+    /// the new one is completed, only a restart brings a state back.
+    /// </summary>
+    bool IsStateReleased => false;
 }
 
 /// <summary>A fuzzy snapshot of the application's state. The caller reads it between the steps of the replica and may abandon it at any time.</summary>

@@ -255,8 +255,9 @@ internal sealed class LearnerRole : PeerRole
     private bool IsReceivingHistory => _stage is Stage.ReceivingLog or Stage.ReceivingSnapshot;
 
     /// <summary>In ms. A leader that sends a large history may be busy, so each further attempt waits longer.</summary>
-    private long LongestSilenceWhileJoining =>
-        Options.JoinTimeout * (IsReceivingHistory ? 1L + Peer.AbandonedTransfers : 1);
+    private long LongestSilenceWhileJoining => Peer.Application.IsStateReleased
+        ? Options.InitTimeout
+        : Options.JoinTimeout * (IsReceivingHistory ? 1L + Peer.AbandonedTransfers : 1);
 
     private bool IsWaitingForDisk => _stage is Stage.MakingPromiseDurable or Stage.MakingHistoryDurable or Stage.MakingEpochDurable;
 

@@ -279,6 +279,13 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
     /// </summary>
     private void SendState(LearnerProgress link, Now now, List<Effect> effects)
     {
+        if (peer.Application.IsStateReleased)
+        {
+            // This leader copies another ensemble, and steps down afterwards.
+            link.State = LearnerProgress.Stage.HistoryKnown;
+            return;
+        }
+
         if (History.LastApplied < link.LastZxid && History.LastApplied < InitialEnd)
         {
             link.State = LearnerProgress.Stage.HistoryKnown;

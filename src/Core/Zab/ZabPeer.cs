@@ -167,7 +167,8 @@ public sealed class ZabPeer
     internal long? CutOffServesUntil(ServerId learner, long minSilence, long now) => (_role as LeaderRole)?.Learners.CutOffServesUntil(learner, minSilence, now);
 
     /// <summary>Whether <see cref="Propose"/> may be called: this server leads, its epoch is established, and the limits allow another proposal.</summary>
-    public bool CanPropose => _leaving is null && !_restarting && _role is LeaderRole { Broadcast.HasCapacity: true };
+    public bool CanPropose =>
+        !IsLeaving && _role is LeaderRole { Broadcast.HasCapacity: true } && !Application.IsStateReleased;
 
     /// <summary>The zxid that the next <see cref="Propose"/> will assign. Valid only while <see cref="CanPropose"/> is true.</summary>
     /// <exception cref="InvariantViolationException"><see cref="CanPropose"/> is false.</exception>
@@ -247,9 +248,14 @@ public sealed class ZabPeer
 
         if (_leaving is { } reason && !_restarting)
         {
-            if (History.IsReloadNeeded)
+            if (History.IsReloadNeeded || Application.IsStateReleased)
             {
+                var hasServed = Phase == ZabPhase.Broadcast;
                 Restart(reason, effects);
+                if (hasServed)
+                {
+                    Application.RoleChanged(Role, Phase, Leader, now, effects);
+                }
             }
             else
             {
@@ -340,6 +346,10 @@ public sealed class ZabPeer
         {
             _copiedState = null;
             effects.Add(new ZabEffect.AbandonSnapshotInstall());
+            if (Application.IsStateReleased)
+            {
+                Leave("the copy of the other ensemble's state was interrupted");
+            }
         }
     }
 

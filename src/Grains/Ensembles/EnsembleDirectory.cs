@@ -2,8 +2,6 @@ using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
-using GrainKeeper.Storage;
-using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Grains.Ensembles;
 
@@ -17,7 +15,7 @@ public sealed class EnsembleDirectory
     public const string FileName = "ensemble.dynamic";
 
     private readonly Lock _gate = new();
-    private readonly string? _directory;
+    private readonly ServerListFile? _file;
     private volatile View _view;
     private TaskCompletionSource _changed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
@@ -29,11 +27,12 @@ public sealed class EnsembleDirectory
     /// <exception cref="IOException">The file cannot be read.</exception>
     public EnsembleDirectory(IReadOnlyList<ServerEntry> servers, QuorumConfiguration quorum, string? directory)
     {
-        _directory = directory;
+        _file = directory is null ? null : new ServerListFile(directory, servers);
         _view = new View(new MembershipList(Zxid.Zero, servers), quorum, default);
-        if (directory is not null && Path.Combine(directory, FileName) is var file && File.Exists(file))
+        if (_file?.Read() is { } stored)
         {
-            _view = Read(file);
+            var list = MembershipListFormat.Parse(Encoding.UTF8.GetString(stored.Text.Span));
+            _view = new View(list, stored.Quorum, stored.Text);
         }
     }
 
@@ -83,11 +82,7 @@ public sealed class EnsembleDirectory
 
             var text = Encoding.UTF8.GetString(membership.Text.Span);
             var list = MembershipListFormat.Parse(text);
-            if (_directory is not null)
-            {
-                AtomicFile.Replace(DiskFileSystem.Instance, _directory, FileName, text + "\n");
-            }
-
+            _file?.Write(text);
             _view = new View(list, membership.Quorum, membership.Text);
             changed = _changed;
             _changed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -108,19 +103,12 @@ public sealed class EnsembleDirectory
         }
     }
 
-    private static View Read(string file)
+    /// <summary>Writes the file again if it is damaged, and then returns its path.</summary>
+    internal string? Repair()
     {
-        try
+        lock (_gate)
         {
-            var membership = new FileInfo(file).Length <= 2 * MembershipListFormat.MaxBytes
-                ? Membership.Parse(File.ReadAllText(file).TrimEnd('\n'))
-                : throw new FormatException("it is too long");
-            return new View(MembershipListFormat.Parse(Encoding.UTF8.GetString(membership.Text.Span)), membership.Quorum, membership.Text);
-        }
-        catch (FormatException e)
-        {
-            throw new FormatException(
-                $"{file}, the server list of the last reconfiguration, is damaged: {e.Message}. Copy the file of another server of the ensemble here", e);
+            return !Text.IsEmpty && _file?.Repair(Encoding.UTF8.GetString(Text.Span)) == true ? _file.FilePath : null;
         }
     }
 

@@ -95,6 +95,8 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton<TransactionQueries>();
         services.AddSingleton<TransactionHosts>();
         services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(s => s.GetRequiredService<TransactionHosts>());
+        services.AddSingleton<FileVerification>();
+        services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(s => s.GetRequiredService<FileVerification>());
         services.TryAddSingleton<IServerFailureHandler, FailFastFailureHandler>();
         return silo;
     }

@@ -41,6 +41,9 @@ public sealed record GrainKeeperServerOptions
     /// <summary>Returns the present <see cref="ServerStatus.ServerListWarning"/>.</summary>
     internal Func<string?>? FindServerListWarning { get; init; }
 
+    /// <summary>Verifies a file that the host keeps. Returns its path if it was repaired.</summary>
+    internal Func<string?>? RepairHostFile { get; init; }
+
     /// <summary>The election algorithm (<c>electionAlg</c>): 0 LeaderElection, 2 AuthFastLeaderElection, 3 FastLeaderElection (default).</summary>
     public int ElectionAlgorithm { get; init; } = 3;
 

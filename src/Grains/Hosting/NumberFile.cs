@@ -1,26 +1,33 @@
 using System.Globalization;
 using GrainKeeper.Storage;
-using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Grains.Hosting;
 
-/// <summary>A file that contains one number, replaced atomically and durably.</summary>
+/// <summary>A file that contains one number, replaced atomically and durably. A copy replaces it if damaged.</summary>
 public static class NumberFile
 {
-    /// <summary>Returns the number; 0 if the file is missing or damaged. A crash cannot damage it, because it is replaced atomically.</summary>
-    public static long Read(string directory, string name)
-    {
-        try
-        {
-            return long.TryParse(File.ReadAllText(Path.Combine(directory, name)), NumberStyles.None, CultureInfo.InvariantCulture, out var number) ? number : 0;
-        }
-        catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
-        {
-            return 0;
-        }
-    }
+    /// <summary>Returns the number; 0 if both the file and its copy are missing or damaged.</summary>
+    public static long Read(string directory, string name) => Parse(Of(directory, name).Read()) ?? 0;
 
     /// <summary>Replaces the number.</summary>
     public static void Write(string directory, string name, long number) =>
-        AtomicFile.Replace(DiskFileSystem.Instance, directory, name, number.ToString(CultureInfo.InvariantCulture));
+        Of(directory, name).Write(number.ToString(CultureInfo.InvariantCulture));
+
+    /// <summary>Restores the file from its copy, or the reverse. Returns its path if that was necessary.</summary>
+    internal static string? Repair(string directory, string name)
+    {
+        var file = Of(directory, name);
+        if (file.Read() is not { } text || file.Holds(text))
+        {
+            return null;
+        }
+
+        Write(directory, name, Parse(text) ?? 0);
+        return Path.Combine(directory, name);
+    }
+
+    private static CopiedFile Of(string directory, string name) => new(directory, name, '0', t => Parse(t) is not null);
+
+    private static long? Parse(string? text) =>
+        long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var number) ? number : null;
 }

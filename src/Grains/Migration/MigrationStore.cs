@@ -16,6 +16,8 @@ internal sealed class MigrationStore(string dataDirectory)
 {
     private const string FileName = "migration";
     private readonly Lock _gate = new();
+    private readonly Lock _writing = new();
+    private readonly CopiedFile _file = new(dataDirectory, FileName, ' ', IsRecord);
     private MigrationRecord? _record;
     private bool _isRead;
 
@@ -54,16 +56,8 @@ internal sealed class MigrationStore(string dataDirectory)
         }
 
         record = record.StoredAfter(Record);
-
-        // The file contains a password, so restrict it to its owner before writing.
-        var temporary = Path.Combine(dataDirectory, FileName + FileNames.TemporarySuffix);
-        File.Create(temporary).Dispose();
-        if (!OperatingSystem.IsWindows())
-        {
-            File.SetUnixFileMode(temporary, UnixFileMode.UserRead | UnixFileMode.UserWrite);
-        }
-
-        AtomicFile.Replace(DiskFileSystem.Instance, dataDirectory, FileName, Encoding.UTF8.GetString(record.Encode()));
+        using var held = _writing.EnterScope();
+        Write(Encoding.UTF8.GetString(record.Encode()));
         lock (_gate)
         {
             _record = record;
@@ -98,12 +92,58 @@ internal sealed class MigrationStore(string dataDirectory)
     /// <summary>Gives the root tree's directory its usual name after a migration. No tree may be open.</summary>
     public void TidyUp() => TidyUp(Record);
 
+    /// <summary>Writes the file and its copy again if they differ from the record. Thread-safe.</summary>
+    /// <returns>The path of the file, if it was damaged.</returns>
+    public string? Repair()
+    {
+        using var held = _writing.EnterScope();
+        if (Record is not { } record || (Encoding.UTF8.GetString(record.Encode()) is var text && _file.Holds(text)))
+        {
+            return null;
+        }
+
+        var found = CheckedCopy.ReadOriginal(DiskFileSystem.Instance, dataDirectory, FileName);
+        Write(text);
+
+        // The file of an earlier version only lacks its mark and its copy.
+        return found is ['{', ..] && IsRecord(found) ? null : Path.Combine(dataDirectory, FileName);
+    }
+
+    private static bool IsRecord(string text)
+    {
+        try
+        {
+            _ = MigrationRecord.Decode(Encoding.UTF8.GetBytes(text));
+            return true;
+        }
+        catch (FormatException)
+        {
+            return false;
+        }
+    }
+
+    private void Write(string text)
+    {
+        // The files contain a password, so restrict them to their owner before writing.
+        foreach (var name in (string[])[FileName, FileName + CheckedCopy.Suffix])
+        {
+            var temporary = Path.Combine(dataDirectory, name + FileNames.TemporarySuffix);
+            File.Create(temporary).Dispose();
+            if (!OperatingSystem.IsWindows())
+            {
+                File.SetUnixFileMode(temporary, UnixFileMode.UserRead | UnixFileMode.UserWrite);
+            }
+        }
+
+        _file.Write(text);
+    }
+
     private MigrationRecord? Read()
     {
         var file = Path.Combine(dataDirectory, FileName);
         try
         {
-            return File.Exists(file) ? MigrationRecord.Decode(File.ReadAllBytes(file)) : null;
+            return _file.Read() is { } text ? MigrationRecord.Decode(Encoding.UTF8.GetBytes(text)) : null;
         }
         catch (FormatException e)
         {

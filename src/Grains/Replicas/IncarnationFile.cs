@@ -34,6 +34,9 @@ internal static class IncarnationFile
     /// <summary>Returns the number of the last start; 0 if there was none.</summary>
     public static long Last(string directory) => NumberFile.Read(directory, Name);
 
+    /// <inheritdoc cref="NumberFile.Repair"/>
+    public static string? Repair(string directory) => NumberFile.Repair(directory, Name);
+
     /// <summary>Returns the current time if it is plausible and above the last number, otherwise a number above the last one.</summary>
     public static long After(long last, long unixMilliseconds) => unixMilliseconds > last && unixMilliseconds < LastPlausible ? unixMilliseconds : last + Step;
 }

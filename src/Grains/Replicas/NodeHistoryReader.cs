@@ -33,7 +33,8 @@ internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
             }
 
             var page = await Task.Run(() => SearchLogAsync(storage, query with { UpTo = begun.Last }));
-            return await replica.InspectAsync(core => core.Queries.FilterHistory(page, caller) with { Last = begun.Last });
+            return await replica.InspectAsync(core =>
+                core.IsStateReleased ? null : core.Queries.FilterHistory(page, caller) with { Last = begun.Last });
         }
         catch (Exception error) when (error is IOException or ObjectDisposedException)
         {

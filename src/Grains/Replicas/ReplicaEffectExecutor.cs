@@ -67,7 +67,7 @@ internal sealed class ReplicaEffectExecutor(
     public bool Leads { get; private set; }
 
     /// <summary>Why the replica must be loaded from disk again; null if it need not be.</summary>
-    public string? RestartReason { get; private set; }
+    public string? RestartReason { get; set; }
 
     /// <summary>Carries out one effect.</summary>
     public void Execute(Effect effect)

@@ -11,6 +11,7 @@ using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Replicas;
@@ -518,7 +519,8 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     private void UpdateMetrics()
     {
         Metrics.Waiting(_core!.WaitingBytes);
-        Metrics.Sample(_core, _loaded!.Storage, Environment.TickCount64);
+        _loaded!.Storage.Engine.NoteCommitted(_core.LastCommitted);
+        Metrics.Sample(_core, _loaded.Storage, Environment.TickCount64);
         _warnings.CheckReplicas(Metrics.Latest?.Status);
         _warnings.CheckDisk(_loaded.Storage.UnfinishedWriteTime);
         if (!_context.IsRoot)
@@ -536,7 +538,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _leadership.HandleInput(new QuorumPeerInput.Unloaded());
         var listener = _storageListener;
         await CloseAsync();
-        if (listener?.Failure is { } failure)
+        if (listener?.Failure is { } failure and not StorageCorruptException)
         {
             // Closing runs the last disk operations. Throw if one failed, because its BackgroundFailure event would be ignored after the reload.
             throw new ReplicaFailedException(failure.Message, failure);
@@ -591,6 +593,10 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
                 break;
             case ReplicaEvent.GenerationInput loaded when loaded.Generation == _generation:
                 Step(loaded.Input);
+                break;
+            case ReplicaEvent.BackgroundFailure(StorageCorruptException damage, var of) when of == _generation:
+                // Damage stops only this replica. The next load finds it, and copies the leader.
+                _effects!.RestartReason = damage.Message;
                 break;
             case ReplicaEvent.BackgroundFailure backgroundFailure when backgroundFailure.Generation == _generation:
                 throw new ReplicaFailedException(backgroundFailure.Error.Message, backgroundFailure.Error);

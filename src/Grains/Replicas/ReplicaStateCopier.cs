@@ -24,7 +24,12 @@ internal static class ReplicaStateCopier
     /// <returns>Null when clients are not served, or the data is replaced during the copy.</returns>
     public static async Task<ReplicaState?> CopyAsync(ReplicaHost replica, CancellationToken cancellationToken, bool needsClients = true)
     {
-        if (await replica.InspectAsync(core => core.Status is { Phase: ZabPhase.Broadcast } status && (status.Serving || !needsClients) ? new CopySource(core, core.OpenState(), replica.Storage!) : null) is not var (owner, reader, storage))
+        var source = await replica.InspectAsync(core =>
+            core is { Status: { Phase: ZabPhase.Broadcast } seen, IsStateReleased: false }
+            && (seen.Serving || !needsClients)
+                ? new CopySource(core, core.OpenState(), replica.Storage!)
+                : null);
+        if (source is not var (owner, reader, storage))
         {
             return null;
         }

@@ -1,8 +1,5 @@
 using System.Globalization;
 using System.Security.Cryptography;
-using System.Text;
-using System.Text.Encodings.Web;
-using System.Text.Json;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
@@ -18,9 +15,6 @@ internal static class AloneFile
 {
     private const int BatchBytes = 1024 * 1024;
     private const int MaxFiles = 1_000;
-
-    private static readonly JsonWriterOptions _readable = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
-    private static readonly UTF8Encoding _text = new(false, throwOnInvalidBytes: true);
 
     /// <summary>Writes the file durably.</summary>
     /// <param name="storage">The tree's log.</param>
@@ -46,7 +40,7 @@ internal static class AloneFile
             {
                 var state = await copyState().ConfigureAwait(false) ?? throw new IOException("the tree cannot be copied now");
                 var oldest = storage.Oldest;
-                Write(output, AloneOperation.Of(state.Tree, after, oldest));
+                OperationLines.Write(output, AloneOperation.Of(state.Tree, after, oldest));
                 after = oldest;
             }
 
@@ -58,11 +52,11 @@ internal static class AloneFile
                     throw new IOException($"the log cannot be read after {after} now");
                 }
 
-                Write(output, txns.SelectMany(AloneOperation.Of));
+                OperationLines.Write(output, txns.SelectMany(AloneOperation.Of));
                 after = txns[^1].Zxid;
             }
 
-            output.Flush(flushToDisk: true);
+            DiskFile.Flush(output);
         }
 
         if (FindEqual(path + ".tmp", directory, tree) is { } earlier)
@@ -80,37 +74,6 @@ internal static class AloneFile
         return (path, wasPurged);
     }
 
-    /// <summary>Writes one operation per line. Data that is valid text is written as text, other data as Base64.</summary>
-    internal static void Write(Stream output, IEnumerable<AloneOperation> operations)
-    {
-        using var json = new Utf8JsonWriter(output, _readable);
-        foreach (var operation in operations)
-        {
-            json.WriteStartObject();
-            json.WriteString("zxid", operation.Zxid.ToString());
-            json.WriteString("time", DateTimeOffset.FromUnixTimeMilliseconds(Math.Clamp(operation.Time, 0, 253_402_300_799_999)).UtcDateTime.ToString("O", CultureInfo.InvariantCulture));
-            json.WriteString("session", string.Create(CultureInfo.InvariantCulture, $"0x{operation.Session:x}"));
-            json.WriteString("operation", operation.Operation);
-            json.WriteString("path", operation.Path);
-            if (operation.Data is { } data)
-            {
-                if (TryDecode(data) is { } text)
-                {
-                    json.WriteString("data", text);
-                }
-                else
-                {
-                    json.WriteBase64String("base64", data);
-                }
-            }
-
-            json.WriteEndObject();
-            json.Flush();
-            output.WriteByte((byte)'\n');
-            json.Reset();
-        }
-    }
-
     /// <summary>Returns the tree's saved file that has the same content as a new one, or null.</summary>
     private static string? FindEqual(string path, string directory, string tree)
     {
@@ -124,19 +87,6 @@ internal static class AloneFile
         {
             using var stream = File.OpenRead(file);
             return SHA256.HashData(stream);
-        }
-    }
-
-    private static string? TryDecode(byte[] data)
-    {
-        try
-        {
-            var text = _text.GetString(data);
-            return text.Any(c => char.IsControl(c) && c is not ('\n' or '\r' or '\t')) ? null : text;
-        }
-        catch (DecoderFallbackException)
-        {
-            return null;
         }
     }
 }

@@ -16,8 +16,12 @@ internal sealed record StoredBound(long CompleteUntil, long LastContact)
     /// <param name="pair">The pair.</param>
     /// <param name="generation">The generation for which the bound is valid.</param>
     /// <param name="bound">The bound.</param>
-    public static void Write(string directory, long pair, int generation, StoredBound bound) =>
-        AtomicFile.Replace(DiskFileSystem.Instance, directory, Name, string.Create(CultureInfo.InvariantCulture, $"{pair} {generation} {bound.CompleteUntil} {bound.LastContact}\n"));
+    public static void Write(string directory, long pair, int generation, StoredBound bound)
+    {
+        var line = string.Create(
+            CultureInfo.InvariantCulture, $"{pair} {generation} {bound.CompleteUntil} {bound.LastContact}");
+        AtomicFile.Replace(DiskFileSystem.Instance, directory, Name, $"{line} {Crc32C.TextOf(line)}\n");
+    }
 
     /// <summary>Reads the file.</summary>
     /// <returns>The bound; null if no bound is stored for this pair and generation.</returns>
@@ -28,8 +32,13 @@ internal sealed record StoredBound(long CompleteUntil, long LastContact)
             return null;
         }
 
-        var parts = AtomicFile.Read(DiskFileSystem.Instance, Path.Combine(directory, Name)).TrimEnd('\n').Split(' ');
-        return parts.Length == 4 && parts[0] == pair.ToString(CultureInfo.InvariantCulture) && parts[1] == generation.ToString(CultureInfo.InvariantCulture)
+        // Earlier versions write no checksum.
+        var text = AtomicFile.Read(DiskFileSystem.Instance, Path.Combine(directory, Name));
+        var parts = text.TrimEnd('\n').Split(' ');
+        return text.EndsWith('\n')
+            && (parts.Length == 4 || (parts.Length == 5 && parts[4] == Crc32C.TextOf(string.Join(' ', parts[..4]))))
+            && parts[0] == pair.ToString(CultureInfo.InvariantCulture)
+            && parts[1] == generation.ToString(CultureInfo.InvariantCulture)
             && long.TryParse(parts[2], NumberStyles.None, CultureInfo.InvariantCulture, out var complete) && long.TryParse(parts[3], NumberStyles.None, CultureInfo.InvariantCulture, out var contact)
             ? new StoredBound(complete, contact)
             : null;

@@ -9,7 +9,6 @@ using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Transactions.Acceptors;
 using GrainKeeper.Grains.Transactions.Participants;
 using GrainKeeper.Grains.Trees;
-using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -67,6 +66,9 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     /// <summary>The host of the acceptor; null before the silo has started and after it has stopped.</summary>
     public TransactionHost? Acceptor => _acceptor;
 
+    /// <summary>The log of the acceptor; null until it runs.</summary>
+    public AcceptorLog? AcceptorLog => _acceptor is null ? null : _acceptorLog;
+
     /// <summary>All hosts of transaction roles on this server.</summary>
     public IReadOnlyList<TransactionHost> Hosts => [.. _hosts.Values, .. _acceptor is { } acceptor ? new[] { acceptor } : []];
 
@@ -106,19 +108,14 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         {
             var directory = new AcceptorDirectory(_options);
             log = _acceptorLog = await Task.Factory.StartNew(
-                () => directory.Open(e => _failures.Fatal($"the acceptor of server {_options.Self} cannot write its log: {e.Message}", new ReplicaFailedException(e.Message, e))),
+                () => directory.Open(_logger, e => _failures.Fatal(
+                    $"the acceptor of server {_options.Self} cannot write its log: {e.Message}",
+                    new ReplicaFailedException(e.Message, e))),
                 cancellationToken,
                 TaskCreationOptions.LongRunning,
                 TaskScheduler.Default);
             incarnation = directory.NextIncarnation();
             _horizon = new AcceptorHorizonTracker(directory, _trees, _grains, _logger);
-        }
-        catch (StorageCorruptException e)
-        {
-            // The acceptor has lost its promises, so it must not make new ones. A majority of the other acceptors is sufficient.
-            _logger.LogCritical(
-                "The acceptor of server {Server} is damaged and disabled. All other functions continue. Transactions by Paxos Commit need a majority of the other servers' acceptors. {Damage}", _options.Self, e.Message);
-            return;
         }
         catch (Exception e) when (e is not OperationCanceledException)
         {

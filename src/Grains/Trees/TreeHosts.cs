@@ -50,6 +50,13 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
     /// <summary>Called for every replica that is started. Set it before the first tree is added.</summary>
     public Action<TreeHost, ReplicaHost>? ReplicaStarted { get; set; }
 
+    /// <summary>Names the trees in which acknowledged writes may be set aside; null if there are none.</summary>
+    public string? SetAsideWarning =>
+        Array.FindAll(_names, name => Find(name)?.Replica?.Storage?.Engine.Alarms > 0) is [_, ..] names
+            ? $"writes that may have been acknowledged are set aside in tree {string.Join(", ", names)}: "
+                + "save them with 'gk log export' on that server"
+            : null;
+
     public IEnumerable<TreeHost> All => _trees.Values;
 
     public TreeHost? Find(string tree) => _trees.GetValueOrDefault(tree);

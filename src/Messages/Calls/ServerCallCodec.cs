@@ -63,6 +63,7 @@ public static class ServerCallCodec
         writer.Text(status.LeadershipObstacle);
         writer.Text(status.SecurityWarning);
         writer.Text(status.ServerListWarning);
+        writer.Text(status.SetAsideWarning);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -97,5 +98,6 @@ public static class ServerCallCodec
         LeadershipObstacle = reader.OptionalText(),
         SecurityWarning = reader.OptionalText(),
         ServerListWarning = reader.OptionalText(),
+        SetAsideWarning = reader.OptionalText(),
     };
 }

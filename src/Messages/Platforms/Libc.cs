@@ -41,6 +41,10 @@ internal static unsafe partial class Libc
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial int Flush(int descriptor);
 
+    [LibraryImport(Name, EntryPoint = "posix_fadvise")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
+    public static partial int Advise(int descriptor, long offset, long length, int advice);
+
     [LibraryImport(Name, EntryPoint = "flock", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial int Lock(SafeFileHandle file, int operation);

@@ -96,4 +96,7 @@ public sealed record ServerStatus
 
     /// <summary>The configured addresses that the stored server list overrides, with the remedy; or null.</summary>
     public string? ServerListWarning { get; init; }
+
+    /// <summary>The trees in which this server has set aside writes that may have been acknowledged; or null.</summary>
+    public string? SetAsideWarning { get; init; }
 }

@@ -20,7 +20,15 @@ internal static class KeyFactories
     public static readonly KeyFactory<TransactionOptions> Transactions = new(c => c.Transactions, (c, part) => c with { Transactions = part }, TransactionOptions.Ranges);
     public static readonly KeyFactory<CommitOptions> Commit = new(c => c.Transactions.Commit, (c, part) => c with { Transactions = c.Transactions with { Commit = part } }, CommitOptions.Ranges);
     public static readonly KeyFactory<StorageOptions> Storage = new(
-        c => c.StorageOf("root"), (c, part) => c with { SegmentBytes = part.SegmentBytes, SnapshotsToRetain = part.SnapshotsToRetain, WitnessLogBytes = part.WitnessLogBytes }, StorageOptions.Ranges);
+        c => c.StorageOf("root"),
+        (c, part) => c with
+        {
+            SegmentBytes = part.SegmentBytes,
+            SnapshotsToRetain = part.SnapshotsToRetain,
+            WitnessLogBytes = part.WitnessLogBytes,
+            VerifyBytesPerSecond = part.VerifyBytesPerSecond,
+        },
+        StorageOptions.Ranges);
 }
 
 /// <summary>Creates keys that set options in a part of the configuration. The options define the defaults.</summary>

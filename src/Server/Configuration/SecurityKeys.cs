@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
+using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Silo.Configuration;
 
@@ -141,7 +142,7 @@ internal static class EnsembleSecret
 
         using var file = new FileStream(path, options);
         file.Write(Encoding.ASCII.GetBytes(Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(32)) + "\n"));
-        file.Flush(flushToDisk: true);
+        DiskFile.Flush(file);
     }
 
     /// <summary>Reads the secret from a file. After an error the result is shorter than <see cref="MinBytes"/>.</summary>

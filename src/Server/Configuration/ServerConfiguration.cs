@@ -98,6 +98,9 @@ public sealed record ServerConfiguration
     /// <summary>The size of the log that a witness keeps, in bytes. Default 1 GiB.</summary>
     public long WitnessLogBytes { get; init; } = 1L << 30;
 
+    /// <summary>The rate at which the server reads its files to find damage; 0 = never.</summary>
+    public long VerifyBytesPerSecond { get; init; } = StorageOptions.UsualVerifyBytesPerSecond;
+
     /// <summary>.NET's logging settings by keys such as <c>Logging:LogLevel:Default</c>.</summary>
     public IReadOnlyDictionary<string, string> Logging { get; init; } = new Dictionary<string, string>();
 
@@ -142,6 +145,7 @@ public sealed record ServerConfiguration
         SnapshotsToRetain = SnapshotsToRetain,
         IsWitness = Replica.Zab.IsWitness,
         WitnessLogBytes = WitnessLogBytes,
+        VerifyBytesPerSecond = VerifyBytesPerSecond,
         RecentTxns = Replica.Zab.RecentTxns,
         RecentBytes = Replica.Zab.RecentBytes,
     };

@@ -55,6 +55,7 @@ public static class GrainKeeperServer
         {
             Ensemble = ensemble,
             LoadsAtOnce = loadsAtOnce,
+            RepairHostFile = () => NumberFile.Repair(configuration.LogDirectory, GenerationFile.Name),
             FindServerListWarning = () => ServerListMonitor.FindWarning(configuration, ensemble),
             Replica = options.Replica with
             {

@@ -81,6 +81,10 @@ internal sealed class ServerMeter(
         Gauge("log.waiting", "By", "Data that is waiting to be written to the disk", s => s.Storage.QueuedBytes);
         Gauge("log.size", "By", "The size of the log on disk", s => s.Storage.LogBytes);
         Gauge("snapshots", null, "Snapshots on disk", s => s.Storage.Snapshots);
+        Gauge("set_aside", null, "Sets of records that this server has given up, and that may have been acknowledged",
+            s => s.Storage.SetAsideAlarms);
+        Gauge("damaged_files", null, "Damaged files that the verification has found since the tree was loaded",
+            s => s.Storage.DamagedFiles);
         Gauge("in_doubt.age", "s", "The age of the oldest transaction in doubt on this server; 0 without such transactions",
             s => AgeOf(s.OldestInDoubt));
         Gauge("enlisted.age", "s", "The age of the oldest unfinished transaction over a program's own database connections; 0 without such transactions. Programs with a chroot report it themselves", s => AgeOf(s.OldestEnlisted));

@@ -24,6 +24,34 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
         }
     }
 
+    /// <summary>Makes the content of a stream durable. The stream's own method hides the errors of the disk.</summary>
+    /// <exception cref="IOException">The content may not be on the disk.</exception>
+    public static void Flush(FileStream stream)
+    {
+        stream.Flush();
+        if (!Platform.IsUnix)
+        {
+            RandomAccess.FlushToDisk(stream.SafeFileHandle);
+            return;
+        }
+
+        while (Libc.Flush(stream.SafeFileHandle) != 0 && Marshal.GetLastPInvokeError() is var errno
+            && !DiskErrorTranslator.IsUnsupported(errno))
+        {
+            if (errno != NativeMethods.InterruptedCall)
+            {
+                throw new IOException(
+                    $"cannot flush {stream.Name}: {Marshal.GetPInvokeErrorMessage(errno)}. Check the disk", errno);
+            }
+        }
+
+        if (!Platform.IsLinux)
+        {
+            // On macOS only this call empties the cache of the drive.
+            RandomAccess.FlushToDisk(stream.SafeFileHandle);
+        }
+    }
+
     public int Read(long offset, Span<byte> buffer)
     {
         try
@@ -44,7 +72,8 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw DiskErrorTranslator.From($"read {buffer.Length} bytes at offset {offset} of", path, e);
+            throw DiskErrorTranslator.FindDamage(path, offset, e)
+                ?? DiskErrorTranslator.From($"read {buffer.Length} bytes at offset {offset} of", path, e);
         }
     }
 

@@ -93,7 +93,7 @@ internal sealed class DiskFileSystem : IFileSystem
             return;
         }
 
-        var descriptor = NativeMethods.OpenDirectory(path);
+        var descriptor = NativeMethods.OpenToRead(path);
         if (descriptor < 0)
         {
             throw DiskErrorTranslator.FromErrno("open the directory", path, Marshal.GetLastPInvokeError());
@@ -122,6 +122,16 @@ internal sealed class DiskFileSystem : IFileSystem
         }
     }
 
+    public void DropFromCache(string path)
+    {
+        const int DontNeed = 4;
+        if (Platform.IsLinux && Environment.Is64BitProcess && NativeMethods.OpenToRead(path) is >= 0 and var file)
+        {
+            _ = Libc.Advise(file, 0, 0, DontNeed);
+            _ = Libc.Close(file);
+        }
+    }
+
     public long? FreeSpace(string directory) => Platform.SpaceOf(directory)?.Free;
 
     public long? VolumeSize(string directory) => Platform.SpaceOf(directory)?.Size;
@@ -139,7 +149,8 @@ internal sealed class DiskFileSystem : IFileSystem
         catch (Exception e) when (e is UnauthorizedAccessException or IOException)
         {
             handle?.Dispose();
-            throw DiskErrorTranslator.From(operation, path, e);
+            throw (access == FileAccess.Read ? DiskErrorTranslator.FindDamage(path, 0, e) : null)
+                ?? DiskErrorTranslator.From(operation, path, e);
         }
     }
 }
@@ -153,8 +164,11 @@ internal static class DiskErrorTranslator
     private const int TooManyOpenFiles = 24;
     private const int NoSpace = 28;
     private const int ReadOnly = 30;
+    private const int BadChecksum = 74;
     private const int NotSupported = 95;
+    private const int BadStructure = 117;
     private const int QuotaExceeded = 122;
+    private const int WindowsBadChecksum = unchecked((int)0x80070017);
     private const int WindowsHandleDiskFull = 39;
     private const int WindowsDiskFull = 112;
 
@@ -163,6 +177,12 @@ internal static class DiskErrorTranslator
         var code = cause is UnauthorizedAccessException ? AccessDenied : cause.HResult & 0xffff;
         return Make(code, $"cannot {operation} {path}: {cause.Message} {Remedy(code)}", cause);
     }
+
+    /// <summary>Translates an error of a read by which the disk reports damage; null for other errors.</summary>
+    public static StorageCorruptException? FindDamage(string path, long offset, Exception cause) =>
+        cause is IOException { HResult: IoError or BadChecksum or BadStructure or WindowsBadChecksum }
+            ? new(path, offset, $"the disk cannot read it ({cause.Message})", StorageCorruptException.TakeFromLeader)
+            : null;
 
     public static StorageException FromErrno(string operation, string path, int errno) =>
         Make(errno, $"cannot {operation} {path}: {System.Runtime.InteropServices.Marshal.GetPInvokeErrorMessage(errno)} (error {errno}). {Remedy(errno)}", null);
@@ -204,7 +224,7 @@ internal static class NativeMethods
     private const int DirectOnArm64 = 0x10000;
     private const int OwnerOnly = 0x180;
 
-    public static int OpenDirectory(string path) => Libc.Open(path, Platform.IsLinux ? CloseOnExec : 0, 0);
+    public static int OpenToRead(string path) => Libc.Open(path, Platform.IsLinux ? CloseOnExec : 0, 0);
 
     /// <summary>Opens a lock file on Linux without the shared lock that the framework takes on every file it opens.</summary>
     public static SafeFileHandle OpenLockFile(string path) =>

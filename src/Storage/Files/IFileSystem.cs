@@ -30,6 +30,11 @@ internal interface IFileSystem
 
     void FlushDirectory(string path);
 
+    /// <summary>Makes the next reads of a file reach the disk, if the system supports that.</summary>
+    void DropFromCache(string path)
+    {
+    }
+
     /// <summary>The number of bytes that this process can still write; null if unknown.</summary>
     long? FreeSpace(string directory) => null;
 
@@ -51,7 +56,11 @@ internal static class FileSystemExtensions
     public static string SetAside(this IFileSystem files, string path)
     {
         var aside = path + FileNames.TemporarySuffix;
-        files.Rename(path, aside);
+        if (files.FileExists(path))
+        {
+            files.Rename(path, aside);
+        }
+
         return aside;
     }
 
@@ -61,6 +70,11 @@ internal static class FileSystemExtensions
     /// </summary>
     public static void Erase(this IFileSystem files, string path)
     {
+        if (!files.FileExists(path))
+        {
+            return;
+        }
+
         using (var file = files.OpenWrite(path))
         {
             for (var length = file.Length - TruncationStep; length > 0; length -= TruncationStep)

@@ -80,6 +80,18 @@ internal sealed class LogCatalog
         }
     }
 
+    /// <summary>The segments with their present ends, without leases.</summary>
+    public IReadOnlyList<LeasedSegment> All
+    {
+        get
+        {
+            lock (Gate)
+            {
+                return _segments.ConvertAll(s => new LeasedSegment(s, s.End, s.Last));
+            }
+        }
+    }
+
     private Zxid LastDurableLocked => _segments.Count == 0 ? _base : _segments[^1].Last;
 
     public void Add(LogSegment segment)
@@ -144,25 +156,45 @@ internal sealed class LogCatalog
         {
             segment.IsInvalidated = true;
             segment.Index?.CutAt(end);
-            var rest = new LogSegment(segment.Path, segment.Header) { End = end, Last = last, Index = segment.Index };
+            var rest = new LogSegment(segment.Path, segment.Header)
+            {
+                Start = segment.Start,
+                End = end,
+                Last = last,
+                Index = segment.Index,
+            };
             _segments[_segments.IndexOf(segment)] = rest;
         }
     }
 
     /// <summary>Removes all segments. The log then continues after <paramref name="snapshot"/>.</summary>
-    public IReadOnlyList<LogSegment> Clear(Zxid snapshot)
+    public void Clear(Zxid snapshot)
     {
         lock (Gate)
         {
-            var all = _segments.ToArray();
-            foreach (var segment in all)
+            foreach (var segment in _segments)
             {
                 segment.IsInvalidated = true;
             }
 
             _segments.Clear();
             _base = snapshot;
-            return all;
+        }
+    }
+
+    /// <summary>Removes a closed segment and all older ones, even if readers need them.</summary>
+    public IReadOnlyList<LogSegment> RemoveUpTo(LogSegment segment)
+    {
+        lock (Gate)
+        {
+            var removed = _segments[..(_segments.IndexOf(segment) + 1)];
+            foreach (var old in removed)
+            {
+                (old.IsInvalidated, _base) = (true, old.Last);
+            }
+
+            _segments.RemoveRange(0, removed.Count);
+            return removed;
         }
     }
 
@@ -229,6 +261,9 @@ internal sealed class LogSegment(string path, LogSegmentHeader header)
     public string Path { get; } = path;
 
     public LogSegmentHeader Header { get; } = header;
+
+    /// <summary>The offset of the record after the zxid in <see cref="Header"/>. Damage may precede it.</summary>
+    public long Start { get; init; } = LogFormat.HeaderSize;
 
     /// <summary>The offset after its last durable record.</summary>
     public long End { get; set; } = LogFormat.HeaderSize;

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage.Log;
 
@@ -121,6 +122,16 @@ internal readonly record struct LogSegmentHeader(ulong Salt, long Sequence, Zxid
         BinaryPrimitives.WriteInt64LittleEndian(output[40..], First.Value);
         output[ReusedOffset] = IsReused ? (byte)1 : (byte)0;
         BinaryPrimitives.WriteUInt32LittleEndian(output[ChecksumOffset..], Crc32C.Of(output[..ChecksumOffset]));
+    }
+
+    /// <exception cref="StorageCorruptException">The header is damaged.</exception>
+    public static LogSegmentHeader Read(IFileSystem files, string path)
+    {
+        using var file = files.OpenRead(path);
+        Span<byte> bytes = stackalloc byte[LogFormat.HeaderSize];
+        return TryRead(bytes[..file.Read(0, bytes)], out var header) is { } problem
+            ? throw new StorageCorruptException(path, 0, problem, StorageCorruptException.TakeFromLeader)
+            : header;
     }
 
     /// <returns>The error, or null.</returns>

@@ -53,8 +53,9 @@ internal sealed class LogReader(IFileSystem files, LogCatalog catalog, ILogger l
     {
         var segment = lease.Segment;
         using var file = files.OpenRead(segment.Path);
-        var start = StartFor(lease, file, after);
-        var scanner = new RecordScanner(file, segment.Header.Salt, start, lease.End, start == LogFormat.HeaderSize ? segment.Header.After : null);
+        var start = Math.Max(segment.Start, StartFor(lease, file, after));
+        var scanner = new RecordScanner(
+            file, segment.Header.Salt, start, lease.End, start == segment.Start ? segment.Header.After : null);
         while (scanner.MoveNext())
         {
             var record = scanner.Header;
@@ -88,7 +89,7 @@ internal sealed class LogReader(IFileSystem files, LogCatalog catalog, ILogger l
         }
 
         var index = new SparseIndex();
-        var scanner = new RecordScanner(file, segment.Header.Salt, LogFormat.HeaderSize, lease.End, segment.Header.After);
+        var scanner = new RecordScanner(file, segment.Header.Salt, segment.Start, lease.End, segment.Header.After);
         while (scanner.MoveNext())
         {
             if (!scanner.Header.IsMark)
@@ -106,7 +107,7 @@ internal sealed class LogReader(IFileSystem files, LogCatalog catalog, ILogger l
         return index.StartFor(after);
     }
 
-    private static void ThrowIfShort(LeasedSegment lease, RecordScanner scanner)
+    public static void ThrowIfShort(LeasedSegment lease, RecordScanner scanner)
     {
         if (scanner.Damage is not null || (scanner.Last is { } last && last < lease.Last))
         {

@@ -17,26 +17,52 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
     /// <summary>The last zxid in the log, or null if it is empty.</summary>
     public Zxid? Last => _segments.Count == 0 ? null : _segments[^1].Last;
 
+    /// <summary>The files of older segments that <see cref="Open"/> has left out.</summary>
+    private List<string> Skipped { get; set; } = [];
+
+    /// <summary>Returns the error of a replica that has lost the end of its history.</summary>
+    public static StorageCorruptException Short(string path, long offset, Zxid last, Zxid durable) =>
+        Corrupt(path, offset, $"the log ends at zxid {last}, but it was durable up to {durable}");
+
     /// <summary>Reads all headers, checks that no segment is missing, and repairs the last one.</summary>
     /// <param name="accepted">The replica's accepted epoch.</param>
+    /// <param name="durable">A zxid that the log or a snapshot must reach.</param>
+    /// <param name="snapshot">If given, the log up to this zxid is not needed, and may be damaged.</param>
     /// <exception cref="StorageCorruptException">Durable data is damaged or missing.</exception>
-    public void Open(Epoch accepted)
+    public void Open(Epoch accepted, Zxid durable, Zxid? snapshot = null)
     {
-        foreach (var name in files.List(directory))
+        _segments.Clear();
+        var paths = files.List(directory).Where(n => FileNames.TryParseLogSegment(n, out _))
+            .Select(n => Path.Combine(directory, n)).ToList();
+        var first = snapshot is null ? -1 : paths.FindLastIndex(p => LogSegmentHeader.Read(files, p).After <= snapshot);
+        Skipped = paths[..Math.Max(0, first)];
+        paths[Skipped.Count..].ForEach(AddSegment);
+        if (snapshot is { } zxid && first >= 0)
         {
-            if (FileNames.TryParseLogSegment(name, out var first))
-            {
-                AddSegment(Path.Combine(directory, name), first);
-            }
+            _segments[0] = SkipDamage(_segments[0], zxid);
         }
 
-        if (_segments.Count > 0 && !RepairLast(_segments[^1], accepted))
+        if (_segments.Count > 0 && !RepairLast(_segments[^1], accepted, durable))
         {
+            SetSkippedAside();
+
             // The segment was created, but none of its records became durable. It is deleted, because the next segment may get the same file name.
             files.Delete(_segments[^1].Path);
             files.FlushDirectory(directory);
             _segments.RemoveAt(_segments.Count - 1);
         }
+    }
+
+    /// <summary>Renames the segments that were left out. The next purge deletes them.</summary>
+    public void SetSkippedAside()
+    {
+        foreach (var path in Skipped)
+        {
+            files.Rename(path, path + FileNames.DamagedSuffix);
+            files.FlushDirectory(directory);
+        }
+
+        Skipped = [];
     }
 
     /// <summary>Returns the size of the segments that contain transactions after a snapshot, in bytes.</summary>
@@ -63,16 +89,39 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
     private static StorageCorruptException Corrupt(string path, long offset, string what) =>
         new(path, offset, what, StorageCorruptException.TakeFromLeader);
 
-    private void AddSegment(string path, Zxid first)
+    /// <summary>Returns a segment that begins after a snapshot, if earlier records are damaged.</summary>
+    private LogSegment SkipDamage(LogSegment segment, Zxid snapshot)
     {
-        using var file = files.OpenRead(path);
-        Span<byte> bytes = stackalloc byte[LogFormat.HeaderSize];
-        var read = file.Read(0, bytes);
-        if (LogSegmentHeader.TryRead(bytes[..read], out var header) is { } problem)
+        using var scanner = SalvageScanner.Open(files, segment.Path);
+        var rest = segment;
+        for (var isDamaged = false; scanner?.MoveNext() == true;)
         {
-            throw Corrupt(path, 0, problem);
+            var record = scanner.Record;
+            var isLater = record.Header.Zxid > snapshot;
+            isDamaged |= scanner.Skipped > 0;
+            if (isDamaged && (isLater ? scanner.Previous : record.Header.Zxid) == snapshot)
+            {
+                rest = new LogSegment(segment.Path, segment.Header with { After = snapshot })
+                {
+                    Start = isLater ? record.Offset : record.NextOffset,
+                    End = segment.End,
+                    Last = segment.Last,
+                };
+            }
+
+            if (isLater)
+            {
+                break;
+            }
         }
 
+        return rest;
+    }
+
+    private void AddSegment(string path)
+    {
+        var header = LogSegmentHeader.Read(files, path);
+        _ = FileNames.TryParseLogSegment(Path.GetFileName(path), out var first);
         if (header.First != first)
         {
             throw Corrupt(path, 0, $"the header's first zxid is {header.First}, but that of the file name is {first}");
@@ -98,12 +147,12 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
     }
 
     /// <returns>Whether the segment contains any transaction.</returns>
-    private bool RepairLast(LogSegment segment, Epoch accepted)
+    private bool RepairLast(LogSegment segment, Epoch accepted, Zxid durable)
     {
         using var file = files.OpenWrite(segment.Path);
-        var scanner = new RecordScanner(file, segment.Header.Salt, LogFormat.HeaderSize, file.Length, segment.Header.After);
+        var scanner = new RecordScanner(file, segment.Header.Salt, segment.Start, file.Length, segment.Header.After);
         var endsMarked = false;
-        var any = false;
+        var any = segment.Start > LogFormat.HeaderSize;
         while (scanner.MoveNext())
         {
             any |= !scanner.Header.IsMark;
@@ -126,6 +175,11 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
                 "was written when everything before it was durable");
         }
 
+        if (scanner.Last < durable)
+        {
+            throw Short(segment.Path, end, scanner.Last.Value, durable);
+        }
+
         if (!verdict.IsUnwritten)
         {
             logger.LogWarning(
@@ -140,7 +194,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
             return false;
         }
 
-        MakeDurable(file, scanner.ProvenDurable, end);
+        MakeDurable(file, Math.Max(segment.Start, scanner.ProvenDurable), end);
         segment.End = end;
         segment.Last = scanner.Last!.Value;
         if (!endsMarked)
@@ -179,8 +233,8 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
     private void ReplaySegment(LogSegment segment, bool isLast, Zxid after, long left, Replayer replay, Func<ReadOnlySpan<byte>, bool> prefetch)
     {
         using var file = files.OpenRead(segment.Path);
-        var scanner = new RecordScanner(file, segment.Header.Salt, LogFormat.HeaderSize, file.Length, segment.Header.After);
-        var first = true;
+        var scanner = new RecordScanner(file, segment.Header.Salt, segment.Start, file.Length, segment.Header.After);
+        var first = segment.Start == LogFormat.HeaderSize;
         var prefetchedUntil = 0L;
         while (scanner.MoveNext())
         {

@@ -25,14 +25,15 @@ internal sealed class RecordScanner
     /// <param name="start">The offset of a record.</param>
     /// <param name="end">The offset at which to stop; at most the file's length.</param>
     /// <param name="previous">The zxid before that record, or null if unknown.</param>
-    public RecordScanner(IStorageFile file, ulong salt, long start, long end, Zxid? previous)
+    /// <param name="readSize">The number of bytes to read at once.</param>
+    public RecordScanner(IStorageFile file, ulong salt, long start, long end, Zxid? previous, int readSize = ReadSize)
     {
         _file = file;
         _salt = salt;
         _end = end;
         _previous = previous;
         _bufferStart = start;
-        _buffer = new byte[(int)Math.Clamp(end - start, LogFormat.RecordHeaderSize, ReadSize)];
+        _buffer = new byte[(int)Math.Clamp(end - start, LogFormat.RecordHeaderSize, readSize)];
         Offset = NextOffset = start;
     }
 

@@ -64,6 +64,9 @@ internal sealed class TransactionLog : IDisposable
 
     public FlushStatistics Statistics { get; } = new();
 
+    /// <summary>The number of segments begun.</summary>
+    public long Rolls { get; private set; }
+
     /// <summary>The last zxid passed to <see cref="Append"/>, durable or not.</summary>
     public Zxid LastAppended { get; private set; }
 
@@ -143,7 +146,9 @@ internal sealed class TransactionLog : IDisposable
     }
 
     /// <summary>Truncates the log after a zxid, durably. All records must be durable before the call.</summary>
-    public void Truncate(Zxid keepUpTo)
+    /// <param name="keepUpTo">The last zxid to keep.</param>
+    /// <param name="set">The prefix for the names of segments that are removed as a whole.</param>
+    public void Truncate(Zxid keepUpTo, string set)
     {
         Invariant.That(UnsyncedBytes == 0, $"the log is truncated while {UnsyncedBytes} bytes are not flushed");
         if (keepUpTo >= LastAppended)
@@ -157,7 +162,11 @@ internal sealed class TransactionLog : IDisposable
         foreach (var segment in Catalog.SegmentsAfter(keepUpTo))
         {
             Catalog.Remove(segment);
-            _files.Delete(segment.Path);
+            if (_files.FileExists(segment.Path))
+            {
+                _files.Rename(segment.Path, Path.Combine(_options.Directory, set + Path.GetFileName(segment.Path)));
+            }
+
             _files.FlushDirectory(_options.Directory);
         }
 
@@ -170,16 +179,27 @@ internal sealed class TransactionLog : IDisposable
         LastAppended = keepUpTo;
     }
 
-    /// <summary>Deletes every segment: the state continues from an installed snapshot. The caller flushes the directory.</summary>
+    /// <summary>Forgets every segment: the state continues from an installed snapshot.</summary>
     public void Reset(Zxid zxid)
     {
         CloseActive();
-        foreach (var segment in Catalog.Clear(zxid))
+        Catalog.Clear(zxid);
+        LastAppended = zxid;
+    }
+
+    /// <summary>Whether records are appended to a segment. Thread-safe.</summary>
+    public bool IsActive(LogSegment segment) => Volatile.Read(ref _active) == segment;
+
+    /// <summary>Makes later records go to another segment. Fails while records wait for their flush.</summary>
+    public bool TryClose(LogSegment segment)
+    {
+        if (IsActive(segment) && UnsyncedBytes == 0)
         {
-            _files.Delete(segment.Path);
+            RemoveOldRecords(segment);
+            CloseActive();
         }
 
-        LastAppended = zxid;
+        return !IsActive(segment);
     }
 
     /// <summary>Stops preparing spare segments. Thread-safe.</summary>
@@ -196,7 +216,7 @@ internal sealed class TransactionLog : IDisposable
     private void CutSegment(LogSegment segment, Zxid keepUpTo)
     {
         using var file = _files.OpenWrite(segment.Path);
-        var scanner = new RecordScanner(file, segment.Header.Salt, LogFormat.HeaderSize, file.Length, segment.Header.After);
+        var scanner = new RecordScanner(file, segment.Header.Salt, segment.Start, file.Length, segment.Header.After);
         while (scanner.Last != keepUpTo)
         {
             if (!scanner.MoveNext())
@@ -301,6 +321,7 @@ internal sealed class TransactionLog : IDisposable
         _file = _isPrepared && _options.DirectIo ? _files.OpenDirect(path, LogFormat.HeaderSize) : _files.OpenWrite(path);
         _active = new LogSegment(path, header) { Index = new SparseIndex() };
         Catalog.Add(_active);
+        Rolls++;
         _capacity = capacity;
         _nextCapacity = Fit((int)Math.Min(_options.SegmentBytes, (long)capacity * Growth));
         _writeOffset = _durableOffset = LogFormat.HeaderSize;
@@ -309,7 +330,7 @@ internal sealed class TransactionLog : IDisposable
     /// <summary>Truncates a reused file after its last record. Recovery accepts nonzero bytes after the last record only in the newest segment.</summary>
     private void RemoveOldRecords(LogSegment full)
     {
-        if (full.Header.IsReused)
+        if (full.Header.IsReused && _files.FileExists(full.Path))
         {
             using var file = _files.OpenWrite(full.Path);
             file.SetLength(full.End);

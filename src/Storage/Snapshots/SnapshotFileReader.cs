@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Buffers.Binary;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage.Files;
@@ -18,7 +19,8 @@ internal sealed class SnapshotFileReader : IDisposable
     {
         _file = file;
         Length = file.Length;
-        _block = new byte[(int)Math.Min(Math.Max(Length, SnapshotFormat.HeaderSize), SnapshotFormat.BlockSize(SnapshotFormat.MaxBlock))];
+        _block = ArrayPool<byte>.Shared.Rent(
+            (int)Math.Clamp(Length, SnapshotFormat.HeaderSize, SnapshotFormat.BlockSize(SnapshotFormat.MaxBlock)));
         _salt = salt;
         Zxid = zxid;
     }
@@ -138,6 +140,7 @@ internal sealed class SnapshotFileReader : IDisposable
     public void Dispose()
     {
         _file.Dispose();
+        ArrayPool<byte>.Shared.Return(_block);
         _block = _assembled = [];
     }
 

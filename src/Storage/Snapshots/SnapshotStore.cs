@@ -21,6 +21,18 @@ internal sealed class SnapshotStore(
     /// <summary>Held while snapshots or old segments are added or deleted.</summary>
     public Lock Gate { get; } = new();
 
+    /// <summary>The snapshots, oldest first.</summary>
+    public IReadOnlyList<SnapshotInfo> All
+    {
+        get
+        {
+            lock (Gate)
+            {
+                return [.. _snapshots];
+            }
+        }
+    }
+
     public int Count => Volatile.Read(ref _count);
 
     public long Written => Volatile.Read(ref _written);
@@ -32,7 +44,7 @@ internal sealed class SnapshotStore(
     /// Whether a snapshot with the same zxid and an earlier <see cref="SnapshotInfo.End"/> exists. Such a snapshot is better, because fewer
     /// truncations of the log make it unusable. Called with <see cref="Gate"/> held.
     /// </summary>
-    public bool HasBetter(Zxid zxid, Zxid end) => _snapshots.Exists(s => s.Zxid == zxid && s.End < end);
+    public bool HasBetter(Zxid zxid, Zxid end) => _snapshots.Exists(s => s.Zxid == zxid && s.End < end && !s.IsDamaged);
 
     /// <summary>Renames a finished temporary file, durably. Called with <see cref="Gate"/> held.</summary>
     public void Publish(string temporary, Zxid zxid, Zxid end)
@@ -47,12 +59,9 @@ internal sealed class SnapshotStore(
         UpdateCounters();
     }
 
-    /// <summary>
-    /// Prepares a truncation: durably deletes the snapshots that may contain changes of the truncated transactions. Called with <see cref="Gate"/>
-    /// held.
-    /// </summary>
-    /// <exception cref="StorageException">No state would remain from which the log can be replayed; nothing was changed.</exception>
-    public void RemoveTracesAfter(Zxid keepUpTo)
+    /// <summary>Checks that the log can be truncated. Called with <see cref="Gate"/> held.</summary>
+    /// <exception cref="StorageCorruptException">No state would remain from which it can be replayed.</exception>
+    public void CheckTruncation(Zxid keepUpTo)
     {
         var oldest = catalog.Oldest;
         if (oldest > keepUpTo)
@@ -64,8 +73,18 @@ internal sealed class SnapshotStore(
         {
             throw Unusable($"cannot truncate the log after zxid {keepUpTo}: every snapshot may contain traces of later transactions");
         }
+    }
 
-        var tainted = _snapshots.Where(s => s.End is not { } end || end > keepUpTo).ToArray();
+    /// <summary>
+    /// Prepares a truncation: durably deletes the snapshots that may contain changes of the truncated transactions.
+    /// Called with <see cref="Gate"/> held.
+    /// </summary>
+    public void RemoveTracesAfter(Zxid keepUpTo) => Remove(s => s.End is not { } end || end > keepUpTo);
+
+    /// <summary>Deletes snapshots, durably. Called with <see cref="Gate"/> held.</summary>
+    public void Remove(Func<SnapshotInfo, bool> isUnusable)
+    {
+        var tainted = _snapshots.Where(isUnusable).ToArray();
         foreach (var snapshot in tainted)
         {
             files.Delete(snapshot.Path);
@@ -177,7 +196,9 @@ internal sealed class SnapshotStore(
     {
         lock (Gate)
         {
-            return _snapshots.Contains(snapshot) ? SnapshotFileReader.Open(files, snapshot.Path) : null;
+            return _snapshots.Contains(snapshot) && files.FileExists(snapshot.Path)
+                ? SnapshotFileReader.Open(files, snapshot.Path)
+                : null;
         }
     }
 
@@ -185,7 +206,7 @@ internal sealed class SnapshotStore(
     {
         lock (Gate)
         {
-            return _snapshots.FindLast(s => s.End <= committed);
+            return _snapshots.FindLast(s => s.End <= committed && !s.IsDamaged);
         }
     }
 
@@ -217,7 +238,7 @@ internal sealed class SnapshotStore(
                 var path = files.SetAside(segment.Path);
                 files.FlushDirectory(options.Directory);
                 segments++;
-                if (!pool.TryAdd(path))
+                if (!files.FileExists(path) || !pool.TryAdd(path))
                 {
                     aside.Add(path);
                 }
@@ -239,8 +260,8 @@ internal sealed class SnapshotStore(
         Volatile.Write(ref _last, _snapshots.Count == 0 ? -1 : _snapshots[^1].Zxid.Value);
     }
 
-    private StorageException Unusable(string problem) => new(
-        $"{problem}. Move {options.Directory} away and start the server: it copies the data from the leader");
+    private StorageCorruptException Unusable(string problem) =>
+        new(options.Directory, 0, problem, "The replica copies the data from the leader");
 }
 
 /// <summary>A complete snapshot on disk.</summary>
@@ -250,7 +271,11 @@ internal sealed class SnapshotStore(
 /// The last zxid whose changes the snapshot may contain; null if the footer is damaged. The log was durable up to this zxid before the snapshot got
 /// its final name. Truncating the log to an earlier zxid makes the snapshot unusable.
 /// </param>
-internal sealed record SnapshotInfo(string Path, Zxid Zxid, Zxid? End);
+internal sealed record SnapshotInfo(string Path, Zxid Zxid, Zxid? End)
+{
+    /// <summary>Whether the verification has found damage.</summary>
+    public bool IsDamaged { get; set; }
+}
 
 /// <summary>
 /// Atomically replaces the snapshots and the whole log by the leader's snapshot. The commit point is the renaming of the complete, durable file to
@@ -281,11 +306,12 @@ internal static class SnapshotInstaller
 
     /// <summary>Called at startup: completes an installation that was interrupted after its commit point.</summary>
     /// <exception cref="StorageCorruptException">The file is damaged.</exception>
-    public static bool FinishInterrupted(IFileSystem files, string directory)
+    public static bool FinishInterrupted(IFileSystem files, string directory, SetAsideRecords aside)
     {
         var path = Path.Combine(directory, FileNames.Install);
         if (!files.FileExists(path))
         {
+            aside.CancelPending();
             return false;
         }
 
@@ -296,6 +322,7 @@ internal static class SnapshotInstaller
         }
 
         var zxid = SnapshotFileReader.ReadInfo(files, path).Zxid;
+        aside.MoveReplaced();
         RemoveLeftovers(files, directory);
         files.FlushDirectory(directory);
         files.Rename(path, Path.Combine(directory, FileNames.Snapshot(zxid)));

@@ -111,7 +111,7 @@ public static class ZooKeeperExport
             file.Write(chunk.Span);
         }
 
-        file.Flush(flushToDisk: true);
+        DiskFile.Flush(file);
     }
 
     private static IEnumerable<string> Warnings(ReplicaState state, int largest)

@@ -120,7 +120,7 @@ public sealed class CorruptDataTests
     }
 
     [Fact]
-    public async Task Corrupt_acceptor_log_disables_the_acceptor_while_transactions_still_commit()
+    public async Task Corrupt_acceptor_log_is_replaced_while_transactions_still_commit()
     {
         await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
         var accounts = await bank.OpenAccountsAsync(2);
@@ -136,7 +136,8 @@ public sealed class CorruptDataTests
         await bank.Cluster.WaitForLeaderAsync();
         await bank.SeparateLeadersAsync();
         await CommitAsync(accounts[1]);
-        Assert.Null(bank.Cluster[1].Services.GetRequiredService<TransactionHosts>().Acceptor);
+        Assert.True(File.Exists(Path.Combine(Path.GetDirectoryName(log)!, "log.damaged")));
+        Assert.NotNull(bank.Cluster[1].Services.GetRequiredService<TransactionHosts>().Acceptor);
         Assert.NotEmpty(await bank.Cluster.ChildrenAsync(1, "/", TreeBankCluster.Left));
 
         async Task CommitAsync(string account)

@@ -108,6 +108,7 @@ public sealed class ReplacedDataTests
 
         // Version 0.3.0 has left no identity.
         File.Delete(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "history"));
+        File.Delete(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "extent"));
         await cluster.StartAsync(1);
         await WaitAsync(cluster, 1, s => HistoryOrigin.IsConflict(s.Damage) && s.Role == ServerRole.Looking);
         Assert.Equal(["new", "zookeeper"], await cluster.ChildrenAsync(3, "/"));

@@ -27,6 +27,16 @@ public sealed class MigrationStoreTests : IDisposable
     public void Dispose() => _directory.Dispose();
 
     [Fact]
+    public void Damaged_record_is_restored_from_its_copy() => Assert.All(Enum.GetValues<FileFault>(), fault =>
+    {
+        new MigrationStore(Data).Save(Following);
+        fault.ApplyTo(Path.Combine(Data, "migration"));
+        var store = new MigrationStore(Data);
+        Assert.Equal(Following.Encode(), store.Record?.Encode());
+        Assert.Equal((Path.Combine(Data, "migration"), null), (store.Repair(), store.Repair()));
+    });
+
+    [Fact]
     public void Tree_from_before_is_kept_while_the_servers_follow_and_restored_by_a_cancellation()
     {
         new MigrationStore(Data).Save(Following);
@@ -36,7 +46,7 @@ public sealed class MigrationStoreTests : IDisposable
         // The server is killed before it can delete the copy.
         new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationStage.None });
         Assert.Equal("own", Read(new MigrationStore(Data)));
-        Assert.Equal(["migration", "root"], Names());
+        Assert.Equal(["migration", "migration.copy", "root"], Names());
     }
 
     [Fact]
@@ -46,11 +56,11 @@ public sealed class MigrationStoreTests : IDisposable
         Write("root@abc", "copy");
         new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationStage.Completed });
         Assert.Equal("copy", Read(new MigrationStore(Data)));
-        Assert.Equal(["migration", "root", "root@abc"], Names());
+        Assert.Equal(["migration", "migration.copy", "root", "root@abc"], Names());
 
         new MigrationStore(Data).Save(Following with { Number = 2, State = MigrationStage.Completed, HasEnded = true });
         Assert.Equal("copy", Read(new MigrationStore(Data)));
-        Assert.Equal([".deleted", "migration", "root"], Names());
+        Assert.Equal([".deleted", "migration", "migration.copy", "root"], Names());
         Assert.Equal("copy", Read(new MigrationStore(Data)));
         Assert.Equal("own", File.ReadAllText(Path.Combine(Directory.GetDirectories(Path.Combine(Data, ".deleted")).Single(), "data")));
     }

@@ -67,7 +67,7 @@ public sealed class AcceptorLogTests
             await log.WriteAsync(1, Entry(2, 1));
         }
 
-        var path = Assert.Single(files.List(Directory), n => n != "horizon");
+        var path = Assert.Single(files.List(Directory), n => n is not ("horizon" or "extent"));
         var whole = files.ReadAll(Path.Combine(Directory, path));
         var shorter = Stored(files).Length;
         Assert.Equal(2, shorter);
@@ -98,7 +98,7 @@ public sealed class AcceptorLogTests
             }
         }
 
-        var path = Path.Combine(Directory, Assert.Single(files.List(Directory), n => n != "horizon"));
+        var path = Path.Combine(Directory, Assert.Single(files.List(Directory), n => n is not ("horizon" or "extent")));
         var whole = files.ReadAll(path);
         var frame = (whole.Length - 28) / 3;
         for (var at = 0; at < whole.Length - frame - 8; at += 3)
@@ -109,6 +109,29 @@ public sealed class AcceptorLogTests
             var error = Assert.ThrowsAny<StorageException>(() => Open(files));
             Assert.True(error is StorageCorruptException or WrongDirectoryException, error.Message);
         }
+    }
+
+    [Fact]
+    public async Task Lost_end_or_horizon_makes_earlier_promises_unknown()
+    {
+        var files = new SimFileSystem();
+        var path = Path.Combine(Directory, "acceptor-0000000000000001.log");
+        await Open(files).DisposeAsync();
+        var empty = files.ReadAll(path);
+        await using (var log = Open(files))
+        {
+            await log.WriteAsync(1, Entry(1, 1));
+        }
+
+        files.Remove(Path.Combine(Directory, "horizon"));
+        Assert.Null(AcceptorHorizonFile.Read(files, Directory).Root);
+
+        AcceptorHorizonFile.Write(files, Directory, AcceptorHorizon.Complete);
+        files.Overwrite(path, empty);
+        Assert.Throws<StorageCorruptException>(() => Open(files));
+        AcceptorLogFile.SetAside(files, Directory);
+        Assert.Empty(Stored(files));
+        Assert.Null(AcceptorHorizonFile.Read(files, Directory).Root);
     }
 
     [Fact]

@@ -10,6 +10,11 @@ internal sealed class SimFile(SimFileSystem owner, SimInode inode, string path) 
 
     public int Read(long offset, Span<byte> buffer)
     {
+        if (inode.IsUnreadable)
+        {
+            throw DiskErrorTranslator.FindDamage(path, offset, new IOException("Input/output error", 5))!;
+        }
+
         var content = owner.OnFile("read", path, changes: false, () => inode.Content);
         var count = (int)Math.Clamp(content.Length - offset, 0, buffer.Length);
         content.Span.Slice((int)Math.Min(offset, content.Length), count).CopyTo(buffer);

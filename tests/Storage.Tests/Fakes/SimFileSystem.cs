@@ -107,6 +107,8 @@ internal sealed class SimFileSystem : IFileSystem
         Overwrite(path, content);
     }
 
+    public void MakeUnreadable(string path) => _current[path].IsUnreadable = true;
+
     public void Remove(string path)
     {
         lock (_gate)

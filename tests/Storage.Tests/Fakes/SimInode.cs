@@ -12,6 +12,8 @@ internal sealed class SimInode(byte[] durable)
     /// <summary>The content. Never changed in place.</summary>
     public ReadOnlyMemory<byte> Content => _content;
 
+    public bool IsUnreadable { get; set; }
+
     public void Write(long offset, byte[] data)
     {
         var change = new Pending(offset, data);

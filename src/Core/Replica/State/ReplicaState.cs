@@ -40,7 +40,10 @@ public sealed class ReplicaState
     public DataTree Tree { get; private set; } = new();
 
     /// <summary>Whether clients have created nodes, beside <c>/zookeeper</c>.</summary>
-    public bool HasNodes => Tree.Root.Stat.NumChildren > 1;
+    public bool HasNodes => IsReleased || Tree.Root.Stat.NumChildren > 1;
+
+    /// <summary>Whether the nodes are missing: see <see cref="Release"/>.</summary>
+    internal bool IsReleased { get; private set; }
 
     /// <summary>Whether a zxid belongs to transactions that a promotion, detachment or restore has lost.</summary>
     internal bool IsCutOff(Zxid zxid) => Standby?.IsCutOff(zxid) == true
@@ -135,14 +138,7 @@ public sealed class ReplicaState
         Copy("/"u8, builder);
         Copy("/zookeeper"u8, builder);
         Copy(SystemPaths.Config, builder);
-        if (Copy(SystemPaths.Trees, builder) is { } trees)
-        {
-            foreach (var tree in trees.Children)
-            {
-                Copy(tree.Path, builder);
-            }
-        }
-
+        CopyWithChildren(SystemPaths.Trees, builder);
         return new ReplicaState { Tree = builder.Complete(LastApplied), CommittedMembership = CommittedMembership, LatestMembership = LatestMembership }.OpenState();
     }
 
@@ -231,6 +227,17 @@ public sealed class ReplicaState
         return header;
     }
 
+    private void CopyWithChildren(ReadOnlySpan<byte> path, TreeBuilder builder)
+    {
+        if (Copy(path, builder) is { } parent)
+        {
+            foreach (var child in parent.Children)
+            {
+                Copy(child.Path, builder);
+            }
+        }
+    }
+
     private NodeRef? Copy(ReadOnlySpan<byte> path, TreeBuilder builder)
     {
         if (!Tree.TryFind(path, out var node))
@@ -256,6 +263,26 @@ public sealed class ReplicaState
     /// <summary>Records that a snapshot of the present content has begun. Transactions that are applied from now on follow the snapshot.</summary>
     internal void SnapshotBegun() => ReplayCost = ReplayBytes = 0;
 
+    /// <summary>
+    /// Frees the memory of the nodes for a copy that will replace them. Only those that describe the ensemble remain.
+    /// </summary>
+    internal void Release()
+    {
+        var builder = new TreeBuilder();
+        Copy("/"u8, builder);
+        Copy("/zookeeper"u8, builder);
+        CopyWithChildren(SystemPaths.Config, builder);
+        CopyWithChildren(SystemPaths.Trees, builder);
+        var isHashed = Tree.Hash is not null;
+        Tree = new DataTree(builder.Complete(LastApplied).Store, LastApplied, fuzzyUntil: new Zxid(long.MaxValue));
+        if (isHashed)
+        {
+            Tree.BeginHashing();
+        }
+
+        (EventAclHistory, IsReleased) = (EventAclHistory.Of(Tree), true);
+    }
+
     /// <summary>Replaces the content by a restored state.</summary>
     internal void Replace(DataTree tree, SessionTable sessions, ReplyCache results, TransactionRecordTable roles, Membership? settled, Membership? latest, (StandbyRecord? Record, ReadOnlyMemory<byte> SessionKey) standby)
     {
@@ -273,6 +300,7 @@ public sealed class ReplicaState
 
         EventAclHistory = EventAclHistory.Of(tree);
         Sessions = sessions;
+        IsReleased = false;
         Restores++;
         SnapshotBegun();
     }

@@ -89,7 +89,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
     public void Begin(long now, List<Effect> effects, bool isUrgent = false)
     {
         _isUrgent |= isUrgent;
-        if (_slice is null)
+        if (_slice is null && !state.IsReleased)
         {
             // After a very long log the snapshot does not pause. Otherwise a server that keeps restarting before a paced snapshot can finish would never
             // complete one.

@@ -11,25 +11,24 @@ namespace GrainKeeper.Grains.Transactions.Acceptors;
 /// <summary>Stores an <see cref="AcceptorHorizon"/> beside the acceptor's log.</summary>
 internal static class AcceptorHorizonFile
 {
-    private const string Name = "horizon";
+    public const string Name = "horizon";
     private const string Magic = "GKHORIZON1";
     private const int MaxLength = 4 * 1024 * 1024;
 
     /// <summary>
-    /// Reads the horizon. A log without the file was created by 0.3.0 or earlier, and counts as complete. A damaged
-    /// file counts as unknown, which is always safe.
+    /// Reads the horizon. A log without this file and an extent was created by 0.3.0 or earlier, and counts as
+    /// complete. A lost or damaged file counts as unknown, which is always safe.
     /// </summary>
     public static AcceptorHorizon Read(IFileSystem files, string directory)
     {
         var path = Path.Combine(directory, Name);
         if (!files.FileExists(path))
         {
-            return AcceptorHorizon.Complete;
+            var isLost = files.FileExists(Path.Combine(directory, FileNames.Extent));
+            return isLost ? AcceptorHorizon.Unknown : AcceptorHorizon.Complete;
         }
 
-        using var file = files.OpenRead(path);
-        var bytes = new byte[Math.Min(file.Length, MaxLength)];
-        var text = Encoding.ASCII.GetString(bytes, 0, file.Read(0, bytes));
+        var text = AtomicFile.Read(files, path, 0, MaxLength);
         var horizon = AcceptorHorizon.Unknown;
         foreach (var line in text.Split('\n'))
         {

@@ -7,6 +7,7 @@ using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Transactions.Acceptors;
 
@@ -30,6 +31,8 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
     private readonly SerialWorker _worker = new("gk-acceptor", MaxQueued);
     private readonly TransactionRecordTable _live;
     private List<(AcceptorLogOperation Operation, TaskCompletionSource<bool>? Done)> _pending = [];
+    private readonly ExtentFile _extent;
+    private DurableExtent _written;
     private bool _posted;
     private AcceptorLogFile _file;
     private long _liveBytes;
@@ -49,6 +52,20 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
     {
         (_files, _directory, _identity, _lock, _file, _live, _fail, _rewriteAbove) = (files, directory, identity, held, file, live, fail, rewriteAbove);
         _memoryBytes = live.MemoryBytes;
+        if (!files.FileExists(Path.Combine(directory, AcceptorHorizonFile.Name)))
+        {
+            AcceptorHorizonFile.Write(files, directory, AcceptorHorizonFile.Read(files, directory));
+        }
+
+        (_extent, _written) = (new ExtentFile(files, directory), file.Extent);
+        if (_extent.IsIntact())
+        {
+            RecordExtent(flush: true);
+        }
+        else
+        {
+            _extent.Replace(_written);
+        }
     }
 
     /// <inheritdoc/>
@@ -112,9 +129,48 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
         return done.Task;
     }
 
+    /// <summary>Reads the files, and writes them again from memory if they are damaged.</summary>
+    /// <param name="pace">Receives the number of bytes read, and waits to limit the rate.</param>
+    /// <returns>The damaged file or directory, or null.</returns>
+    public string? Verify(Action<long> pace)
+    {
+        var extent = Written();
+        if (!_files.DirectoryExists(_directory))
+        {
+            return null;
+        }
+
+        var isDamaged = !AcceptorLogFile.IsIntact(_files, _directory, extent, pace)
+            && Written().Last.Epoch == extent.Last.Epoch;
+        Post(() =>
+        {
+            if (!_extent.IsIntact())
+            {
+                _extent.Replace(_file.Extent);
+            }
+
+            if (isDamaged)
+            {
+                Rewrite();
+            }
+
+            RecordExtent(flush: true);
+        });
+        return IncarnationFile.Repair(_directory) ?? (isDamaged ? _directory : null);
+
+        DurableExtent Written()
+        {
+            lock (_gate)
+            {
+                return _written;
+            }
+        }
+    }
+
     /// <summary>Writes the pending operations, and closes the log.</summary>
     public async ValueTask DisposeAsync()
     {
+        Post(() => RecordExtent(flush: true));
         await Task.Factory.StartNew(() => _worker.Close(CloseLimit), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
         _file.Dispose();
         _lock.Dispose();
@@ -148,6 +204,35 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
             Flush(isOpen: false);
         }
     }
+
+    private void RecordExtent(bool flush)
+    {
+        _extent.Raise(_file.Extent, flush);
+        lock (_gate)
+        {
+            _written = _file.Extent;
+        }
+    }
+
+    private void Post(Action work) => _worker.TryPost(() =>
+    {
+        try
+        {
+            if (!_failed)
+            {
+                work();
+            }
+        }
+        catch (DiskFullException)
+        {
+            // The next verification tries again.
+        }
+        catch (Exception e)
+        {
+            _failed = true;
+            _fail(e);
+        }
+    });
 
     private void Flush() => Flush(isOpen: true);
 
@@ -191,6 +276,7 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
                 Rewrite();
             }
 
+            RecordExtent(flush: false);
             return true;
         }
         catch (Exception e)
@@ -232,10 +318,26 @@ internal sealed class AcceptorDirectory(GrainKeeperServerOptions options)
 {
     private readonly string _path = Path.Combine(options.DataDirectory, ".acceptor");
 
-    /// <summary>Opens the log.</summary>
+    /// <summary>Opens the log. A damaged one is replaced, as after the loss of the disk.</summary>
+    /// <param name="logger">Receives the damage.</param>
     /// <param name="fail">Called when the disk fails.</param>
     /// <exception cref="StorageException">See <see cref="AcceptorLog.Open"/>.</exception>
-    public AcceptorLog Open(Action<Exception> fail) => AcceptorLog.Open(DiskFileSystem.Instance, _path, options.ClusterId, options.Self, fail);
+    public AcceptorLog Open(ILogger logger, Action<Exception> fail)
+    {
+        var files = DiskFileSystem.Instance;
+        try
+        {
+            return AcceptorLog.Open(files, _path, options.ClusterId, options.Self, fail);
+        }
+        catch (StorageCorruptException e)
+        {
+            logger.LogCritical(
+                "The acceptor is damaged, and begins a new log. It abstains from earlier transactions. {Damage}",
+                e.Message);
+            AcceptorLogFile.SetAside(files, _path);
+            return AcceptorLog.Open(files, _path, options.ClusterId, options.Self, fail);
+        }
+    }
 
     /// <summary>Reads the horizon. The log must be open.</summary>
     public AcceptorHorizon ReadHorizon() => AcceptorHorizonFile.Read(DiskFileSystem.Instance, _path);

@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Storage;
@@ -21,8 +22,7 @@ internal sealed class AcceptorLogFile : IDisposable
     private const int HeaderSize = 20;
     private const int MaxFrame = 64 * 1024 * 1024;
     private const int RewriteFrame = 1024 * 1024;
-    private const string Remedy =
-        "Do not edit the file. This acceptor's promises are lost: check the disk. When gk tx list shows no transaction that started before the damage, stop the server, move the directory away and start the server: the acceptor starts with an empty log";
+    private const string Remedy = "This acceptor's promises are lost: check the disk";
 
     private readonly IStorageFile _file;
     private readonly FrameBuffer _frame = new(4096);
@@ -35,6 +35,45 @@ internal sealed class AcceptorLogFile : IDisposable
 
     /// <summary>The number of bytes written.</summary>
     public long Length { get; private set; }
+
+    /// <summary>The generation and the number of frames, as a number that only grows.</summary>
+    public DurableExtent Extent => new() { Last = new Zxid((_generation << 32) + _next) };
+
+    /// <summary>Renames a damaged log, so that <see cref="Open"/> creates one. Only the last is kept.</summary>
+    public static void SetAside(IFileSystem files, string directory)
+    {
+        AcceptorHorizonFile.Write(files, directory, AcceptorHorizon.Unknown);
+        foreach (var name in files.List(directory).Where(n => GenerationOf(n) is not null))
+        {
+            files.Rename(Path.Combine(directory, name), Path.Combine(directory, "log" + FileNames.DamagedSuffix));
+        }
+
+        files.FlushDirectory(directory);
+    }
+
+    /// <summary>Reads the frames up to an extent from the disk, and returns whether all are valid.</summary>
+    public static bool IsIntact(IFileSystem files, string directory, DurableExtent extent, Action<long> pace)
+    {
+        var path = PathOf(directory, extent.Last.Epoch.Value);
+        try
+        {
+            files.DropFromCache(path);
+            using var log = new AcceptorLogFile(files.OpenRead(path), extent.Last.Epoch.Value);
+            var end = log._file.Length;
+            while (log.Extent != extent && log.FrameAt(log.Length, end) is { } frame && frame.Number == log._next)
+            {
+                log._next++;
+                log.Length += HeaderSize + frame.Payload.Length;
+                pace(HeaderSize + frame.Payload.Length);
+            }
+
+            return log.Extent == extent;
+        }
+        catch (StorageException e) when (e is StorageCorruptException || !files.FileExists(path))
+        {
+            return false;
+        }
+    }
 
     /// <summary>Opens and reads the newest file of a directory, or creates the first one.</summary>
     /// <param name="files">The file system.</param>
@@ -60,6 +99,8 @@ internal sealed class AcceptorLogFile : IDisposable
         {
             // The server may have had another log. The horizon is durable before this one exists.
             AcceptorHorizonFile.Write(files, directory, AcceptorHorizon.Unknown);
+            files.Delete(Path.Combine(directory, FileNames.Extent));
+            files.FlushDirectory(directory);
             return Create(files, directory, identity, 1, []);
         }
 
@@ -72,6 +113,12 @@ internal sealed class AcceptorLogFile : IDisposable
         {
             var opened = new AcceptorLogFile(file, newest);
             opened.Read(identity, apply);
+            if (files.FileExists(Path.Combine(directory, FileNames.Extent))
+                && !(DurableExtent.Find(files, directory)?.Last <= opened.Extent.Last))
+            {
+                throw opened.Corrupt(opened.Length, "the log may have lost its end");
+            }
+
             file.Flush();
             return opened;
         }

@@ -57,6 +57,10 @@ internal static class EnsembleDiagnostics
             findings.Add(new Finding(HealthLevel.Weakened, $"Server {server.Id}: {parts[0]}.", $"{parts[^1]}."));
         }
 
+        findings.AddRange(servers.Where(s => s.Current?.SetAsideWarning is not null).Select(server => new Finding(
+            HealthLevel.Weakened,
+            $"Server {server.Id}: {server.Current!.SetAsideWarning}.",
+            "Apply the writes that you need again. The option --remove ends this warning.")));
         return (summary, [.. findings.OrderByDescending(f => f.Condition)]);
     }
 

@@ -1,0 +1,153 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+using GrainKeeper.Storage.Files;
+using GrainKeeper.Storage.Log;
+using GrainKeeper.Storage.Snapshots;
+using Microsoft.Extensions.Logging;
+
+namespace GrainKeeper.Storage;
+
+/// <summary>Finds the longest history that a damaged replica can load, for when no better copy exists.</summary>
+internal static class ReplicaSalvage
+{
+    /// <summary>Reads all files of a replica that is not open. Changes nothing, and throws for no damage.</summary>
+    public static ReadableHistory Inspect(StorageOptions options) => Inspect(DiskFileSystem.Instance, options);
+
+    /// <summary>Makes the readable history a replica that opens, and sets the rest aside. May be repeated.</summary>
+    /// <exception cref="StorageException">The directory is in use or has another owner, or the disk fails.</exception>
+    public static void Keep(StorageOptions options, ILogger logger) => Keep(DiskFileSystem.Instance, options, logger);
+
+    internal static ReadableHistory Inspect(IFileSystem files, StorageOptions options) =>
+        Describe(files, options.Directory, FindPrefix(files, options.Directory).Last);
+
+    internal static void Keep(IFileSystem files, StorageOptions options, ILogger logger)
+    {
+        var directory = options.Directory;
+        using var held = files.Lock(directory);
+        _ = ServerIdentity.IsSound(files, options);
+        var prefix = FindPrefix(files, directory);
+        var history = Describe(files, directory, prefix.Last);
+
+        // Until the last step, a crash leaves the replica damaged.
+        DamagedReplicaQuarantine.MarkDiverged(files, directory);
+        SetRestAside(files, directory, prefix, history.Extent, logger);
+        files.Delete(Path.Combine(directory, FileNames.Extent));
+        files.Delete(Path.Combine(directory, FileNames.Lost));
+        Epoch[] promised =
+        [
+            EpochFile.Find(files, directory, FileNames.AcceptedEpoch) ?? Epoch.None,
+            history.CurrentEpoch,
+            history.Extent.Epoch,
+        ];
+        EpochFile.Write(files, directory, FileNames.AcceptedEpoch, promised.Max());
+        EpochFile.Write(files, directory, FileNames.CurrentEpoch, history.CurrentEpoch);
+        OriginFiles.WriteId(files, directory, history.Id);
+        ServerIdentity.Write(files, options);
+        files.Delete(Path.Combine(directory, FileNames.Diverged));
+        files.FlushDirectory(directory);
+    }
+
+    private static void SetRestAside(IFileSystem files, string directory, Prefix prefix, Zxid end, ILogger logger)
+    {
+        var aside = new SetAsideRecords(files, directory, logger);
+        var set = SetAsideRecords.PrefixOf(end);
+        if (end > prefix.Last)
+        {
+            aside.RaiseAlarm(set, prefix.Last);
+        }
+
+        foreach (var name in files.List(directory).Where(n => n != prefix.Snapshot).Reverse())
+        {
+            var path = Path.Combine(directory, name);
+            if (prefix.Segments.TryGetValue(name, out var length))
+            {
+                aside.CopyEnd(set, path, prefix.Last);
+                using var file = files.OpenWrite(path);
+                file.SetLength(length);
+                file.Flush();
+            }
+            else if (name == FileNames.Install || FileNames.TryParseLogSegment(name, out _)
+                || FileNames.TryParseSnapshot(name, out _))
+            {
+                files.Rename(path, Path.Combine(directory, set + name));
+            }
+        }
+    }
+
+    private static ReadableHistory Describe(IFileSystem files, string directory, Zxid last)
+    {
+        var extent = DurableExtent.Find(files, directory);
+        var id = OriginFiles.FindId(files, directory);
+        var current = EpochFile.Find(files, directory, FileNames.CurrentEpoch) ?? extent?.Epoch ?? last.Epoch;
+        return new ReadableHistory(
+            id == HistoryId.None ? extent?.Id ?? id : id,
+            last == Zxid.Zero ? Epoch.None : current,
+            last,
+            extent?.Last > last ? extent.Value.Last : last);
+    }
+
+    private static Prefix FindPrefix(IFileSystem files, string directory)
+    {
+        var names = files.DirectoryExists(directory) ? files.List(directory) : [];
+        if (names.Contains(FileNames.Lost) && !names.Contains(FileNames.CurrentEpoch))
+        {
+            // The files are an incomplete copy from a leader.
+            names = [];
+        }
+
+        var segments = names.Where(n => FileNames.TryParseLogSegment(n, out _)).ToList();
+        foreach (var name in names.Where(n => FileNames.TryParseSnapshot(n, out _)).Reverse())
+        {
+            try
+            {
+                using var snapshot = SnapshotFileReader.Open(files, Path.Combine(directory, name));
+                snapshot.Check();
+                if (Follow(files, directory, segments, snapshot.Zxid) is var prefix && prefix.Last >= snapshot.End)
+                {
+                    return prefix with { Snapshot = name };
+                }
+            }
+            catch (StorageCorruptException)
+            {
+                // An older snapshot may be intact.
+            }
+        }
+
+        return Follow(files, directory, segments, Zxid.Zero);
+    }
+
+    /// <summary>Reads the log after a zxid, up to the first missing transaction.</summary>
+    private static Prefix Follow(IFileSystem files, string directory, List<string> segments, Zxid last)
+    {
+        var used = new Dictionary<string, long>();
+        foreach (var name in segments)
+        {
+            using var scanner = SalvageScanner.Open(files, Path.Combine(directory, name));
+            while (scanner?.MoveNext() == true)
+            {
+                var zxid = scanner.Record.Header.Zxid;
+                if ((zxid > last && scanner.Previous != last) || (scanner.Skipped > 0 && used.Count > 0))
+                {
+                    return new Prefix(null, used, last);
+                }
+
+                if (zxid > last)
+                {
+                    (last, used[name]) = (zxid, scanner.Record.NextOffset);
+                }
+            }
+        }
+
+        return new Prefix(null, used, last);
+    }
+
+    /// <summary>A snapshot, and the segments that continue it, each with its usable length.</summary>
+    private sealed record Prefix(string? Snapshot, Dictionary<string, long> Segments, Zxid Last);
+}
+
+/// <summary>What remains of a replica's history.</summary>
+/// <param name="Id">Its identity, if known.</param>
+/// <param name="CurrentEpoch">The last epoch that the replica has entered; none if nothing is readable.</param>
+/// <param name="Readable">The last zxid that can be loaded; zero if there is none.</param>
+/// <param name="Extent">The last zxid that is known to have been durable.</param>
+internal sealed record ReadableHistory(HistoryId Id, Epoch CurrentEpoch, Zxid Readable, Zxid Extent);

@@ -1,0 +1,234 @@
+using System.Globalization;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Zab;
+using GrainKeeper.Storage.Files;
+using GrainKeeper.Storage.Log;
+using Microsoft.Extensions.Logging;
+
+namespace GrainKeeper.Storage;
+
+/// <summary>
+/// Keeps the records that a replica gives up. A set consists of segments and snapshots with a common prefix. Most sets
+/// contain only proposals that were never committed, and are deleted when space is needed. A set with an alarm may
+/// contain acknowledged writes, and only the operator removes it. See docs/inside/storage.md.
+/// </summary>
+internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogger logger)
+{
+    public const string Prefix = "aside-";
+
+    /// <summary>The maximum number of sets that truncations and installations leave.</summary>
+    public const int MaxSets = 16;
+
+    /// <summary>The space for such sets without an alarm, once the replica has been synchronized.</summary>
+    public const long MaxUnneededBytes = 64L << 20;
+
+    private const string DamagedPrefix = "damaged-";
+    private const string Alarm = "alarm";
+
+    /// <summary>Marks the set to which an installation moves the replaced files.</summary>
+    private const string Pending = "pending";
+
+    /// <summary>Whether a file belongs to a set.</summary>
+    public static bool Contains(string name) =>
+        name.StartsWith(Prefix, StringComparison.Ordinal) || name.StartsWith(DamagedPrefix, StringComparison.Ordinal);
+
+    /// <summary>Returns the sets. Those of truncations and installations come first, oldest first.</summary>
+    public List<RecordSet> List() =>
+    [
+        .. from name in files.List(directory)
+           let length = name.IndexOf('.', StringComparison.Ordinal) + 1
+           where Contains(name) && length > 0
+           group name[length..] by name[..length] into set
+           select new RecordSet(set.Key, [.. set], set.Contains(Alarm) || set.Contains(FileNames.Diverged)),
+    ];
+
+    /// <summary>Makes room for a set, and returns its prefix.</summary>
+    /// <param name="last">The last zxid of the log.</param>
+    /// <exception cref="StorageCorruptException">Too many sets have an alarm.</exception>
+    public string Begin(Zxid last)
+    {
+        var sets = List().FindAll(s => !s.IsOfDamage);
+        if (sets.Count >= MaxSets)
+        {
+            Remove(sets.Find(s => !s.HasAlarm) ?? throw new StorageCorruptException(
+                directory,
+                0,
+                $"more records must be set aside, but the limit of {MaxSets} sets is reached",
+                "Run 'gk log export --remove'"));
+        }
+
+        return PrefixOf(last);
+    }
+
+    /// <summary>Returns the prefix of the set for a log that ends with a zxid.</summary>
+    public static string PrefixOf(Zxid last) =>
+        string.Create(CultureInfo.InvariantCulture, $"{Prefix}{last.Value:x16}.");
+
+    /// <summary>Records durably that a set's transactions after a zxid may have been acknowledged.</summary>
+    public void RaiseAlarm(string set, Zxid after)
+    {
+        var line = string.Create(CultureInfo.InvariantCulture, $"GKALARM1 {after.Value:x}");
+        AtomicFile.Replace(files, directory, set + Alarm, $"{line} {Crc32C.TextOf(line)}\n");
+        logger.LogCritical(
+            "Transactions after zxid {After} may have been acknowledged, but are not in the history of the leader. "
+            + "They are set aside as {Files}*: save them with 'gk log export'",
+            after,
+            Path.Combine(directory, set));
+    }
+
+    /// <summary>Returns the zxid after which the transactions of a set are lost; zero if it is unknown.</summary>
+    public Zxid FindStart(RecordSet set) =>
+        set.Names.Contains(Alarm)
+        && AtomicFile.Read(files, PathOf(set, Alarm)).Split(' ') is [var magic, var digits, var checksum]
+        && checksum == Crc32C.TextOf($"{magic} {digits}") + "\n"
+            ? Parse(digits)
+            : Zxid.Zero;
+
+    /// <summary>Copies the readable transactions of a segment after a zxid to a set, durably.</summary>
+    public void CopyEnd(string set, string segment, Zxid after)
+    {
+        using var scanner = SalvageScanner.Open(files, segment);
+        var temporary = Path.Combine(directory, "aside" + FileNames.TemporarySuffix);
+        try
+        {
+            using (var file = files.Create(temporary))
+            {
+                if (scanner is null || Copy(scanner, after, file) is not { } first)
+                {
+                    return;
+                }
+
+                file.Flush();
+                files.Rename(temporary, Path.Combine(directory, set + FileNames.LogSegment(first)));
+            }
+
+            files.FlushDirectory(directory);
+        }
+        finally
+        {
+            files.Delete(temporary);
+        }
+    }
+
+    /// <summary>Makes the next installation move the replaced files to a set, even if a crash interrupts it.</summary>
+    public void KeepReplaced(string set) => AtomicFile.Replace(files, directory, set + Pending, string.Empty);
+
+    /// <summary>After the commit of an installation: moves the log and the newest snapshot to that set.</summary>
+    public void MoveReplaced()
+    {
+        if (List().Find(s => s.Names.Contains(Pending)) is not { } set)
+        {
+            return;
+        }
+
+        var names = files.List(directory);
+        var snapshot = names.Where(n => FileNames.TryParseSnapshot(n, out _)).TakeLast(1);
+        foreach (var name in names.Where(n => FileNames.TryParseLogSegment(n, out _)).Concat(snapshot))
+        {
+            files.Rename(Path.Combine(directory, name), PathOf(set, name));
+        }
+
+        files.FlushDirectory(directory);
+        files.Delete(PathOf(set, Pending));
+    }
+
+    /// <summary>At a start: forgets an installation that was never committed.</summary>
+    public void CancelPending()
+    {
+        foreach (var set in List().Where(s => s.Names.Contains(Pending)))
+        {
+            files.Delete(PathOf(set, Pending));
+            files.FlushDirectory(directory);
+        }
+    }
+
+    /// <summary>Compares the sets with the history of a synchronized replica. Raises alarms, and frees space.</summary>
+    /// <param name="id">The identity of that history.</param>
+    /// <param name="gaps">Its losses.</param>
+    /// <param name="space">The bytes that sets without an alarm may keep.</param>
+    public void Review(HistoryId id, IReadOnlyList<HistoryGap> gaps, long space)
+    {
+        foreach (var set in List().Where(s => !s.HasAlarm).Reverse())
+        {
+            if (FindLoss(set, id, gaps) is { } after)
+            {
+                RaiseAlarm(set.Prefix, after);
+            }
+            else if (!set.IsOfDamage && (space -= set.Names.Sum(n => files.OpenReadLength(PathOf(set, n)))) < 0)
+            {
+                Remove(set);
+            }
+        }
+    }
+
+    /// <summary>Deletes a set, durably.</summary>
+    public void Remove(RecordSet set)
+    {
+        foreach (var name in set.Names.OrderBy(n => n == Alarm))
+        {
+            files.Delete(PathOf(set, name));
+        }
+
+        files.FlushDirectory(directory);
+    }
+
+    public string PathOf(RecordSet set, string name) => Path.Combine(directory, set.Prefix + name);
+
+    private static Zxid Parse(ReadOnlySpan<char> digits) => new(
+        long.TryParse(digits, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var n) ? n : 0);
+
+    /// <returns>The first zxid that was copied.</returns>
+    private static Zxid? Copy(SalvageScanner scanner, Zxid after, IStorageFile file)
+    {
+        Zxid? first = null;
+        var (buffer, offset, salt) = (new byte[LogFormat.HeaderSize], (long)LogFormat.HeaderSize, scanner.Header.Salt);
+        while (scanner.MoveNext())
+        {
+            // Zeros take the place of damaged records, so that a reader searches for the next one.
+            offset += first is null ? 0 : scanner.Skipped;
+            if (scanner.Record.Header is { IsMark: false } record && record.Zxid > after)
+            {
+                var size = LogFormat.RecordSize(record.Length);
+                buffer = size > buffer.Length ? new byte[size] : buffer;
+                LogFormat.WriteRecord(buffer, salt, offset, record.Zxid.Value, record.Type, 0, scanner.Record.Payload);
+                file.Write(offset, buffer.AsSpan(0, size));
+                offset += size;
+                after = first is null ? scanner.Previous ?? after : after;
+                first ??= record.Zxid;
+            }
+        }
+
+        new LogSegmentHeader(salt, scanner.Header.Sequence, after, first ?? after, IsReused: false).Write(buffer);
+        file.Write(0, buffer.AsSpan(0, LogFormat.HeaderSize));
+        return first;
+    }
+
+    /// <returns>The zxid after which the history lacks the set's transactions, or null.</returns>
+    private Zxid? FindLoss(RecordSet set, HistoryId id, IReadOnlyList<HistoryGap> gaps)
+    {
+        Zxid? Find(Func<HistoryGap, bool> isLost) => gaps.Where(isLost).Min(g => (Zxid?)g.Last);
+        if (!set.IsOfDamage)
+        {
+            return Find(g => g.Contains(Parse(set.Prefix.AsSpan()[Prefix.Length..^1])));
+        }
+
+        var named = set.Names.Max(n =>
+            FileNames.TryParseLogSegment(n, out var zxid) || FileNames.TryParseSnapshot(n, out zxid) ? zxid : default);
+        var extent = DurableExtent.Find(files, directory, set.Prefix + FileNames.Extent);
+        return named == Zxid.Zero ? null
+            : extent is not { } known ? Find(g => named.Epoch < g.Next)
+            : known.Id != id && known.Id != HistoryId.None ? Zxid.Zero
+            : Find(g => g.Contains(known.Last));
+    }
+}
+
+/// <summary>Files that were set aside together.</summary>
+/// <param name="Prefix">The start of their names, with the dot.</param>
+/// <param name="Names">Their original names, in order.</param>
+/// <param name="HasAlarm">Whether they may contain acknowledged writes that the tree lacks.</param>
+internal sealed record RecordSet(string Prefix, IReadOnlyList<string> Names, bool HasAlarm)
+{
+    /// <summary>Whether they are the files of a damaged replica.</summary>
+    public bool IsOfDamage => !Prefix.StartsWith(SetAsideRecords.Prefix, StringComparison.Ordinal);
+}
