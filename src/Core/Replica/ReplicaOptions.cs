@@ -86,8 +86,8 @@ public sealed record ReplicaOptions
     /// <summary>The interval at which the leader searches for empty containers and expired TTL nodes. Default 60,000.</summary>
     public int ContainerCheckInterval { get; init; } = 60_000;
 
-    /// <summary>The maximum number of nodes that are deleted after one search. Default 10,000.</summary>
-    public int ContainerMaxPerCheck { get; init; } = 10_000;
+    /// <summary>The maximum number of nodes deleted after one search. Default 1,000,000: no limit.</summary>
+    public int ContainerMaxPerCheck { get; init; } = 1_000_000;
 
     /// <summary>The ensemble's secret, at least 16 bytes. Session passwords are HMACs with this key.</summary>
     public ReadOnlyMemory<byte> Secret { get; init; }

@@ -72,7 +72,8 @@ internal static class ClientKeys
                 "znode.container.checkIntervalMs", "ms", nameof(ReplicaOptions.ContainerCheckInterval), "interval for deleting empty containers and expired nodes",
                 (o, v) => o with { ContainerCheckInterval = (int)v }).Clamped(),
             KeyFactories.Replica.Number(
-                "znode.container.maxPerMinute", "nodes", nameof(ReplicaOptions.ContainerMaxPerCheck), "nodes deleted per interval",
+                "znode.container.maxPerMinute", "nodes", nameof(ReplicaOptions.ContainerMaxPerCheck),
+                "nodes deleted per interval; the maximum means all",
                 (o, v) => o with { ContainerMaxPerCheck = (int)v }).Clamped(),
             KeyFactories.Replica.Switch(
                 "enforceQuota", o => o.EnforceQuota, "rejects writes above a hard quota. Ensemble-wide", (o, on) => o with { EnforceQuota = on }),

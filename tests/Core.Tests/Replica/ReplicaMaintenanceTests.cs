@@ -113,6 +113,21 @@ public class ReplicaMaintenanceTests
     }
 
     [Fact]
+    public void Node_collection_has_no_limit_by_default()
+    {
+        var ensemble = new TestEnsemble(1, new ReplicaOptions { ContainerCheckInterval = 10_000 });
+        var client = new TestClient(ensemble[1]).Connect(timeout: 40_000);
+        for (var i = 0; i < 10_500; i++)
+        {
+            client.Send(OpCode.CreateTtl, Frames.Create($"/t{i}", flags: 5, ttl: 1));
+            ensemble.Run();
+        }
+
+        ensemble.Advance(19_000);
+        Assert.Equal(["zookeeper"], client.Children("/"));
+    }
+
+    [Fact]
     public void Snapshot_taken_during_writes_restores_all_nodes_and_sessions()
     {
         var ensemble = new TestEnsemble(1);

@@ -24,6 +24,7 @@ internal interface IInternalRequestProcessor
 internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState state, IInternalRequestProcessor requests, long now)
 {
     private const int MaxPerStep = 256;
+    private const int Unlimited = 1_000_000;
 
     /// <summary>Milliseconds between the steps of one search.</summary>
     private const int Pause = 5;
@@ -45,7 +46,9 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
             _collectable.Clear();
             _collected = 0;
             _hasMoreToCheck = state.Tree.FindCollectable(now.Wall, Math.Min(MaxPerStep, options.ContainerMaxPerCheck - _found), _collectable);
-            _found += _collectable.Count;
+
+            // With a limit, a program that uses new names of locks any faster would fill the servers' memory.
+            _found += options.ContainerMaxPerCheck < Unlimited ? _collectable.Count : 0;
         }
 
         while (_collected < _collectable.Count && requests.HasCapacity)
