@@ -7,6 +7,7 @@ using GrainKeeper.Core;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
@@ -312,6 +313,20 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
 
     protected override void ReadLog(ZabEffect.ReadLog read) => _inputs.Enqueue(new ReplicaInput.Zab(new ZabInput.LogRead(
         read.RequestId, read.After.Value < PurgedUpTo ? null : _disk.Image.Read(read.After, read.UpTo, read.MaxBytes))));
+
+    protected override void Note(ReplicaEffect effect)
+    {
+        if (effect is ReplicaEffect.ReadHistory(var query))
+        {
+            var page = new HistoryPageBuilder(query, new Zxid(PurgedUpTo));
+            foreach (var txn in _disk.Image.Log.Where(t => t.Zxid > page.Position).TakeWhile(_ => !page.IsFull))
+            {
+                page.Add(txn);
+            }
+
+            _inputs.Enqueue(new ReplicaInput.HistoryRead(page));
+        }
+    }
 
     protected override void OnRoleChanged(ZabEffect.RoleChanged changed)
     {

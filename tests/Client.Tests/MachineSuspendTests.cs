@@ -14,10 +14,10 @@ public sealed class MachineSuspendTests
     public void Disconnected_session_lease_is_cancelled_right_after_the_machine_resumes()
     {
         var time = new SuspendableTimeProvider();
-        using var continuity = new SessionLease(time);
-        continuity.Renew();
-        var lost = continuity.Token;
-        continuity.ExpireAfter(Timeout);
+        var lease = new SessionLease(time, holders => holders.Single().Cancel());
+        using var lost = new CancellationTokenSource();
+        lease.Attached(time.GetTimestamp(), Timeout * 3 / 2);
+        lease.Add(lost);
         time.Sleep(Timeout / 2);
         Assert.InRange(time.FireTimer(), TimeSpan.Zero, TimeSpan.FromSeconds(1));
         Assert.False(lost.IsCancellationRequested);

@@ -23,7 +23,9 @@ public sealed class ThreadPoolStarvationTests
         }
 
         // Without the monitor the runtime would need half a minute to create this many threads.
-        var isAnswered = await Task.Factory.StartNew(() => client.SetDataAsync("/a", new byte[1]).Wait(Timeout), TaskCreationOptions.LongRunning);
+        var isAnswered = await Task.Factory.StartNew(
+            () => Task.Run(() => client.SetDataAsync("/a", new byte[1])).Wait(Timeout),
+            TaskCreationOptions.LongRunning);
         var problem = ThreadPoolStarvationGuard.OfProcess.Problem;
         free.Set();
         ended.Wait();

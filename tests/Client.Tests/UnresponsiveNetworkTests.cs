@@ -38,7 +38,7 @@ public sealed class UnresponsiveNetworkTests
     }
 
     [Fact]
-    public Task Slow_reply_beyond_the_silence_limit_arrives_and_keeps_the_locks() =>
+    public Task Slow_reply_beyond_the_silence_limit_arrives_and_keeps_the_session() =>
         StallMeter.RepeatIfStalledAsync(async () =>
     {
         await using var silo = await TestSilo.StartNewAsync(withClientPort: true);
@@ -53,8 +53,11 @@ public sealed class UnresponsiveNetworkTests
         var began = Stopwatch.GetTimestamp();
         Assert.Equal(700_000, (await client.GetDataAsync("/large")).Data.Length);
         Assert.True(Stopwatch.GetElapsedTime(began) > client.SessionTimeout * 2 / 3, "the answer arrived too early for this test");
-        Assert.False(held.Lost.IsCancellationRequested);
+        Assert.NotNull(await client.ExistsAsync(held.Path));
         Assert.Equal([ClientState.Connected], states);
+
+        // The parts of an answer do not show that the servers have received the client's pings.
+        Assert.True(held.Lost.IsCancellationRequested);
     });
 
     [Fact]
@@ -77,7 +80,8 @@ public sealed class UnresponsiveNetworkTests
 
         // The client cannot know whether the session is still valid.
         Assert.True(held.Lost.IsCancellationRequested);
-        await Eventually.Is(() => client.State == ClientState.Connected && !client.LeaseToken.IsCancellationRequested, "a valid lease of the session", 60_000);
+        await using var next = await new DistributedLock(client, "/next").AcquireAsync();
+        Assert.Equal((session, false), (client.SessionId, next.Lost.IsCancellationRequested));
     });
 
     [Fact]

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using GrainKeeper.Contracts.Trees;
 
 namespace GrainKeeper.Client.Connections;
@@ -18,8 +19,13 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
 
     public int Server => server;
 
+    /// <summary>Continues on the thread pool, because a grain call runs the program's filters and loggers.</summary>
+    internal static ConfiguredTaskAwaitable LeaveSessionThread() =>
+        Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+
     public async ValueTask SendAsync(ReadOnlyMemory<byte> frames, CancellationToken cancellationToken)
     {
+        await LeaveSessionThread();
         var batch = new FrameBatch(++_sent, frames.ToArray());
         var pause = MinRetryDelay;
         while (true)
@@ -41,6 +47,7 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
 
     public async ValueTask<ReadOnlyMemory<byte>> ReceiveAsync(CancellationToken cancellationToken)
     {
+        await LeaveSessionThread();
         var batch = await RetryAfterTimeoutAsync(() => ReceiveAsync(WaitMilliseconds, cancellationToken)).ConfigureAwait(false);
         if (batch.Bytes.Length > 0)
         {
@@ -58,6 +65,7 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
             return;
         }
 
+        await LeaveSessionThread();
         try
         {
             if (!clusterConnection.Lost.IsCancellationRequested)

@@ -10,6 +10,7 @@ internal sealed class GrainDialer(GrainKeeperClientOptions options) : IServerDia
 {
     public async Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
+        await GrainConnection.LeaveSessionThread();
         var gateway = await GatewayPool.Shared.RentAsync(options.ClusterId, endpoint, cancellationToken).ConfigureAwait(false);
         try
         {
@@ -58,6 +59,7 @@ internal sealed class ClusterClientDialer(GrainKeeperClientOptions options, IGra
 
     public async Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
+        await GrainConnection.LeaveSessionThread();
         var gateway = new ClusterClientConnection(grains);
         var info = await GrainInvoker.InvokeAsync(gateway, g => g.GetGrain<IServerInfoGrain>(0).GetInfo(), cancellationToken).ConfigureAwait(false);
 

@@ -72,6 +72,7 @@ public sealed partial class GrainKeeperClient
         _session.SendAsync(
             new PendingRequest<IReadOnlyList<TreeReadResult>>(OpCode.MultiRead, RequestBodies.Reads(reads, _session.Chroot), null, ReplyBodies.Reads)
             {
+                Paths = [.. reads.Select(r => r is TreeRead.Data data ? data.Path : ((TreeRead.Children)r).Path)],
                 Consistency = consistency ?? _options.ReadConsistency,
             },
             cancellationToken);

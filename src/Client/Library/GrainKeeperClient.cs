@@ -2,7 +2,10 @@ using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
@@ -99,7 +102,18 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         return Start(options, new ServerDialer(options), Random.Shared);
     }
 
-    internal static GrainKeeperClient Start(GrainKeeperClientOptions options, IServerDialer dialer, Random random) => new(new ClientSession(options, dialer, random), options, dialer);
+    internal static GrainKeeperClient Start(
+        GrainKeeperClientOptions options, IServerDialer dialer, Random random, SessionScheduler? scheduler = null) =>
+        new(new ClientSession(options, dialer, random, scheduler ?? SessionThread.AddSession()), options, dialer);
+
+    /// <summary>Returns the client behind an interface.</summary>
+    /// <exception cref="ArgumentException">The implementation has none.</exception>
+    internal static GrainKeeperClient Of(IGrainKeeperClient client) => client.Unwrap() ?? throw new ArgumentException(
+        $"recipes and caches need a session, and {client.GetType().Name} has none: "
+            + "return the wrapped client from Unwrap, or test with the package GrainKeeper.Testing",
+        nameof(client));
+
+    GrainKeeperClient IGrainKeeperClient.Unwrap() => this;
 
     internal static async Task<GrainKeeperClient> ConnectAsync(
         GrainKeeperClientOptions options, IServerDialer dialer, Random random, CancellationToken cancellationToken)
@@ -191,7 +205,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     /// <inheritdoc/>
     public async Task<Stat?> ExistsAsync(string path, Action<WatchEvent>? watch = null, ReadConsistency? consistency = null, CancellationToken cancellationToken = default) =>
-        (await GetStatAsync(path, watch, consistency, cancellationToken).ConfigureAwait(false)).Stat;
+        (await GetStatAsync(path, watch, consistency, cancellationToken).ConfigureAwait(KeepsContext)).Stat;
 
     /// <inheritdoc/>
     public Task<NodeStat> GetStatAsync(string path, Action<WatchEvent>? watch = null, ReadConsistency? consistency = null, CancellationToken cancellationToken = default) =>
@@ -238,16 +252,14 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     /// <inheritdoc/>
     public Task<MultiResult> MultiAsync(IReadOnlyList<TreeOperation> operations, CancellationToken cancellationToken = default) =>
-        SendAsync(
-            OpCode.Multi, RequestBodies.Multi(operations, _session.Chroot), null, (ref JuteReader r) => ReplyBodies.Multi(ref r, _session.Chroot), cancellationToken);
+        _session.SendAsync(MultiRequest(operations), cancellationToken);
 
     /// <inheritdoc/>
     public async Task<IAsyncDisposable> AddWatchAsync(
         string path, WatchMode mode, Action<WatchEvent> watch, WatchPosition? fromZxid = null, CancellationToken cancellationToken = default)
     {
         var added = new PersistentWatch(SlotOf(mode), path, watch, PositionOf(fromZxid));
-        await _session.WatchAsync(added, cancellationToken).ConfigureAwait(false);
-        return new WatchHandle(this, added);
+        return await SetWatchAsync(added, cancellationToken).ConfigureAwait(KeepsContext);
     }
 
     /// <inheritdoc/>
@@ -260,37 +272,36 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         var watch = new PersistentWatch(SlotOf(mode), path, stream.Add, PositionOf(fromZxid))
         {
             MaxEvents = stream.MaxPastEvents, WaitForCapacity = stream.WaitForCapacityAsync, Failed = stream.Complete,
+            IsInternal = true,
         };
-        await _session.WatchAsync(watch, cancellationToken).ConfigureAwait(false);
-        await using var handle = new WatchHandle(this, watch).ConfigureAwait(false);
-        using var end = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        Task over = _session.Completion.ContinueWith(t => stream.Complete(t.Exception!.InnerException!), end.Token, TaskContinuationOptions.None, TaskScheduler.Default);
-        try
+        var handle = await SetWatchAsync(watch, cancellationToken).ConfigureAwait(KeepsContext);
+        await using var handleEnd = handle.ConfigureAwait(KeepsContext);
+        while (await stream.NextAsync(KeepsContext, cancellationToken).ConfigureAwait(KeepsContext) is { } change)
         {
-            while (await stream.NextAsync(cancellationToken).ConfigureAwait(false) is { } change)
-            {
-                yield return change;
-            }
-        }
-        finally
-        {
-            await end.CancelAsync().ConfigureAwait(false);
-            await over.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            yield return change;
         }
     }
 
     /// <inheritdoc/>
     public async Task RemoveWatchesAsync(string path, WatcherType type = WatcherType.Any, CancellationToken cancellationToken = default)
     {
-        await SendAsync(OpCode.RemoveWatches, RequestBodies.PathMode(_session.Chroot.ToServer(path), (int)type), path, ReplyBodies.Nothing, cancellationToken).ConfigureAwait(false);
-        _session.Watches.RemoveAll(path, type switch
+        ClientWatchKind[] slots = type switch
         {
             WatcherType.Children => [ClientWatchKind.Child],
             WatcherType.Data => [ClientWatchKind.Data, ClientWatchKind.Exist],
             WatcherType.Persistent => [ClientWatchKind.Persistent],
             WatcherType.PersistentRecursive => [ClientWatchKind.Recursive],
             _ => [ClientWatchKind.Data, ClientWatchKind.Exist, ClientWatchKind.Child, ClientWatchKind.Persistent, ClientWatchKind.Recursive],
-        });
+        };
+        var body = RequestBodies.PathMode(_session.Chroot.ToServer(path), (int)type);
+        await SendAsync(OpCode.RemoveWatches, body, path, Removed, cancellationToken).ConfigureAwait(KeepsContext);
+
+        // Runs in order with the answers that set later watches, also if the caller has cancelled.
+        bool Removed(ref JuteReader reader)
+        {
+            _session.OnWatchesRemoved(path, slots);
+            return true;
+        }
     }
 
     /// <inheritdoc/>
@@ -320,12 +331,16 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     {
         _writeGroups.Flush();
         await TransactionCleaner.DisposeAsync().ConfigureAwait(false);
-        await _session.DisposeAsync().ConfigureAwait(false);
+        await _session.DisposeAsync().ConfigureAwait(KeepsContext);
         await _transactions.DisposeAsync().ConfigureAwait(false);
     }
 
-    /// <summary>Cancelled when the client can no longer guarantee that the session was valid without interruption; see <see cref="SessionLease"/>.</summary>
-    internal CancellationToken LeaseToken => _session.LeaseToken;
+    internal ClientSession Session => _session;
+
+    internal RecipeState Recipes { get; } = new();
+
+    /// <inheritdoc cref="SessionScheduler.KeepsContext"/>
+    internal bool KeepsContext => _session.Scheduler.KeepsContext;
 
     /// <summary>Why every server's address refuses connections; null while at least one may accept them.</summary>
     internal string? ConnectionRefusal => _session.IsRefusedByAll ? _session.Failures : null;
@@ -337,16 +352,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     internal string? ConnectFailures => _session.HasFailed ? _session.Failures : null;
 
     /// <summary>Whether the session has ended permanently.</summary>
-    internal bool IsSessionEnded => _session.Completion.IsCompleted;
-
-    /// <summary>
-    /// Waits for a task that a one-time watch completes. If the session ends permanently first, throws the session's
-    /// error, because the watch can no longer fire.
-    /// </summary>
-    internal Task WaitForWatchAsync(Task fired) => Task.WhenAny(fired, _session.Completion).Unwrap();
-
-    /// <summary>Removes the callback of a one-time watch on a node's data, so that an abandoned wait does not keep its memory until the node changes.</summary>
-    internal void ForgetDataWatch(string path, Action<WatchEvent> callback) => _session.Watches.Remove(ClientWatchKind.Data, path, callback);
+    internal bool IsSessionEnded => _session.EndedBy is not null;
 
     /// <summary>Reports an exception of the program's code in the same way as that of a watch callback.</summary>
     internal void ReportCallbackFailure(Exception error) => _session.ReportCallbackFailure(error);
@@ -389,9 +395,17 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     /// Completes when all callbacks that were queued before this call have run. The callback of an event is queued
     /// before the answer to the request that caused the event is processed.
     /// </summary>
-    internal Task DrainCallbacksAsync() => _session.DrainCallbacksAsync();
+    internal Task DrainCallbacksAsync() => _session.RunAsync(_session.DrainCallbacksAsync);
 
     internal TimeProvider Time => _options.TimeProvider;
+
+    internal PendingRequest<MultiResult> MultiRequest(IReadOnlyList<TreeOperation> operations) =>
+        new(OpCode.Multi, RequestBodies.Multi(operations, _session.Chroot), null, DecodeMulti)
+        {
+            Paths = [.. operations.Select(operation => operation.NodePath)],
+        };
+
+    private MultiResult DecodeMulti(ref JuteReader reader) => ReplyBodies.Multi(ref reader, _session.Chroot);
 
     private Task<T> SendAsync<T>(OpCode type, ReadOnlyMemory<byte> body, string? path, ReplyDecoder<T> decoder, CancellationToken cancellationToken) =>
         _session.SendAsync(new PendingRequest<T>(type, body, path, decoder), cancellationToken);
@@ -416,24 +430,15 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         return new WatchEventPosition(new Zxid(position.Zxid), position.Index);
     }
 
-    private async Task UnwatchAsync(PersistentWatch watch)
-    {
-        if (!_session.Watches.Remove(watch) || State is ClientState.Closed or ClientState.Expired or ClientState.AuthFailed)
+    private Task<WatchHandle> SetWatchAsync(PersistentWatch watch, CancellationToken cancellationToken) =>
+        ClientTelemetry.Measure(OpCode.ResumeWatches, watch.Path, _session.RunAsync(async () =>
         {
-            return;
-        }
+            await _session.WatchAsync(watch, cancellationToken).ConfigureAwait(true);
+            return new WatchHandle(this, watch);
+        }));
 
-        var type = watch.Slot == ClientWatchKind.Persistent ? WatcherType.Persistent : WatcherType.PersistentRecursive;
-        try
-        {
-            await SendAsync(OpCode.RemoveWatches, RequestBodies.PathMode(_session.Chroot.ToServer(watch.Path), (int)type), watch.Path, ReplyBodies.Nothing, default).ConfigureAwait(false);
-        }
-        catch (GrainKeeperException e) when (e.Code is ErrorCode.NoWatcher or ErrorCode.ConnectionLoss or ErrorCode.SessionExpired or ErrorCode.Throttled)
-        {
-            // The server drops the watch together with the connection, and the next connection does not set it again.
-            return;
-        }
-    }
+    private Task UnwatchAsync(PersistentWatch watch) =>
+        _session.RunAsync(() => _session.WaitWhileAnsweredAsync(_session.UnwatchAsync(watch)));
 
     private sealed class WatchHandle(GrainKeeperClient client, PersistentWatch watch) : IAsyncDisposable
     {

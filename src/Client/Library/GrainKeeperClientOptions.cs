@@ -79,7 +79,8 @@ public sealed record GrainKeeperClientOptions
     public ReadConsistency ReadConsistency { get; init; } = ReadConsistency.Sequential;
 
     /// <summary>
-    /// Whether the client adds threads to the process's thread pool, up to 1,000, while the program blocks the existing ones. Otherwise the session may expire unnoticed. Default true. A server in the same process always does this.
+    /// Whether the client adds threads to the process's thread pool, up to 1,000, while the program blocks the existing
+    /// ones. Otherwise callers and callbacks are delayed. Default true. A server in the same process always does this.
     /// </summary>
     public bool GrowThreadPool { get; init; } = true;
 
@@ -92,7 +93,7 @@ public sealed record GrainKeeperClientOptions
     /// <summary>Called with the exception of a failed callback. If null, such exceptions are written to <see cref="Logger"/>, or without a logger to <see cref="System.Diagnostics.Trace"/>.</summary>
     public Action<Exception>? CallbackFailed { get; init; }
 
-    /// <summary>The clock. Default: the system's clock.</summary>
+    /// <summary>The clock of pings and leases, which must keep pace with the servers. Default: the system's.</summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
     /// <summary>Checks the ranges of all options.</summary>

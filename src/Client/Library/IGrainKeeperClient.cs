@@ -44,6 +44,12 @@ public interface IGrainKeeperClient : IAsyncDisposable
     /// <summary>The last transaction that the session has seen.</summary>
     long LastZxid { get; }
 
+    /// <summary>
+    /// Returns the client whose session the recipes and caches use; null if this implementation has none. A decorator
+    /// forwards the call.
+    /// </summary>
+    GrainKeeperClient? Unwrap() => null;
+
     /// <summary>Waits until a server has accepted the session for the first time.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="ConnectionLossException">No server accepted it within <see cref="GrainKeeperClientOptions.ConnectTimeout"/>; the message states the reason for each. The client continues to try.</exception>

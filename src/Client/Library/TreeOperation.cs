@@ -10,6 +10,14 @@ public abstract record TreeOperation
     {
     }
 
+    internal string NodePath => this switch
+    {
+        Create create => create.Path,
+        Delete delete => delete.Path,
+        SetData set => set.Path,
+        _ => ((Check)this).Path,
+    };
+
     /// <summary>Creates a node.</summary>
     /// <param name="Path">Its path.</param>
     /// <param name="Data">Its data.</param>

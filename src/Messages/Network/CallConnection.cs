@@ -46,7 +46,14 @@ internal sealed class CallConnection : IAsyncDisposable
 
     /// <summary>Tries the addresses of a server in turn. A socket with raw options can connect only once.</summary>
     /// <exception cref="SocketException">The last address has failed too.</exception>
-    public static async Task<Socket> ConnectAsync(IPEndPoint[] addresses, CancellationToken cancellationToken)
+    public static Task<Socket> ConnectAsync(IPEndPoint[] addresses, CancellationToken cancellationToken) =>
+        ConnectAsync(addresses, static (socket, to, token) => socket.ConnectAsync(to, token), cancellationToken);
+
+    /// <inheritdoc cref="ConnectAsync(IPEndPoint[], CancellationToken)"/>
+    public static async Task<Socket> ConnectAsync(
+        IPEndPoint[] addresses,
+        Func<Socket, IPEndPoint, CancellationToken, ValueTask> connect,
+        CancellationToken cancellationToken)
     {
         for (var i = 0; ; i++)
         {
@@ -57,7 +64,7 @@ internal sealed class CallConnection : IAsyncDisposable
             limit.CancelAfter(isLast ? Timeout.InfiniteTimeSpan : AddressTimeout);
             try
             {
-                await socket.ConnectAsync(addresses[i], limit.Token).ConfigureAwait(false);
+                await connect(socket, addresses[i], limit.Token).ConfigureAwait(false);
                 return socket;
             }
             catch (Exception e)

@@ -117,7 +117,7 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
     {
         try
         {
-            return settings.ToOptions();
+            return settings.ToOptions() with { RenewSession = true };
         }
         catch (Exception e) when (e is FormatException or ArgumentException)
         {

@@ -84,6 +84,54 @@ public sealed class ConfigurationTests : IAsyncLifetime
         await Eventually.Is(() => provider.TryGet("Level", out var level) && level == "Debug", "the corrected value");
     }
 
+    [Fact]
+    public async Task New_unreadable_node_is_omitted_but_one_in_use_keeps_all_old_values()
+    {
+        await using var writer = await _replica.ConnectAsync();
+        await writer.CreateAsync("/app");
+        await writer.CreateAsync("/app/Password", "old");
+        using var provider = Provider("/app");
+        provider.Load();
+
+        await writer.CreateAsync("/app/Other", "x", acl: SubtreeCacheTests.Unreadable);
+        await writer.CreateAsync("/app/User", "old");
+        await Eventually.Is(() => provider.TryGet("User", out _), "the readable key");
+        Assert.StartsWith("the configuration /app lacks /app/Other: ", provider.Problem, StringComparison.Ordinal);
+        await writer.SetAclAsync("/app/Password", SubtreeCacheTests.Unreadable);
+        await writer.SetDataAsync("/app/User", "new");
+
+        await Eventually.Is(() => provider.Problem!.Contains("stale because of /app/Password"), "the report");
+        Assert.True(provider.TryGet("User", out var user) && user == "old");
+    }
+
+    [Fact]
+    public async Task Optional_source_does_not_wait_for_servers_that_refuse_connections()
+    {
+        _replica.SwitchOff(1, 2, 3);
+        using var provider = Provider("/app", optional: true);
+
+        await Task.Run(provider.Load).WaitAsync(LoopbackReplica.Options().AttemptTimeout / 2);
+
+        Assert.StartsWith("the configuration /app is not loaded: ", provider.Problem, StringComparison.Ordinal);
+        _replica.SwitchOn(1, 2, 3);
+        await Eventually.Is(() => provider.Problem is null, "the load");
+    }
+
+    [Theory]
+    [InlineData("a:1,b:1/app", "no", true)]
+    [InlineData("", "no", true)]
+    [InlineData("", "yes", false)]
+    [InlineData("other:1", "no", false)]
+    public void Credentials_of_the_host_go_only_to_its_servers(string servers, string tls, bool areUsed)
+    {
+        using var host = new ConfigurationManager
+        {
+            ["GrainKeeper:Servers"] = servers, ["GrainKeeper:Tls"] = tls, ["GrainKeeper:Credentials"] = "digest:a:b",
+        };
+
+        Assert.Equal(areUsed ? 1 : 0, GrainKeeperConfigurationExtensions.OptionsFor("a:1", host).Credentials.Count);
+    }
+
     private GrainKeeperConfigurationProvider Provider(string path, bool optional = false, int max = 100, Action<Exception>? failed = null) => new(
         new GrainKeeperConfigurationSource
         {

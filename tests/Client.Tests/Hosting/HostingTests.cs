@@ -1,11 +1,14 @@
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
+using GrainKeeper.Client.Configuration;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Telemetry;
+using GrainKeeper.Core.Tree;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 
 namespace GrainKeeper.Client.Tests.Hosting;
@@ -28,6 +31,10 @@ public sealed class HostingTests
             ["GrainKeeper:Credentials:0"] = "digest:alice:secret",
         });
         builder.AddGrainKeeperClient();
+        builder.Services.AddSingleton<TimeProvider>(new AdvanceableTimeProvider());
+        builder.Configuration.AddGrainKeeper($"localhost:{silo.GatewayPort}", "/app", optional: true);
+        builder.AddGrainKeeperConfiguration("/more", optional: true);
+        builder.Logging.AddFakeLogging();
         builder.Services.AddKeyedGrainKeeperClient("other", s => (s.Servers, s.ClusterId, s.AttemptTimeout) = ($"localhost:{silo.GatewayPort}", TestSilo.Cluster, TimeSpan.FromSeconds(20)));
         builder.Services.AddHealthChecks().AddGrainKeeper().AddGrainKeeper("other", key: "other");
         using var host = builder.Build();
@@ -41,6 +48,19 @@ public sealed class HostingTests
         Assert.Equal([HealthStatus.Healthy, HealthStatus.Healthy], report.Entries.Values.Select(e => e.Status));
 
         await MeasureAsync(client);
+        Assert.Same(TimeProvider.System, client.Time);
+        var own = new AclList(AclList.Open.Select(entry => entry with { Scheme = "auth", Id = string.Empty }));
+        foreach (var path in (string[])["/app", "/app/A", "/more", "/more/B"])
+        {
+            await client.CreateAsync(path, "1", acl: own);
+        }
+
+        await Eventually.Is(() => builder.Configuration["A"] + builder.Configuration["B"] == "11", "both sources");
+        await client.DeleteSubtreeAsync("/more");
+        var log = host.Services.GetFakeLogCollector();
+        await Eventually.Is(() => log.GetSnapshot().Any(line => line.Message.Contains("/more is stale")), "a warning");
+        report = await host.Services.GetRequiredService<HealthCheckService>().CheckHealthAsync();
+        Assert.Equal((HealthStatus.Degraded, "1"), (report.Entries["grainkeeper"].Status, builder.Configuration["B"]));
         await silo.StopAsync();
         await Eventually.Is(() => client.State == ClientState.Connecting, "the loss");
         report = await host.Services.GetRequiredService<HealthCheckService>().CheckHealthAsync();

@@ -27,7 +27,9 @@ public sealed class RecipeFailureTests : RecipeTest
             new ServiceDirectory(client, "/services").RunAsync("web", new ServiceInstance("a", default), CancellationToken.None),
             new ServiceDirectory(client, "/services").ObserveAsync("mail").CountAsync().AsTask(),
         ];
-        await Eventually.Is(() => Replica.Status.Watches == watches + waits.Length + 1, "a watch of each wait, and two of the double barrier");
+        await Eventually.Is(
+            () => Replica.Status.Watches == watches + waits.Length + 2,
+            "a watch of each wait, and three of the double barrier");
 
         await (expires ? ExpireAsync(client) : client.DisposeAsync().AsTask());
 
@@ -64,8 +66,7 @@ public sealed class RecipeFailureTests : RecipeTest
 
         await client.DisposeAsync();
 
-        // A cancellation token runs its newest callback first. If the released lock were still registered, it would be reported as lost before the held one.
-        await Eventually.Is(() => held.Lost.IsCancellationRequested, "the loss of the lock");
+        Assert.True(held.Lost.IsCancellationRequested);
         Assert.False(released.Lost.IsCancellationRequested);
     }
 
@@ -130,14 +131,13 @@ public sealed class RecipeFailureTests : RecipeTest
         var fast = await ConnectAsync(LoopbackReplica.Options("two:2"));
         var slow = await ConnectAsync(LoopbackReplica.Options("one:1"));
         var (fastMember, slowMember) = (Member(fast), Member(slow));
-
-        // The member that enters first watches its own node until it leaves. The slow member must be first, so that only one watch remains below.
         var entering = slowMember.EnterAsync();
-        await Eventually.Is(() => Replica.Status is { Ephemerals: 1, Watches: 2 }, "the first member to wait");
+        await Eventually.Is(() => Replica.Status is { Ephemerals: 1, Watches: 3 }, "the first member to wait");
         await SoonAsync(Task.WhenAll(entering, fastMember.EnterAsync()));
         await slow.SyncAsync();
         var leaving = slowMember.LeaveAsync();
-        await Eventually.Is(() => Replica.Status is { Ephemerals: 1, Watches: 1 }, "the slow member to wait");
+        await Eventually.Is(() => Replica.Status.Ephemerals == 1, "the slow member to leave");
+        Assert.False(leaving.IsCompleted);
 
         Replica.SwitchOff(1);
         await SoonAsync(fastMember.LeaveAsync());
@@ -157,7 +157,7 @@ public sealed class RecipeFailureTests : RecipeTest
         var renewing = await ConnectAsync(LoopbackReplica.Options("one:1") with { RenewSession = true });
         var other = await ConnectAsync(LoopbackReplica.Options("two:2") with { SessionTimeout = TimeSpan.FromSeconds(60) });
         var entering = new DistributedDoubleBarrier(renewing, "/double", members: 2).EnterAsync();
-        await Eventually.Is(() => Replica.Status is { Ephemerals: 1, Watches: 2 }, "the first member to wait");
+        await Eventually.Is(() => Replica.Status is { Ephemerals: 1, Watches: 3 }, "the first member to wait");
 
         await ExpireAsync(renewing);
 

@@ -43,6 +43,12 @@ internal static class ShopProgram
             return;
         }
 
+        if (args[0] == nameof(BusyProgramTests))
+        {
+            BusyProgramTests.Run(args[1], args[2]);
+            return;
+        }
+
         var (way, wanted, order) = (args[0], args[1], int.Parse(args[2], CultureInfo.InvariantCulture));
         await using var client = await GrainKeeperClient.ConnectAsync(
             new GrainKeeperClientOptions { Servers = ConnectString.Parse("localhost:" + args[3]), ClusterId = TestSilo.Cluster, SessionTimeout = TimeSpan.FromSeconds(int.Parse(args[6], CultureInfo.InvariantCulture)) });

@@ -1,47 +1,55 @@
-using System.Text;
-using System.Threading.Channels;
+using System.Diagnostics;
+using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Configuration;
 
-/// <summary>Reads a node and its descendants. Reloads them after each change, and after each new connection, because changes may have been missed while disconnected.</summary>
-internal sealed class GrainKeeperConfigurationProvider(GrainKeeperConfigurationSource source, Func<GrainKeeperClientOptions, GrainKeeperClient> start)
+/// <summary>Provides the snapshots of a <see cref="SubtreeCache"/> as keys, and reports when they are stale.</summary>
+internal sealed partial class GrainKeeperConfigurationProvider(
+    GrainKeeperConfigurationSource source, Func<GrainKeeperClientOptions, GrainKeeperClient> start)
     : ConfigurationProvider, IDisposable
 {
-    private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(2);
-    private static readonly TimeSpan CloseTimeout = TimeSpan.FromSeconds(2);
-    private readonly Channel<bool> _changes = Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
-    private readonly CancellationTokenSource _stop = new();
+    private static readonly TimeSpan CloseTimeout = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan StartPoll = TimeSpan.FromMilliseconds(20);
+
+    private readonly string _path = Chroot.Node(source.Path);
+    private readonly Lock _reporting = new();
     private GrainKeeperClient? _client;
-    private Task? _reloading;
-    private bool _isWatched;
+    private SubtreeCache? _cache;
+    private volatile SubtreeSnapshot? _loaded;
+    private string? _reported;
+
+    /// <summary>Why the keys may differ from the tree; null if they follow it.</summary>
+    internal string? Problem => _cache is { Current: var snapshot } ? Describe(snapshot) : null;
+
+    /// <summary>Returns the providers of this kind in a configuration.</summary>
+    internal static IEnumerable<GrainKeeperConfigurationProvider> In(IConfiguration? configuration) =>
+        ((configuration as IConfigurationRoot)?.Providers ?? []).SelectMany(provider => provider switch
+        {
+            GrainKeeperConfigurationProvider own => [own],
+            ChainedConfigurationProvider chained => In(chained.Configuration),
+            _ => [],
+        });
 
     public override void Load()
     {
-        if (_client is not null)
+        if (_cache is not null)
         {
-            _changes.Writer.TryWrite(true);
+            _cache.Check();
             return;
         }
 
         var client = _client = start(source.Client with { RenewSession = true });
-        client.StateChanged += state =>
-        {
-            if (state == ClientState.Connected)
-            {
-                _changes.Writer.TryWrite(true);
-            }
-        };
         try
         {
-            // The configuration interface is synchronous.
-            Task.Run(() => FirstAsync(client)).GetAwaiter().GetResult();
-        }
-        catch (Exception e) when (source.Optional && e is GrainKeeperException or InvalidOperationException)
-        {
-            _changes.Writer.TryWrite(true);
+            _cache = new SubtreeCache(client, _path, SubtreeCacheOptions.Largest with
+            {
+                MaxNodes = source.MaxNodes, Delay = source.ReloadDelay, ChecksAll = true,
+            });
+            Take(source.Optional ? WaitBriefly(client, _cache) : Wait(client, _cache));
         }
         catch
         {
@@ -50,119 +58,157 @@ internal sealed class GrainKeeperConfigurationProvider(GrainKeeperConfigurationS
             throw;
         }
 
-        _reloading = Task.Run(() => ReloadAsync(client));
+        _ = Task.Run(() => FollowAsync(client, _cache));
     }
 
-    public void Dispose()
+    public void Dispose() => _client?.DisposeAsync().AsTask().Wait(CloseTimeout);
+
+    /// <summary>Logs to the host from now on, unless the source has a logger. Repeats the present problem.</summary>
+    internal void UseLogger(ILogger logger)
     {
-        _stop.Cancel();
-        var closing = Task.Run(async () =>
+        lock (_reporting)
         {
-            await (_reloading ?? Task.CompletedTask).ConfigureAwait(false);
-            if (_client is { } client)
+            if (_client?.Session.Log is { Target: null } log)
             {
-                await client.DisposeAsync().ConfigureAwait(false);
-            }
-        });
-        closing.Wait(CloseTimeout);
-    }
-
-    private async Task FirstAsync(GrainKeeperClient client)
-    {
-        await client.ConnectedAsync(_stop.Token).ConfigureAwait(false);
-        await WatchAsync(client).ConfigureAwait(false);
-        Data = await ReadAsync(client).ConfigureAwait(false) ?? throw new InvalidOperationException($"the configuration node {source.Path} does not exist: create it, or make the source optional");
-    }
-
-    private async Task WatchAsync(GrainKeeperClient client)
-    {
-        if (!_isWatched)
-        {
-            await client.AddWatchAsync(source.Path, WatchMode.PersistentRecursive, _ => _changes.Writer.TryWrite(true), cancellationToken: _stop.Token).ConfigureAwait(false);
-            _isWatched = true;
-        }
-    }
-
-    private async Task ReloadAsync(GrainKeeperClient client)
-    {
-        while (!_stop.IsCancellationRequested)
-        {
-            try
-            {
-                await _changes.Reader.ReadAsync(_stop.Token).ConfigureAwait(false);
-                await Task.Delay(source.ReloadDelay, _stop.Token).ConfigureAwait(false);
-                _changes.Reader.TryRead(out _);
-                await WatchAsync(client).ConfigureAwait(false);
-                if (await ReadAsync(client).ConfigureAwait(false) is { } data && !Same(data))
-                {
-                    Data = data;
-                    OnReload();
-                }
-            }
-            catch (AggregateException e)
-            {
-                // A subscriber of OnReload has failed, for example on a value that it cannot bind. Keep the loop
-                // running, so that a corrected value is still loaded.
-                client.ReportCallbackFailure(e);
-            }
-            catch (OperationCanceledException)
-            {
-                return;
-            }
-            catch (Exception e) when (e is GrainKeeperException or InvalidOperationException && !client.IsSessionEnded)
-            {
-                // The last configuration remains in use until the nodes can be read again.
-                await Task.Delay(RetryPause, _stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                _changes.Writer.TryWrite(true);
-            }
-            catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
-            {
-                return;
+                (log.Target, _reported) = (logger, null);
+                Report(Problem);
             }
         }
     }
 
-    private async Task<Dictionary<string, string?>?> ReadAsync(GrainKeeperClient client)
+    // The configuration interface is synchronous.
+    private SubtreeSnapshot Wait(GrainKeeperClient client, SubtreeCache cache)
     {
-        var data = new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase);
-        var waiting = new Queue<(string Path, string Key)>([(Chroot.Node(source.Path), string.Empty)]);
-        for (var nodes = 0; waiting.TryDequeue(out var next); nodes++)
+        client.ConnectedAsync().GetAwaiter().GetResult();
+        var snapshot = cache.GetAsync().GetAwaiter().GetResult();
+        if (snapshot.Unreadable is [var path, ..])
         {
-            if (nodes == source.MaxNodes)
+            throw new NoAuthException(Describe(snapshot)!, path);
+        }
+
+        return snapshot.Nodes.Count > 0 ? snapshot : throw new InvalidOperationException(
+            $"the configuration node {source.Path} does not exist: create it, or make the source optional");
+    }
+
+    /// <summary>Waits for a server that answers, but not for one that refuses connections or stays silent.</summary>
+    private SubtreeSnapshot WaitBriefly(GrainKeeperClient client, SubtreeCache cache)
+    {
+        using var end = new CancellationTokenSource();
+        var (begun, loading) = (Stopwatch.GetTimestamp(), cache.GetAsync(end.Token));
+        while (Task.WaitAny([loading], StartPoll) < 0)
+        {
+            if (client.State != ClientState.Connected && (client.ConnectionRefusal is not null
+                || Stopwatch.GetElapsedTime(begun) > source.Client.AttemptTimeout))
             {
-                throw new InvalidOperationException($"more than {source.MaxNodes} nodes are below {source.Path}: choose a path further down, or raise MaxNodes");
+                end.Cancel();
             }
+        }
 
-            try
+        // The snapshot has the problem too.
+        _ = loading.Exception;
+        return cache.Current;
+    }
+
+    private async Task FollowAsync(GrainKeeperClient client, SubtreeCache cache)
+    {
+        try
+        {
+            await foreach (var snapshot in cache.ObserveAsync().ConfigureAwait(false))
             {
-                var node = await client.GetDataAsync(next.Path, cancellationToken: _stop.Token).ConfigureAwait(false);
-                if (next.Key.Length > 0 && node.Data.Length > 0)
+                try
                 {
-                    data[next.Key] = Encoding.UTF8.GetString(node.Data.Span);
-                }
-
-                if (node.Stat.NumChildren > 0)
-                {
-                    foreach (var name in (await client.GetChildrenAsync(next.Path, cancellationToken: _stop.Token).ConfigureAwait(false)).Names)
+                    if (Take(snapshot))
                     {
-                        waiting.Enqueue(($"{(next.Path == "/" ? string.Empty : next.Path)}/{name}", next.Key.Length == 0 ? name : $"{next.Key}:{name}"));
+                        OnReload();
                     }
                 }
-            }
-            catch (NoNodeException) when (next.Key.Length > 0)
-            {
-                // The node was deleted during the read, which triggers another reload.
-                continue;
-            }
-            catch (NoNodeException)
-            {
-                return null;
+                catch (AggregateException e)
+                {
+                    // A subscriber has failed, perhaps on a value that it cannot bind. A corrected one is still loaded.
+                    client.ReportCallbackFailure(e);
+                }
             }
         }
-
-        return data;
+        catch (GrainKeeperException e)
+        {
+            Report($"the configuration {_path} is no longer reloaded: {e.Message}");
+        }
+        catch (ObjectDisposedException)
+        {
+            // The provider was disposed of.
+        }
     }
 
-    private bool Same(Dictionary<string, string?> data) =>
-        data.Count == Data.Count && data.All(d => Data.TryGetValue(d.Key, out var value) && value == d.Value);
+    /// <returns>Whether keys have changed.</returns>
+    private bool Take(SubtreeSnapshot snapshot)
+    {
+        Report(Describe(snapshot));
+        if (snapshot.Nodes.Count == 0 || snapshot.Set == _loaded?.Set || FindWithdrawn(snapshot) is not null)
+        {
+            return false;
+        }
+
+        var data = new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase);
+        foreach (var node in snapshot.Set.Below(_path).Where(node => node.Data.Length > 0))
+        {
+            data[node.Path[_path.Length..].TrimStart('/').Replace('/', ':')] = node.GetText();
+        }
+
+        var isSame = data.Count == Data.Count && data.All(d => Data.TryGetValue(d.Key, out var old) && old == d.Value);
+        (Data, _loaded) = (data, snapshot);
+        return !isSame;
+    }
+
+    /// <summary>Returns a node in use that has become unreadable. New values might not fit its old one.</summary>
+    private string? FindWithdrawn(SubtreeSnapshot snapshot) =>
+        snapshot.Unreadable.FirstOrDefault(path => _loaded?.Find(path) is not null);
+
+    private string? Describe(SubtreeSnapshot snapshot)
+    {
+        const string Remedy = "this session's identities may not read it; change its ACL or the credentials";
+        return snapshot switch
+        {
+            { Zxid: 0, Problem: TimeoutException } =>
+                $"the configuration {_path} is not loaded: {_client?.ConnectFailures ?? "no server has answered"}",
+            { Problem: { } problem } => $"the configuration {_path} is stale: {problem.Message}",
+            _ when FindWithdrawn(snapshot) is { } path =>
+                $"the configuration {_path} is stale because of {path}: {Remedy}",
+            { Unreadable: [var path, ..] } => $"the configuration {_path} lacks {path}: {Remedy}",
+            { Nodes.Count: 0 } when _loaded is not null =>
+                $"the configuration {_path} is stale: its node was deleted, and the last values stay in effect",
+            _ => null,
+        };
+    }
+
+    private void Report(string? problem)
+    {
+        lock (_reporting)
+        {
+            if (problem == _reported)
+            {
+                return;
+            }
+
+            _reported = problem;
+            var log = _client!.Session.Log;
+            if (problem is null)
+            {
+                LogCurrent(log, _path);
+            }
+            else if (log.Target is not null)
+            {
+                LogProblem(log, problem);
+            }
+            else
+            {
+                Trace.TraceWarning(problem);
+            }
+        }
+    }
+
+    [LoggerMessage(11, LogLevel.Warning, "{Problem}")]
+    private static partial void LogProblem(ILogger logger, string problem);
+
+    [LoggerMessage(12, LogLevel.Information, "The configuration {Path} is up to date")]
+    private static partial void LogCurrent(ILogger logger, string path);
 }

@@ -13,7 +13,11 @@ public sealed class GrainKeeperConfigurationSource : IConfigurationSource
     /// <summary>The path of the root node.</summary>
     public required string Path { get; init; }
 
-    /// <summary>Whether the program may start without this configuration if no server can be reached in time or the node does not exist. It is then loaded as soon as it is available. Default false: the start fails.</summary>
+    /// <summary>
+    /// Whether the program may start without this configuration, which is then loaded as soon as it is available. The
+    /// start waits for a connection at most <see cref="GrainKeeperClientOptions.AttemptTimeout"/>, and not at all if
+    /// every server refuses it. Default false: the start fails.
+    /// </summary>
     public bool Optional { get; init; }
 
     /// <summary>The maximum number of nodes. With more nodes the start fails, and a reload is ignored. 1 to 1,000,000; default 10,000.</summary>

@@ -39,3 +39,31 @@ internal static class EndpointResolver
         }
     }
 }
+
+/// <summary>
+/// Begins each attempt with the next address of a host name, and the first with a random one. One name may have the
+/// addresses of all servers, and a server that hangs or lacks a quorum still accepts connections. Thread-safe.
+/// </summary>
+internal sealed class AddressRotation
+{
+    private readonly ConcurrentDictionary<ServerEndpoint, IPEndPoint> _last = [];
+
+    /// <summary>Returns the addresses in the order in which to try them.</summary>
+    internal IPEndPoint[] Order(ServerEndpoint endpoint, IPEndPoint[] addresses)
+    {
+        if (addresses.Length == 1)
+        {
+            return addresses;
+        }
+
+        // Name servers change the order of their answers. IPv4 addresses come first.
+        IPEndPoint[] all = [.. addresses.Distinct()
+            .OrderBy(a => a.AddressFamily).ThenBy(a => a.ToString(), StringComparer.Ordinal)];
+        var first = Array.IndexOf(all, _last.GetValueOrDefault(endpoint)) is >= 0 and var last
+            ? last + 1
+            : Random.Shared.Next(all.Count(a => a.AddressFamily == all[0].AddressFamily));
+        return [.. all[first..], .. all[..first]];
+    }
+
+    internal void Tried(ServerEndpoint endpoint, IPEndPoint address) => _last[endpoint] = address;
+}

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Administration;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Servers;
 
@@ -17,6 +18,11 @@ internal interface IServerConnection : IAsyncDisposable
     /// unacknowledged. This indicates that a large request is still being transmitted, and that pings are queued behind it.
     /// </summary>
     bool HasSendProgress() => false;
+
+    /// <summary>Names the scheduler that uses the connection, before the first send.</summary>
+    void MoveTo(SessionScheduler scheduler)
+    {
+    }
 
     /// <summary>Sends complete frames, each with its length prefix. The caller may reuse the buffer once the call has ended.</summary>
     /// <exception cref="ServerConnectionException">The connection is broken: any part of the frames may have arrived.</exception>

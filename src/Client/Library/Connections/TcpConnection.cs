@@ -1,5 +1,6 @@
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Client.Connections;
@@ -16,8 +17,9 @@ internal sealed class TcpConnection : IServerConnection
     private readonly Socket _socket;
     private readonly Stream _stream;
     private readonly FrameReader _input;
-    private readonly Timer? _livenessTimer;
+    private readonly PolledStream? _polled;
     private readonly bool _detectsLoss;
+    private ITimer? _livenessTimer;
     private volatile bool _isLost;
     private long _taken;
     private long _sentPieces;
@@ -26,19 +28,30 @@ internal sealed class TcpConnection : IServerConnection
     /// <param name="stream">The stream to send on; disposing of it closes the socket.</param>
     /// <param name="input">The reader of received frames.</param>
     /// <param name="server">The id of the server.</param>
-    public TcpConnection(Socket socket, Stream stream, FrameReader input, int server)
+    /// <param name="polled">The socket's own stream, if the connection is for a session.</param>
+    public TcpConnection(Socket socket, Stream stream, FrameReader input, int server, PolledStream? polled)
     {
         _socket = socket;
         _stream = stream;
         _input = input;
         Server = server;
-        _livenessTimer = TcpLiveness.IsSupported ? new Timer(static c => ((TcpConnection)c!).CheckLiveness(), this, LivenessInterval, LivenessInterval) : null;
+        _polled = polled;
+        _livenessTimer = polled is null ? StartLivenessChecks(TimeProvider.System) : null;
         _detectsLoss = TcpLiveness.IsSupported || TcpOptions.TrySetLossTimeout(socket, TcpLiveness.LossTimeout);
     }
 
     public int Server { get; }
 
     public long BytesReceived => _detectsLoss ? _input.BytesReceived : 0;
+
+    public void MoveTo(SessionScheduler scheduler)
+    {
+        if (_polled is not null && scheduler is SessionThread thread)
+        {
+            _polled.Thread = thread;
+            _livenessTimer = StartLivenessChecks(thread.Time);
+        }
+    }
 
     public bool HasSendProgress()
     {
@@ -108,6 +121,10 @@ internal sealed class TcpConnection : IServerConnection
         ? new($"the server or its network has failed: it has acknowledged no data for {TcpLiveness.LossTimeout.TotalSeconds:0} s", e)
         : new("the connection is broken: " + ServerConnectionException.OneLine((e.InnerException ?? e).Message), e);
 
+    private ITimer? StartLivenessChecks(TimeProvider time) => TcpLiveness.IsSupported
+        ? time.CreateTimer(_ => CheckLiveness(), null, LivenessInterval, LivenessInterval)
+        : null;
+
     private void CheckLiveness()
     {
         try
@@ -115,7 +132,7 @@ internal sealed class TcpConnection : IServerConnection
             if (TcpLiveness.IsLost(_socket))
             {
                 _isLost = true;
-                _socket.Dispose();
+                ((IDisposable?)_polled ?? _socket).Dispose();
             }
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)

@@ -1,10 +1,12 @@
 using System.Buffers;
 using System.Diagnostics.CodeAnalysis;
+using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Contracts.Network;
 using GrainKeeper.Core.Jute;
@@ -18,6 +20,8 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     private static readonly TimeSpan Silence = TimeSpan.FromSeconds(1);
 
     private readonly ProtocolDetector _detector = new(ConnectSocketAsync);
+    private readonly AddressRotation _sessionAddresses = new();
+    private readonly AddressRotation _callAddresses = new();
     private volatile string? _refusal;
 
     public async Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken) => await TryDialAsync(endpoint, cancellationToken).ConfigureAwait(false) ?? throw CreateUnknownServerError();
@@ -32,8 +36,29 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     /// <exception cref="ServerConnectionException">No server answers, or the server does not serve the tree; the message states the reason.</exception>
     internal async Task<IServerConnection?> TryDialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken, bool isForCalls = false)
     {
-        var socket = await ConnectSocketAsync(endpoint, cancellationToken).ConfigureAwait(false);
-        Stream stream = new NetworkStream(socket, ownsSocket: true);
+        var addresses = await EndpointResolver.FindAsync(endpoint, cancellationToken).ConfigureAwait(false);
+        return await (isForCalls ? Open() : SessionThread.Handshakes.StartAsync(Open)).ConfigureAwait(false);
+
+        Task<IServerConnection?> Open() => TryOpenAsync(endpoint, addresses, isForCalls, cancellationToken);
+    }
+
+    private async Task<IServerConnection?> TryOpenAsync(
+        ServerEndpoint endpoint, IPEndPoint[] addresses, bool isForCalls, CancellationToken cancellationToken)
+    {
+        var rotation = isForCalls ? _callAddresses : _sessionAddresses;
+        Socket socket;
+        try
+        {
+            socket = await CallConnection.ConnectAsync(rotation.Order(endpoint, addresses), Connect, cancellationToken)
+                .ConfigureAwait(false);
+        }
+        catch (SocketException e)
+        {
+            throw new ServerConnectionException(ServerConnectionException.OneLine(e.Message), e);
+        }
+
+        var polled = isForCalls ? null : new PolledStream(socket);
+        var stream = (Stream?)polled ?? new NetworkStream(socket, ownsSocket: true);
         if (options.Tls is { } tls)
         {
             (stream, var refusal) = await SecureAsync(stream, tls, endpoint, cancellationToken).ConfigureAwait(false);
@@ -44,9 +69,9 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
 
         try
         {
-            if (await OpenAsync(socket, stream, endpoint, isForCalls, cancellationToken).ConfigureAwait(false) is { } connection)
+            if (await OpenAsync(stream, endpoint, isForCalls, cancellationToken).ConfigureAwait(false) is { } opened)
             {
-                return connection;
+                return new TcpConnection(socket, stream, opened.Input, opened.Server, polled);
             }
         }
         catch
@@ -57,10 +82,17 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
 
         await stream.DisposeAsync().ConfigureAwait(false);
         return null;
+
+        ValueTask Connect(Socket next, IPEndPoint address, CancellationToken token)
+        {
+            rotation.Tried(endpoint, address);
+            return isForCalls ? next.ConnectAsync(address, token) : PolledStream.ConnectAsync(next, address, token);
+        }
     }
 
     /// <summary>Performs the handshake over a stream.</summary>
-    private async Task<TcpConnection?> OpenAsync(Socket socket, Stream stream, ServerEndpoint endpoint, bool isForCalls, CancellationToken cancellationToken)
+    private async Task<(FrameReader Input, int Server)?> OpenAsync(
+        Stream stream, ServerEndpoint endpoint, bool isForCalls, CancellationToken cancellationToken)
     {
         var input = new FrameReader(stream);
         HandshakeResponse answer;
@@ -81,7 +113,8 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
             return options.Tls is null ? null : throw (_refusal is { } refusal ? new ServerConnectionException(refusal, e) : CreateUnknownServerError());
         }
 
-        return answer.Refusal.Length == 0 ? new TcpConnection(socket, stream, input, answer.Server) : throw new ServerConnectionException(answer.Refusal);
+        return answer.Refusal.Length == 0 ? (input, answer.Server)
+            : throw new ServerConnectionException(answer.Refusal);
     }
 
     /// <summary>Waits for the answer to the handshake. If it takes long, probes whether the peer speaks another protocol.</summary>
@@ -95,7 +128,7 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
             throw new ServerConnectionException(kind) { IsPermanent = true };
         }
 
-        await silence.CancelAsync().ConfigureAwait(false);
+        silence.Cancel();
         return await first.ConfigureAwait(false);
     }
 
@@ -137,14 +170,7 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     private static async Task<Socket> ConnectSocketAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
         var addresses = await EndpointResolver.FindAsync(endpoint, cancellationToken).ConfigureAwait(false);
-        try
-        {
-            return await CallConnection.ConnectAsync(addresses, cancellationToken).ConfigureAwait(false);
-        }
-        catch (SocketException e)
-        {
-            throw new ServerConnectionException(ServerConnectionException.OneLine(e.Message), e);
-        }
+        return await CallConnection.ConnectAsync(addresses, cancellationToken).ConfigureAwait(false);
     }
 }
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Configuration;
 using GrainKeeper.Contracts.Servers;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -68,7 +69,35 @@ public static class GrainKeeperClientHosting
         return services;
     }
 
-    /// <summary>Adds a health check that fails while no server is attached to the client's session.</summary>
+    /// <summary>
+    /// Adds the nodes below a path to the host's configuration. It has a session of its own, with the settings of a
+    /// hosted client: servers, tree, <c>ClusterId</c>, TLS and credentials. It logs to the host's loggers.
+    /// </summary>
+    /// <param name="builder">The host's builder.</param>
+    /// <param name="path">The node.</param>
+    /// <param name="optional">See <see cref="GrainKeeperConfigurationSource.Optional"/>.</param>
+    /// <param name="section">The configuration section, or the name of a connection string.</param>
+    /// <param name="configure">Overrides settings of the section.</param>
+    public static IHostApplicationBuilder AddGrainKeeperConfiguration(
+        this IHostApplicationBuilder builder,
+        string path,
+        bool optional = false,
+        string section = DefaultSection,
+        Action<GrainKeeperClientSettings>? configure = null)
+    {
+        var settings = ReadSettings(builder.Configuration, section);
+        configure?.Invoke(settings);
+        var client = settings.ToOptions() with { Description = builder.Environment.ApplicationName };
+        var source = new GrainKeeperConfigurationSource { Client = client, Path = path, Optional = optional };
+        builder.Configuration.Add(source);
+        builder.Services.AddHostedService<ConfigurationLogging>();
+        return builder;
+    }
+
+    /// <summary>
+    /// Adds a health check that fails while no server is attached to the client's session, and is degraded while
+    /// configuration from a tree is stale or incomplete.
+    /// </summary>
     /// <param name="health">The health checks.</param>
     /// <param name="name">The check's name.</param>
     /// <param name="key">The client's key; null for the client without a key.</param>
@@ -76,16 +105,30 @@ public static class GrainKeeperClientHosting
     /// <param name="tags">The check's tags.</param>
     public static IHealthChecksBuilder AddGrainKeeper(
         this IHealthChecksBuilder health, string name = "grainkeeper", string? key = null, HealthStatus? failureStatus = null, IEnumerable<string>? tags = null) =>
-        health.Add(new HealthCheckRegistration(
-            name,
-            provider => new GrainKeeperHealthCheck(key is null ? provider.GetRequiredService<GrainKeeperClient>() : provider.GetRequiredKeyedService<GrainKeeperClient>(key)),
-            failureStatus,
-            tags));
+        health.Services.AddHostedService<ConfigurationLogging>().AddHealthChecks()
+            .Add(new HealthCheckRegistration(name, provider => CreateHealthCheck(provider, key), failureStatus, tags));
+
+    internal static GrainKeeperClientSettings ReadSettings(IConfiguration configuration, string section)
+    {
+        var settings = new GrainKeeperClientSettings { Servers = configuration.GetConnectionString(section) ?? "" };
+        settings.Read(configuration.GetSection(section));
+        return settings;
+    }
+
+    private static GrainKeeperHealthCheck CreateHealthCheck(IServiceProvider provider, string? key)
+    {
+        var sources = GrainKeeperConfigurationProvider.In(provider.GetService<IConfiguration>()).ToList();
+        var client = key is not null ? provider.GetRequiredKeyedService<GrainKeeperClient>(key)
+            : sources.Count > 0 ? provider.GetService<GrainKeeperClient>()
+            : provider.GetRequiredService<GrainKeeperClient>();
+        return new GrainKeeperHealthCheck(client, sources);
+    }
 
     private static bool IsBesideServer(IServiceProvider provider) => provider.GetService<CohostedClientDefaults>() is not null;
 
     private static void Settings(IServiceCollection services, string name, Action<GrainKeeperClientSettings>? configure)
     {
+        services.AddHostedService<ConfigurationLogging>();
         var settings = services.AddOptions<GrainKeeperClientSettings>(name).ValidateOnStart();
         if (configure is not null)
         {
@@ -105,11 +148,11 @@ public static class GrainKeeperClientHosting
         }
     }
 
+    // The host's TimeProvider may be the clock of a test, but the servers measure sessions in real time.
     private static GrainKeeperClient Make(IServiceProvider provider, string name) =>
         GrainKeeperClient.Start(Of(provider, name).ToOptions() with
         {
             Logger = provider.GetService<ILoggerFactory>()?.CreateLogger<GrainKeeperClient>(),
-            TimeProvider = provider.GetService<TimeProvider>() ?? TimeProvider.System,
             Description = provider.GetService<IHostEnvironment>()?.ApplicationName ?? "GrainKeeper.Client",
         });
 
@@ -119,13 +162,20 @@ public static class GrainKeeperClientHosting
 /// <summary>Connects a hosted client before the host's other services start. If one of them is a server, connects after they have started, because the client may depend on that server.</summary>
 internal sealed class GrainKeeperClientHostedService(Func<GrainKeeperClient> client, Func<GrainKeeperClientSettings> settings, bool besideServer) : IHostedLifecycleService
 {
+    private GrainKeeperClient? _started;
+
     public Task StartingAsync(CancellationToken cancellationToken) => besideServer ? Task.CompletedTask : ConnectAsync(cancellationToken);
 
     public Task StartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
     public Task StartedAsync(CancellationToken cancellationToken) => besideServer ? ConnectAsync(cancellationToken) : Task.CompletedTask;
 
-    public Task StoppingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+    public Task StoppingAsync(CancellationToken cancellationToken)
+    {
+        // All clients of the host thus notice a silent server together, instead of waiting for it in turn.
+        _started?.Session.Scheduler.Post(_started.Session.Ping);
+        return Task.CompletedTask;
+    }
 
     public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
@@ -133,7 +183,7 @@ internal sealed class GrainKeeperClientHostedService(Func<GrainKeeperClient> cli
 
     private async Task ConnectAsync(CancellationToken cancellationToken)
     {
-        var connecting = client();
+        var connecting = _started = client();
         if (settings().ConnectAtStart)
         {
             await connecting.ConnectedAsync(cancellationToken).ConfigureAwait(false);
@@ -141,18 +191,45 @@ internal sealed class GrainKeeperClientHostedService(Func<GrainKeeperClient> cli
     }
 }
 
-/// <summary>Healthy while a server is attached to the client's session.</summary>
-internal sealed class GrainKeeperHealthCheck(GrainKeeperClient client) : IHealthCheck
+/// <summary>Gives the host's logger to the configuration providers, which exist before it.</summary>
+internal sealed class ConfigurationLogging(IServiceProvider services) : IHostedService
+{
+    public Task StartAsync(CancellationToken cancellationToken)
+    {
+        if (services.GetService<ILoggerFactory>() is { } loggers)
+        {
+            foreach (var source in GrainKeeperConfigurationProvider.In(services.GetService<IConfiguration>()))
+            {
+                source.UseLogger(loggers.CreateLogger<GrainKeeperConfigurationSource>());
+            }
+        }
+
+        return Task.CompletedTask;
+    }
+
+    public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+}
+
+/// <summary>Healthy while a server is attached to the client's session, and the configuration is up to date.</summary>
+internal sealed class GrainKeeperHealthCheck(
+    GrainKeeperClient? client, IReadOnlyList<GrainKeeperConfigurationProvider> sources) : IHealthCheck
 {
     public Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default)
     {
+        var stale = string.Join("; ", sources.Select(source => source.Problem).OfType<string>());
+        if (client is null)
+        {
+            return Task.FromResult(stale.Length > 0 ? HealthCheckResult.Degraded(stale) : HealthCheckResult.Healthy());
+        }
+
         var state = client.State;
         var data = new Dictionary<string, object>
         {
             ["state"] = state.ToString(), ["session"] = $"0x{client.SessionId:x}", ["server"] = client.Server, ["lastZxid"] = $"0x{client.LastZxid:x}",
         };
-        return Task.FromResult(state == ClientState.Connected
-            ? HealthCheckResult.Healthy($"attached to server {client.Server}", data)
-            : new HealthCheckResult(context.Registration.FailureStatus, $"the session is {state}: no server is attached", null, data));
+        var (status, text) = state == ClientState.Connected
+            ? (stale.Length > 0 ? HealthStatus.Degraded : HealthStatus.Healthy, $"attached to server {client.Server}")
+            : (context.Registration.FailureStatus, $"the session is {state}: no server is attached");
+        return Task.FromResult(new HealthCheckResult(status, stale.Length > 0 ? $"{text}; {stale}" : text, null, data));
     }
 }

@@ -5,7 +5,8 @@ using Microsoft.Extensions.Options;
 namespace GrainKeeper.Client.Hosting;
 
 /// <summary>
-/// The settings of a hosted client: the properties of <see cref="GrainKeeperClientOptions"/> in a form that configuration can bind. The client starts a new session after the servers have ended the old one.
+/// The settings of a hosted client: the properties of <see cref="GrainKeeperClientOptions"/> in a form that
+/// configuration can bind.
 /// </summary>
 public sealed class GrainKeeperClientSettings
 {
@@ -44,6 +45,9 @@ public sealed class GrainKeeperClientSettings
 
     /// <summary>See <see cref="GrainKeeperClientOptions.ReadConsistency"/>.</summary>
     public ReadConsistency ReadConsistency { get; set; } = ReadConsistency.Sequential;
+
+    /// <summary>See <see cref="GrainKeeperClientOptions.RenewSession"/>. Default true.</summary>
+    public bool RenewSession { get; set; } = true;
 
     /// <summary>See <see cref="GrainKeeperClientOptions.GrowThreadPool"/>.</summary>
     public bool GrowThreadPool { get; set; } = true;
@@ -108,6 +112,7 @@ public sealed class GrainKeeperClientSettings
         MaxFrame = values.Number(nameof(MaxFrame)) ?? MaxFrame;
         ReadConsistency = values.Word<ReadConsistency>(nameof(ReadConsistency)) ?? ReadConsistency;
         GrowThreadPool = values.Switch(nameof(GrowThreadPool)) ?? GrowThreadPool;
+        RenewSession = values.Switch(nameof(RenewSession)) ?? RenewSession;
         Tls = values.Switch(nameof(Tls)) ?? Tls;
         TlsServerName = values.Text(nameof(TlsServerName)) ?? TlsServerName;
         TlsTrustFile = values.Text(nameof(TlsTrustFile)) ?? TlsTrustFile;
@@ -147,7 +152,7 @@ public sealed class GrainKeeperClientSettings
             ReadConsistency = ReadConsistency,
             GrowThreadPool = GrowThreadPool,
             Credentials = [.. Credentials.Select(c => Read(nameof(Credentials), () => ClientCredentials.Parse(c)))],
-            RenewSession = true,
+            RenewSession = RenewSession,
             Tls = Tls || (TlsServerName ?? TlsTrustFile ?? TlsCertificateFile) is not null
                 ? new ClientTls { ServerName = TlsServerName, TrustFile = TlsTrustFile, TrustPassword = TlsTrustPassword, CertificateFile = TlsCertificateFile, CertificatePassword = TlsCertificatePassword }
                 : null,

@@ -1,20 +1,22 @@
 using System.Globalization;
-using GrainKeeper.Client.Errors;
+using System.Text;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Recipes;
 
-/// <summary>
-/// A barrier at which several clients start together and finish together. The last client to enter creates the node <c>ready</c>, for which the others wait; the last client to leave deletes it. Changes wake only the clients that wait for them.
-/// </summary>
+/// <summary>A barrier at which several clients start together and finish together.</summary>
+/// <remarks>
+/// A member that finds the barrier full writes the zxid of that state into the node <c>members</c>. It admits only the
+/// members that existed then, so a round whose members have crashed admits no later one. The node <c>ready</c> exists
+/// during a round, for clients up to 0.4.0.
+/// </remarks>
 public sealed class DistributedDoubleBarrier
 {
     private readonly GrainKeeperClient _client;
     private readonly string _path;
     private readonly int _members;
-    private readonly string _own;
-    private long? _round;
+    private OwnedNode? _own;
 
     /// <summary>Creates a member of a double barrier. Use a new instance each time it is entered.</summary>
     /// <param name="client">The client.</param>
@@ -27,7 +29,13 @@ public sealed class DistributedDoubleBarrier
         _client = client;
         _path = Chroot.Node(path);
         _members = members;
-        _own = Guid.NewGuid().ToString("N", CultureInfo.InvariantCulture);
+    }
+
+    /// <summary>Uses the session of an injected client.</summary>
+    /// <inheritdoc cref="DistributedDoubleBarrier(GrainKeeperClient, string, int)"/>
+    public DistributedDoubleBarrier(IGrainKeeperClient client, string path, int members)
+        : this(GrainKeeperClient.Of(client), path, members)
+    {
     }
 
     private string Ready => _path + "/ready";
@@ -36,89 +44,89 @@ public sealed class DistributedDoubleBarrier
 
     /// <summary>Enters the barrier, and waits until all clients have entered.</summary>
     /// <param name="cancellationToken">Cancels the wait, and leaves the barrier again.</param>
-    public async Task EnterAsync(CancellationToken cancellationToken = default)
+    public Task EnterAsync(CancellationToken cancellationToken = default) =>
+        RecipeCall.RunAsync(_client, "DoubleBarrier.Enter", _path, JoinAsync, cancellationToken);
+
+    /// <summary>Leaves the barrier, and waits until all clients have left or their sessions have ended.</summary>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    public Task LeaveAsync(CancellationToken cancellationToken = default)
     {
-        await Contender.EnsureAsync(_client, Members, CreateMode.Persistent).ConfigureAwait(false);
-        var ready = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        var isReady = await _client.ExistsAsync(Ready, _ => ready.TrySetResult(), consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is not null;
+        // The member leaves even if the token is cancelled already.
+        _client.Session.Scheduler.Run(() => _own?.RemoveAsync());
+        return RecipeCall.RunAsync(_client, "DoubleBarrier.Leave", _path, WaitForOthersAsync, cancellationToken);
+    }
+
+    private async Task JoinAsync(RecipeCall call)
+    {
+        _ = _own?.RemoveAsync();
+        var own = _own = new OwnedNode(_client, $"{Members}/{call.Session.Scheduler.NewId():N}", CreateMode.Ephemeral);
         try
         {
-            // The member's node is deleted if the session expires. A client that renews its session enters again.
-            do
+            // The node is deleted if the session expires. The member then enters again, unless it was admitted.
+            for (long? entered = null; ;)
             {
-                await _client.CreateAsync($"{Members}/{_own}", mode: CreateMode.Ephemeral, cancellationToken: cancellationToken).ConfigureAwait(false);
+                var created = (await own.KeepAsync(call, default)).Czxid;
+                var (members, admitted) = await ReadRoundAsync(call, watch: true);
+                if ((entered ??= created) <= admitted)
+                {
+                    return;
+                }
+
+                await (members?.NumChildren >= _members ? AdmitAsync(call, members.Value) : call.ChangedAsync());
             }
-            while (!isReady && !await WaitForOthersAsync(ready.Task, cancellationToken).ConfigureAwait(false));
         }
         catch
         {
-            await DeleteAsync($"{Members}/{_own}").ConfigureAwait(false);
+            call.Abandon(own);
             throw;
         }
     }
 
-    /// <summary>Leaves the barrier, and waits until all clients have left or their sessions have ended.</summary>
-    /// <param name="cancellationToken">Cancels the wait.</param>
-    public async Task LeaveAsync(CancellationToken cancellationToken = default)
+    private async Task AdmitAsync(RecipeCall call, Stat members)
     {
-        _round ??= await ReadRoundAsync(CancellationToken.None).ConfigureAwait(false);
-        await DeleteAsync($"{Members}/{_own}").ConfigureAwait(false);
-        while (true)
+        var zxid = Encoding.UTF8.GetBytes(members.Pzxid.ToString(CultureInfo.InvariantCulture));
+        await call.EnsureAsync(Ready, data: zxid);
+        await call.RetryAsync(() => call.Set(Members, zxid, members.Version));
+    }
+
+    private async Task WaitForOthersAsync(RecipeCall call)
+    {
+        await call.WaitAsync(_own?.RemoveAsync() ?? Task.CompletedTask);
+        var later = new HashSet<string>(StringComparer.Ordinal);
+
+        // All clients wait for the same node, the last one by name. When it is deleted, they wait for the next.
+        while ((await call.ListAsync(Members) ?? []).Except(later).Max(StringComparer.Ordinal) is { } name)
         {
-            var names = (await _client.GetChildrenAsync(Members, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Names;
-            if (_round is not null && await ReadRoundAsync(cancellationToken).ConfigureAwait(false) != _round)
+            var member = await call.GetAsync($"{Members}/{name}", watch: true);
+            if (member is not null && member.Stat.Czxid > (await ReadRoundAsync(call, watch: false)).Admitted)
             {
-                // Another client has seen all members leave. The listed members belong to the next round, and may be waiting for this client.
-                return;
+                // It waits for the next round, perhaps for this client.
+                later.Add(name);
             }
-
-            if (names.Count == 0)
+            else if (member is not null)
             {
-                await DeleteAsync(Ready).ConfigureAwait(false);
-                return;
+                await call.ChangedAsync();
             }
+        }
 
-            // All clients wait for the same node, the last one by name. When it is deleted, they wait for the next.
-            await Contender.WaitForDeletionAsync(_client, $"{Members}/{names.Max(StringComparer.Ordinal)}", cancellationToken).ConfigureAwait(false);
+        if (later.Count < _members)
+        {
+            await call.RetryAsync(() => call.Delete(Ready));
         }
     }
 
-    /// <returns>Whether all clients have entered; false if this member's node was deleted before that.</returns>
-    private async Task<bool> WaitForOthersAsync(Task ready, CancellationToken cancellationToken)
+    /// <returns>The stat of <c>members</c>, and the zxid up to which its children are admitted.</returns>
+    private async Task<(Stat? Members, long Admitted)> ReadRoundAsync(RecipeCall call, bool watch)
     {
-        if ((await _client.GetChildrenAsync(Members, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Names.Count >= _members)
-        {
-            await Contender.EnsureAsync(_client, Ready, CreateMode.Persistent).ConfigureAwait(false);
-            return true;
-        }
+        var ready = await call.StatAsync(Ready, watch);
+        var members = await call.GetAsync(Members, watch);
 
-        while (!ready.IsCompleted)
-        {
-            var changed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-            if (await _client.ExistsAsync($"{Members}/{_own}", _ => changed.TrySetResult(), consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is null)
-            {
-                return false;
-            }
+        // A copy from another ensemble contains a zxid of that ensemble.
+        var admitted = members is not null
+            && long.TryParse(members.Data.Span, CultureInfo.InvariantCulture, out var zxid)
+            && zxid < members.Stat.Mzxid ? zxid : 0;
 
-            await _client.WaitForWatchAsync(Task.WhenAny(ready, changed.Task).WaitAsync(cancellationToken)).ConfigureAwait(false);
-        }
-
-        return true;
-    }
-
-    /// <summary>Returns the zxid that created the node <c>ready</c>, which identifies the round; null between rounds.</summary>
-    private async Task<long?> ReadRoundAsync(CancellationToken cancellationToken) =>
-        (await _client.ExistsAsync(Ready, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false))?.Czxid;
-
-    private async Task DeleteAsync(string path)
-    {
-        try
-        {
-            await _client.DeleteAsync(path).ConfigureAwait(false);
-        }
-        catch (NoNodeException)
-        {
-            return;
-        }
+        // Clients up to 0.4.0 only create an empty node.
+        return (members?.Stat, Math.Max(admitted, ready is { DataLength: 0, Czxid: var created } ? created : 0));
     }
 }

@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 
 namespace GrainKeeper.Client.Recipes;
@@ -16,38 +18,77 @@ namespace GrainKeeper.Client.Recipes;
 /// <param name="path">The lock's node; created if it is missing, and deleted by the servers some time after its last use.</param>
 public sealed class DistributedLock(GrainKeeperClient client, string path)
 {
-    private readonly string _path = Chroot.Node(path);
-    private const string Kind = "lock-";
+    /// <summary>Longer timeouts exceed the range of timers, and count as infinite.</summary>
+    private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(49);
 
-    /// <summary>Waits until the lock is acquired.</summary>
-    /// <param name="data">Data about the holder that other clients can read, for example its name.</param>
-    /// <param name="cancellationToken">Cancels the wait, and removes the request from the queue.</param>
-    /// <exception cref="LockLostException">The place in the queue was lost.</exception>
-    /// <exception cref="Errors.GrainKeeperException">The session has ended, or the operation is not permitted.</exception>
-    public async Task<Holding> AcquireAsync(ReadOnlyMemory<byte> data = default, CancellationToken cancellationToken = default)
+    private readonly string _path = Chroot.Node(path);
+
+    /// <summary>Uses the session of an injected client.</summary>
+    /// <inheritdoc cref="DistributedLock(GrainKeeperClient, string)"/>
+    public DistributedLock(IGrainKeeperClient client, string path)
+        : this(GrainKeeperClient.Of(client), path)
     {
-        var contender = await Contender.EnterAsync(client, _path, Kind, data, cancellationToken).ConfigureAwait(false);
-        var continuity = await contender.WaitAsync(static (names, own) => own == 0 ? null : names[own - 1], cancellationToken).ConfigureAwait(false);
-        return await Holding.TakeAsync(contender, continuity).ConfigureAwait(false);
     }
 
+    /// <summary>Waits until the lock is acquired. If the session is renewed, it queues again.</summary>
+    /// <param name="data">Data about the holder that other clients can read, for example its name.</param>
+    /// <param name="cancellationToken">Cancels the wait, and removes the request from the queue.</param>
+    /// <exception cref="LockLostException">Another client has deleted the request.</exception>
+    /// <exception cref="GrainKeeperException">
+    /// No server took the request, the session has ended permanently, or the operation is not permitted.
+    /// </exception>
+    public Task<Holding> AcquireAsync(
+        ReadOnlyMemory<byte> data = default, CancellationToken cancellationToken = default) => RecipeCall.RunAsync(
+        client, "Lock.Acquire", _path, c => new Contender(c, _path) { Data = data }.AcquireAsync(), cancellationToken);
+
+    /// <inheritdoc cref="AcquireAsync(ReadOnlyMemory{byte}, CancellationToken)"/>
+    [OverloadResolutionPriority(-1)]
+    public Task<Holding> AcquireAsync(CancellationToken cancellationToken) => AcquireAsync(default, cancellationToken);
+
     /// <summary>Waits for the lock for a limited time.</summary>
-    /// <param name="timeout">The maximum wait, at least 200 ms to allow for the round trip to the servers.</param>
+    /// <param name="timeout">
+    /// How long to wait for other holders; may be zero or <see cref="Timeout.InfiniteTimeSpan"/>. After it the servers
+    /// have <see cref="GrainKeeperClientOptions.AttemptTimeout"/> to answer.
+    /// </param>
     /// <param name="data">Data about the holder that other clients can read.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    /// <returns>Null if the lock was not acquired in time.</returns>
-    public async Task<Holding?> TryAcquireAsync(TimeSpan timeout, ReadOnlyMemory<byte> data = default, CancellationToken cancellationToken = default)
+    /// <returns>Null if the lock is busy.</returns>
+    /// <exception cref="ConnectionLossException">No server has answered whether the lock is free.</exception>
+    public Task<Holding?> TryAcquireAsync(
+        TimeSpan timeout, ReadOnlyMemory<byte> data = default, CancellationToken cancellationToken = default) =>
+        RecipeCall.RunAsync(client, "Lock.TryAcquire", _path, c => TryAsync(c, timeout, data), cancellationToken);
+
+    /// <inheritdoc cref="TryAcquireAsync(TimeSpan, ReadOnlyMemory{byte}, CancellationToken)"/>
+    [OverloadResolutionPriority(-1)]
+    public Task<Holding?> TryAcquireAsync(TimeSpan timeout, CancellationToken cancellationToken) =>
+        TryAcquireAsync(timeout, default, cancellationToken);
+
+    private async Task<Holding?> TryAsync(RecipeCall call, TimeSpan timeout, ReadOnlyMemory<byte> data)
     {
-        var min = TimeSpan.FromMilliseconds(200);
-        using var limit = new CancellationTokenSource(timeout > min ? timeout : min, client.Time);
-        using var either = CancellationTokenSource.CreateLinkedTokenSource(limit.Token, cancellationToken);
-        try
+        var contender = new Contender(call, _path) { Data = data };
+        if (timeout == Timeout.InfiniteTimeSpan || timeout > MaxTimeout)
         {
-            return await AcquireAsync(data, either.Token).ConfigureAwait(false);
+            return await contender.AcquireAsync();
         }
-        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+
+        contender.GivesUp = timeout <= TimeSpan.Zero;
+        using var busy = contender.GivesUp ? null : call.After(timeout, () =>
         {
-            return null;
+            contender.GivesUp = true;
+            call.Signal();
+        });
+        var limit = (contender.GivesUp ? TimeSpan.Zero : timeout) + call.Session.Options.AttemptTimeout;
+        using var unreachable = call.After(limit, () => call.Abort(new ConnectionLossException(
+            $"no server has answered within {limit.TotalSeconds:0.###} s whether the lock {_path} is free "
+                + $"({client.ConnectFailures ?? "the server is silent"}): check the servers, and try again",
+            _path)));
+        if (await contender.EnterAsync() is { } entry)
+        {
+            return new Holding(client, entry);
         }
+
+        // Other clients would take the abandoned entry for a holder.
+        await call.WaitForCleanupAsync();
+        return null;
     }
 }

@@ -13,43 +13,38 @@ namespace GrainKeeper.Client.Recipes;
 public sealed class DistributedQueue(GrainKeeperClient client, string path)
 {
     private readonly string _path = Chroot.Node(path);
-    private readonly DistributedLock _takers = new(client, Chroot.Node(path) + "/takers");
+
+    /// <summary>Uses the session of an injected client.</summary>
+    /// <inheritdoc cref="DistributedQueue(GrainKeeperClient, string)"/>
+    public DistributedQueue(IGrainKeeperClient client, string path)
+        : this(GrainKeeperClient.Of(client), path)
+    {
+    }
+
+    /// <summary>
+    /// Whether other consumers may take later items while <see cref="ProcessAsync"/> processes one. Items then begin in
+    /// order, but may finish in any order. Default false: all consumers wait until the item is processed.
+    /// </summary>
+    public bool ParallelConsumers { get; init; }
 
     private string Items => _path + "/items";
+
+    /// <summary>The parent of a lock entry for each item that a parallel consumer processes.</summary>
+    private string Claims => _path + "/claims";
 
     /// <summary>Adds an item at the end.</summary>
     /// <param name="item">The item; its size is limited to that of a node.</param>
     /// <param name="cancellationToken">Cancels the wait; the item may still be added.</param>
-    public async Task EnqueueAsync(ReadOnlyMemory<byte> item, CancellationToken cancellationToken = default)
-    {
-        while (true)
-        {
-            try
-            {
-                await client.CreateAsync($"{Items}/item-", item, CreateMode.PersistentSequential, cancellationToken: cancellationToken).ConfigureAwait(false);
-                return;
-            }
-            catch (NoNodeException)
-            {
-                await Contender.EnsureAsync(client, Items, CreateMode.Persistent).ConfigureAwait(false);
-            }
-        }
-    }
+    public Task EnqueueAsync(ReadOnlyMemory<byte> item, CancellationToken cancellationToken = default) =>
+        RecipeCall.RunAsync(client, "Queue.Enqueue", _path, call => AddAsync(call, item), cancellationToken);
 
     /// <summary>Waits for an item and removes it, so that no other consumer receives it. If the consumer fails afterwards, the item is lost; see <see cref="ProcessAsync"/>.</summary>
-    /// <param name="cancellationToken">Cancels the wait. Once the removal of an item has begun, the call returns that item.</param>
-    public async Task<ReadOnlyMemory<byte>> DequeueAsync(CancellationToken cancellationToken = default)
-    {
-        while (true)
-        {
-            var turn = await _takers.AcquireAsync(cancellationToken: cancellationToken).ConfigureAwait(false);
-            await using var turnEnd = turn.ConfigureAwait(false);
-            if (await TakeAsync(turn, static _ => Task.CompletedTask, cancellationToken).ConfigureAwait(false) is { } item)
-            {
-                return item;
-            }
-        }
-    }
+    /// <param name="cancellationToken">
+    /// Cancels the wait. Once the removal of an item has begun, the call returns that item. If no server answers, the
+    /// client puts the item back later instead.
+    /// </param>
+    public Task<ReadOnlyMemory<byte>> DequeueAsync(CancellationToken cancellationToken = default) =>
+        RecipeCall.RunAsync(client, "Queue.Dequeue", _path, TakeAsync, cancellationToken);
 
     /// <summary>Waits for an item, processes it, and then removes it. If the consumer fails before that, the next one processes the item again: delivery is at least once.</summary>
     /// <param name="process">Processes an item. It receives the item and a token that is cancelled when another consumer may start to process it. If it throws, the item remains in the queue, and the caller receives the exception.</param>
@@ -59,83 +54,184 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
         var caller = CallerScheduler.Capture();
         while (true)
         {
-            var turn = await _takers.AcquireAsync(cancellationToken: cancellationToken).ConfigureAwait(false);
-            await using var turnEnd = turn.ConfigureAwait(false);
-            using var end = CancellationTokenSource.CreateLinkedTokenSource(turn.Lost, cancellationToken);
-            if (await TakeAsync(turn, item => caller.RunAsync(() => process(item, end.Token)), cancellationToken).ConfigureAwait(false) is not null)
+            var (held, item) = await RecipeCall.RunAsync(client, "Queue.Claim", _path, HoldAsync, cancellationToken)
+                .ConfigureAwait(client.KeepsContext);
+            await using var heldEnd = held.ConfigureAwait(client.KeepsContext);
+            if (await held.TryRunAsync(caller, end => process(item.Node.Data, end), cancellationToken)
+                    .ConfigureAwait(client.KeepsContext)
+                && await RecipeCall.RunAsync(client, null, _path, call => FinishAsync(call, item), cancellationToken)
+                    .ConfigureAwait(client.KeepsContext))
             {
                 return;
             }
         }
     }
 
-    private async Task<ReadOnlyMemory<byte>?> TakeAsync(Holding turn, Func<ReadOnlyMemory<byte>, Task> before, CancellationToken cancellationToken)
+    private async Task AddAsync(RecipeCall call, ReadOnlyMemory<byte> item)
     {
-        using var end = CancellationTokenSource.CreateLinkedTokenSource(turn.Lost, cancellationToken);
-        try
+        // An item that had to wait for its parent could be overtaken by the next call.
+        if (client.Recipes.IsNewParent(Items))
         {
-            var (node, data) = await FirstAsync(end.Token).ConfigureAwait(false);
-            await before(data.Data).ConfigureAwait(false);
-            cancellationToken.ThrowIfCancellationRequested();
-            return await TryRemoveAsync(node, data.Stat.Version).ConfigureAwait(false) ? data.Data : (ReadOnlyMemory<byte>?)null;
-        }
-        catch (OperationCanceledException) when (turn.Lost.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
-        {
-            // This consumer has lost its place in the queue, and another one may take the item.
-            return null;
-        }
-    }
-
-    /// <summary>Removes an item. This cannot be cancelled, because the servers would remove the item anyway, and no consumer would receive it.</summary>
-    /// <returns>False if another client has removed or changed the item.</returns>
-    private async Task<bool> TryRemoveAsync(string node, int version)
-    {
-        try
-        {
-            await client.DeleteAsync(node, version).ConfigureAwait(false);
-            return true;
-        }
-        catch (Exception e) when (e is NoNodeException or BadVersionException)
-        {
-            return false;
-        }
-    }
-
-    private async Task<(string Node, NodeData Data)> FirstAsync(CancellationToken token)
-    {
-        while (true)
-        {
-            var changed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-            foreach (var name in await ListAsync(_ => changed.TrySetResult(), token).ConfigureAwait(false))
+            for (var end = 0; end < Items.Length;)
             {
-                try
-                {
-                    return ($"{Items}/{name}", await client.GetDataAsync($"{Items}/{name}", consistency: ReadConsistency.Sequential, cancellationToken: token).ConfigureAwait(false));
-                }
-                catch (NoNodeException)
-                {
-                    // A consumer that had lost its place has nevertheless taken the item.
-                    continue;
-                }
+                end = (Items + "/").IndexOf('/', end + 1);
+                _ = call.Session.Enqueue(call.Create(Items[..end], CreateMode.Persistent));
             }
+        }
 
-            await changed.Task.WaitAsync(token).ConfigureAwait(false);
+        while (await call.RetryAsync(
+            () => call.Create($"{Items}/item-", CreateMode.PersistentSequential, item), isRepeatable: false) is null)
+        {
+            await call.EnsureAsync(Items);
         }
     }
 
-    /// <summary>Returns the names of the items in order, and creates their parent if it is missing.</summary>
-    private async Task<List<string>> ListAsync(Action<WatchEvent> watch, CancellationToken token)
+    private async Task<ReadOnlyMemory<byte>> TakeAsync(RecipeCall call)
     {
         while (true)
         {
+            var (turn, item) = await FirstAsync(call);
+            var request = call.Delete(item.Path, item.Node.Stat.Version);
+            request.OutlastsOutages = true;
+            var removal = call.Session.Enqueue(request);
+            call.Abandon(turn);
             try
             {
-                return Contender.SortBySequence((await client.GetChildrenAsync(Items, watch, consistency: ReadConsistency.Sequential, cancellationToken: token).ConfigureAwait(false)).Names);
+                await call.WaitAsync(removal);
             }
-            catch (NoNodeException)
+            catch (GrainKeeperException e) when (call.MayRetry(e) && (request.Sends == 0 || !e.IsOutcomeUnknown))
             {
-                await Contender.EnsureAsync(client, Items, CreateMode.Persistent).ConfigureAwait(false);
+                await call.BackOffAsync();
+                continue;
+            }
+            catch (Exception)
+            {
+                // The outcome of the removal takes precedence over the end of the call.
+                await call.Session.WaitWhileAnsweredAsync(removal);
+                if (!removal.IsCompleted)
+                {
+                    _ = PutBackAsync(item, removal);
+                    throw;
+                }
+            }
+
+            if (await removal)
+            {
+                return item.Node.Data;
             }
         }
     }
+
+    /// <summary>Creates an item again, with its old name and so at its old place, if it was removed too late.</summary>
+    private async Task PutBackAsync(Item item, Task<bool> removal)
+    {
+        using var call = new RecipeCall(client) { OutlastsOutages = true };
+        try
+        {
+            if (await removal)
+            {
+                await call.RetryAsync(
+                    () => call.Create(item.Path, CreateMode.Persistent, item.Node.Data), isRepeatable: false);
+            }
+        }
+        catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
+        {
+            SessionLogMessages.ItemInDoubt(call.Session.Log, item.Path, e);
+        }
+    }
+
+    private async Task<(Holding Held, Item Item)> HoldAsync(RecipeCall call)
+    {
+        while (true)
+        {
+            var (turn, item) = await FirstAsync(call);
+            if (!ParallelConsumers)
+            {
+                return (new Holding(client, turn), item);
+            }
+
+            // The claim is a lock of its own, because this consumer may have lost its turn.
+            OwnedNode? claim = null;
+            NodeData? node = null;
+            try
+            {
+                claim = await new Contender(call, Claims, $"{item.Name}-")
+                {
+                    Conflicts = name => IsClaim(name, item.Name), GivesUp = true,
+                }.EnterAsync();
+                if (claim is not null && turn.IsCurrent && (node = await call.GetAsync(item.Path)) is not null)
+                {
+                    return (new Holding(client, claim), item with { Node = node });
+                }
+            }
+            finally
+            {
+                if (claim is not null && node is null)
+                {
+                    call.Abandon(claim);
+                }
+
+                call.Abandon(turn);
+            }
+        }
+    }
+
+    /// <returns>False if another client has removed or changed the item.</returns>
+    private static async Task<bool> FinishAsync(RecipeCall call, Item item)
+    {
+        var attempts = 0;
+        call.OutlastsOutages = true;
+        return await call.RetryAsync(() =>
+        {
+            attempts++;
+            return call.Delete(item.Path, item.Node.Stat.Version);
+        }) || attempts > 1;
+    }
+
+    /// <summary>Waits until this consumer is the first, and an item has no claim.</summary>
+    private async Task<(OwnedNode Turn, Item Item)> FirstAsync(RecipeCall call)
+    {
+        while (true)
+        {
+            var turn = (await new Contender(call, _path + "/takers").EnterAsync())!;
+            try
+            {
+                while (turn.IsCurrent)
+                {
+                    if (await FindOrWaitAsync(call) is { } item && turn.IsCurrent)
+                    {
+                        return (turn, item);
+                    }
+                }
+            }
+            catch
+            {
+                call.Abandon(turn);
+                throw;
+            }
+        }
+    }
+
+    /// <returns>The first item without a claim; null if the queue has changed.</returns>
+    private async Task<Item?> FindOrWaitAsync(RecipeCall call)
+    {
+        if (await call.ListAsync(Items, watch: true) is not { } names)
+        {
+            await call.EnsureAsync(Items);
+            return null;
+        }
+
+        var claims = names.Count > 0 ? await call.ListAsync(Claims, watch: true) ?? [] : [];
+        if (Contender.SortBySequence(names).Find(name => !claims.Any(claim => IsClaim(claim, name))) is { } first)
+        {
+            return await call.GetAsync($"{Items}/{first}") is { } node ? new($"{Items}/{first}", first, node) : null;
+        }
+
+        await call.ChangedAsync();
+        return null;
+    }
+
+    private static bool IsClaim(string claim, string item) => claim.Contains(item, StringComparison.Ordinal);
+
+    private sealed record Item(string Path, string Name, NodeData Node);
 }

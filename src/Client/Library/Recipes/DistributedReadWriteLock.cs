@@ -14,24 +14,27 @@ public sealed class DistributedReadWriteLock(GrainKeeperClient client, string pa
     private const string Read = "__READ__";
     private const string Write = "__WRIT__";
 
+    /// <summary>Uses the session of an injected client.</summary>
+    /// <inheritdoc cref="DistributedReadWriteLock(GrainKeeperClient, string)"/>
+    public DistributedReadWriteLock(IGrainKeeperClient client, string path)
+        : this(GrainKeeperClient.Of(client), path)
+    {
+    }
+
     /// <summary>Waits until no writer is ahead in the queue.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="LockLostException">The place in the queue was lost.</exception>
-    public async Task<Holding> AcquireReadAsync(CancellationToken cancellationToken = default)
-    {
-        var contender = await Contender.EnterAsync(client, _path, Read, default, cancellationToken).ConfigureAwait(false);
-        var continuity = await contender.WaitAsync(
-            static (names, own) => names.Take(own).LastOrDefault(static n => n.Contains(Write, StringComparison.Ordinal)), cancellationToken).ConfigureAwait(false);
-        return await Holding.TakeAsync(contender, continuity).ConfigureAwait(false);
-    }
+    public Task<Holding> AcquireReadAsync(CancellationToken cancellationToken = default) =>
+        RecipeCall.RunAsync(client, "Lock.AcquireRead", _path, ContendToReadAsync, cancellationToken);
 
     /// <summary>Waits until no other client is ahead in the queue.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="LockLostException">The place in the queue was lost.</exception>
-    public async Task<Holding> AcquireWriteAsync(CancellationToken cancellationToken = default)
+    public Task<Holding> AcquireWriteAsync(CancellationToken cancellationToken = default) => RecipeCall.RunAsync(
+        client, "Lock.AcquireWrite", _path, c => new Contender(c, _path, Write).AcquireAsync(), cancellationToken);
+
+    private Task<Holding> ContendToReadAsync(RecipeCall call) => new Contender(call, _path, Read)
     {
-        var contender = await Contender.EnterAsync(client, _path, Write, default, cancellationToken).ConfigureAwait(false);
-        var continuity = await contender.WaitAsync(static (names, own) => own == 0 ? null : names[own - 1], cancellationToken).ConfigureAwait(false);
-        return await Holding.TakeAsync(contender, continuity).ConfigureAwait(false);
-    }
+        Conflicts = static name => name.Contains(Write, StringComparison.Ordinal),
+    }.AcquireAsync();
 }

@@ -1,8 +1,6 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -14,7 +12,6 @@ public sealed class DistributedSemaphore
     private readonly GrainKeeperClient _client;
     private readonly string _path;
     private readonly int _permits;
-    private readonly DistributedLock _queue;
 
     /// <summary>Creates a semaphore.</summary>
     /// <param name="client">The client.</param>
@@ -27,63 +24,51 @@ public sealed class DistributedSemaphore
         _client = client;
         _path = Chroot.Node(path);
         _permits = permits;
-        _queue = new DistributedLock(client, _path + "/queue");
+    }
+
+    /// <summary>Uses the session of an injected client.</summary>
+    /// <inheritdoc cref="DistributedSemaphore(GrainKeeperClient, string, int)"/>
+    public DistributedSemaphore(IGrainKeeperClient client, string path, int permits)
+        : this(GrainKeeperClient.Of(client), path, permits)
+    {
     }
 
     /// <summary>Waits for a permit. Clients acquire permits in the order of their requests.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="InvalidOperationException">Other clients use this semaphore with a different number of permits.</exception>
     /// <exception cref="LockLostException">The place in the queue was lost.</exception>
-    public async Task<Holding> AcquireAsync(CancellationToken cancellationToken = default)
+    public Task<Holding> AcquireAsync(CancellationToken cancellationToken = default) =>
+        RecipeCall.RunAsync(_client, "Semaphore.Acquire", _path, ContendAsync, cancellationToken);
+
+    private async Task<Holding> ContendAsync(RecipeCall call)
     {
-        await AgreeAsync(cancellationToken).ConfigureAwait(false);
-        var turn = await _queue.AcquireAsync(cancellationToken: cancellationToken).ConfigureAwait(false);
-        await using var turnEnd = turn.ConfigureAwait(false);
-        using var end = CancellationTokenSource.CreateLinkedTokenSource(turn.Lost, cancellationToken);
+        await AgreeAsync(call);
+
+        // The queue only saves watches. The order of the leases alone limits the holders.
+        var turn = await new Contender(call, _path + "/queue").EnterAsync();
         try
         {
-            var contender = await Contender.EnterAsync(_client, _path + "/leases", "lease-", default, end.Token).ConfigureAwait(false);
-            var continuity = await contender.WaitAsync((names, own) => own < _permits ? null : names[own - _permits], end.Token, anyOfThem: true).ConfigureAwait(false);
-            return await Holding.TakeAsync(contender, continuity).ConfigureAwait(false);
+            return await new Contender(call, _path + "/leases", "lease-") { Permits = _permits }.AcquireAsync();
         }
-        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+        finally
         {
-            throw new LockLostException($"the position in the queue of {_path} may be lost: no server has answered for too long, or its node was deleted");
+            call.Abandon(turn!);
         }
     }
 
-    private async Task AgreeAsync(CancellationToken cancellationToken)
+    private async Task AgreeAsync(RecipeCall call)
     {
         var text = _permits.ToString(CultureInfo.InvariantCulture);
-        while (true)
+        NodeData? node;
+        while ((node = await call.GetAsync(_path)) is null)
         {
-            try
-            {
-                var found = Encoding.UTF8.GetString((await _client.GetDataAsync(_path, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Data.Span);
-                if (found != text)
-                {
-                    throw new InvalidOperationException($"semaphore {_path} has {found} permits, not {text}: use the same number everywhere, or change the node's data while no client uses it");
-                }
+            await call.EnsureAsync(_path, data: Encoding.UTF8.GetBytes(text));
+        }
 
-                return;
-            }
-            catch (NoNodeException)
-            {
-                if (_path.LastIndexOf('/') is > 0 and var slash)
-                {
-                    await Contender.EnsureAsync(_client, _path[..slash], CreateMode.Persistent).ConfigureAwait(false);
-                }
-            }
-
-            try
-            {
-                await _client.CreateAsync(_path, Encoding.UTF8.GetBytes(text), cancellationToken: cancellationToken).ConfigureAwait(false);
-            }
-            catch (NodeExistsException)
-            {
-                // Another client has written first; the next iteration reads its value.
-                continue;
-            }
+        if (node.GetText() != text)
+        {
+            throw new InvalidOperationException($"semaphore {_path} has {node.GetText()} permits, not {text}: "
+                + "use the same number everywhere, or change the node's data while no client uses it");
         }
     }
 }

@@ -1,3 +1,6 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Sessions;
+
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>A lock, permit or leadership that the client holds. Disposing of it releases it.</summary>
@@ -7,55 +10,120 @@ namespace GrainKeeper.Client.Recipes;
 /// </remarks>
 public sealed class Holding : IAsyncDisposable
 {
-    private readonly Contender _contender;
-    private readonly CancellationTokenSource _lost = new();
-    private readonly CancellationTokenRegistration _leaseEnd;
+    private readonly OwnedNode _entry;
+    private readonly RecipeCall _monitor;
 
-    private Holding(Contender contender, CancellationToken continuity)
+    /// <summary>The sources of <see cref="Lost"/>, and of the token that work under this holding receives.</summary>
+    private readonly List<CancellationTokenSource> _sources = [new()];
+    private readonly CancellationToken _lost;
+    private bool _isReleased;
+
+    /// <summary>Takes over an entry that no other entry blocks. Runs on the session's scheduler.</summary>
+    internal Holding(GrainKeeperClient client, OwnedNode entry)
     {
-        _contender = contender;
-        Lost = _lost.Token;
-        _leaseEnd = continuity.UnsafeRegister(static lost => ((CancellationTokenSource)lost!).Cancel(), _lost);
+        (_entry, _lost) = (entry, _sources[0].Token);
+        _monitor = new RecipeCall(client) { OutlastsOutages = true, Deleted = Lose };
+        Session.Lease.Add(_sources[0]);
+        _ = MonitorAsync();
     }
 
     /// <summary>The path of the ephemeral node that represents the lock, permit or leadership.</summary>
-    public string Path => _contender.Path;
+    public string Path => _entry.Created!.Path;
 
     /// <summary>
     /// The zxid of the creation of <see cref="Path"/>, which is greater than that of every earlier request. Pass it along with each operation on the guarded resource.
     /// </summary>
-    public long FencingToken => _contender.FencingToken;
+    public long FencingToken => _entry.Created!.Stat.Czxid;
 
     /// <summary>
-    /// Cancelled when the holding may be lost: the session has ended, no server has answered for two thirds of the session timeout, or the node was deleted by another client. Stop all work on the resource then.
-    /// Releasing it does not cancel the token.
+    /// Cancelled when the holding may be lost: the session has ended, the client is being closed, another client has
+    /// deleted the node, or the last answered request is older than two thirds of the session timeout. Stop all work on
+    /// the resource then. Neither a busy thread pool nor slow callbacks delay it. A release does not cancel it.
     /// </summary>
-    public CancellationToken Lost { get; }
-
-    /// <summary>
-    /// Releases the lock, permit or leadership. If no server can be reached, it remains held while the client retries
-    /// in the background. After the client has ended, it remains held for at most the session timeout.
-    /// </summary>
-    public async ValueTask DisposeAsync()
+    public CancellationToken Lost
     {
-        await _contender.LeaveAsync().ConfigureAwait(false);
+        get
+        {
+            // After the process was suspended, the caller may run before the lease's timer.
+            if (!_lost.IsCancellationRequested && !Session.Lease.IsValid)
+            {
+                Session.Scheduler.Run(() => Session.Lease.Check());
+            }
 
-        // Unregister from the session's lease. The lease can last for months, and would otherwise keep the token source of every released holding in memory.
-        _leaseEnd.Unregister();
+            return _lost;
+        }
     }
 
-    internal static async Task<Holding> TakeAsync(Contender contender, CancellationToken continuity)
+    private ClientSession Session => _monitor.Session;
+
+    /// <summary>
+    /// Releases the lock, permit or leadership. If no server answers, it returns within a second, and the client
+    /// retries in the background. After the client has ended, it remains held for at most the session timeout.
+    /// </summary>
+    public ValueTask DisposeAsync() => new(Session.RunAsync(() =>
     {
-        var holding = new Holding(contender, continuity);
+        Session.Lease.Check();
+        _sources.ForEach(Session.Lease.Remove);
+        _isReleased = true;
+        _monitor.Signal();
+        return Session.WaitWhileAnsweredAsync(_entry.RemoveAsync());
+    }));
+
+    /// <summary>Runs work of the program with a token that is marked together with <see cref="Lost"/>.</summary>
+    /// <returns>False if the loss has prevented or cancelled the work. Any other failure is thrown.</returns>
+    internal async Task<bool> TryRunAsync(
+        CallerScheduler caller, Func<CancellationToken, Task> work, CancellationToken cancellationToken)
+    {
+        var end = new CancellationTokenSource();
+        Session.Scheduler.Run(() =>
+        {
+            _sources.Add(end);
+            Session.Lease.Add(end);
+        });
+        var cancellation = cancellationToken.UnsafeRegister(_ => end.Cancel(), null);
         try
         {
-            await contender.WatchAsync(() => _ = holding._lost.CancelAsync()).ConfigureAwait(false);
-            return holding;
+            await caller.RunAsync(() => Lost.IsCancellationRequested ? Task.FromCanceled(_lost) : work(end.Token))
+                .ConfigureAwait(Session.Scheduler.KeepsContext);
+            return true;
         }
-        catch
+        catch (OperationCanceledException)
+            when (Lost.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
         {
-            await holding.DisposeAsync().ConfigureAwait(false);
-            throw;
+            return false;
+        }
+        finally
+        {
+            cancellation.Unregister();
+        }
+    }
+
+    /// <summary>Watches the node. The holder need not wait, because the read finds an earlier deletion.</summary>
+    private async Task MonitorAsync()
+    {
+        try
+        {
+            while (!_isReleased && _entry.IsCurrent && await _monitor.GetAsync(Path, watch: true) is not null)
+            {
+                await _monitor.ChangedAsync();
+            }
+        }
+        catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
+        {
+            // The session has ended, or may no longer read the node.
+        }
+        finally
+        {
+            Lose();
+            _monitor.Dispose();
+        }
+    }
+
+    private void Lose()
+    {
+        if (!_isReleased)
+        {
+            Session.Lease.Revoke(_sources);
         }
     }
 }

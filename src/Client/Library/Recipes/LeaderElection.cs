@@ -1,7 +1,8 @@
 using System.Runtime.CompilerServices;
-using System.Threading.Channels;
+using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -22,6 +23,13 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(500);
 
+    /// <summary>Uses the session of an injected client.</summary>
+    /// <inheritdoc cref="LeaderElection(GrainKeeperClient, string)"/>
+    public LeaderElection(IGrainKeeperClient client, string path)
+        : this(GrainKeeperClient.Of(client), path)
+    {
+    }
+
     /// <summary>Becomes a candidate, and waits until it is elected.</summary>
     /// <param name="name">Data about the candidate that other clients can read, for example its address.</param>
     /// <param name="cancellationToken">Ends the candidacy.</param>
@@ -35,27 +43,36 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     /// <param name="lead">The leader's work. It receives the leadership and a token that is cancelled when the leadership is lost or <paramref name="cancellationToken"/> is cancelled. When it returns, another candidate may become the leader.</param>
     /// <param name="cancellationToken">Ends the candidacy.</param>
     /// <exception cref="GrainKeeperException">The session has ended permanently, or the operation is not permitted.</exception>
+    /// <remarks>
+    /// An exception of the work ends the candidacy, and is thrown. If it only reports an outage or a lost lock, it goes
+    /// to <see cref="GrainKeeperClientOptions.CallbackFailed"/> instead, and the client campaigns again.
+    /// </remarks>
     public async Task RunAsync(ReadOnlyMemory<byte> name, Func<Holding, CancellationToken, Task> lead, CancellationToken cancellationToken)
     {
         var caller = CallerScheduler.Capture();
-        while (true)
+        for (var hasFailed = false; ;)
         {
-            cancellationToken.ThrowIfCancellationRequested();
             try
             {
-                var leadership = await CampaignAsync(name, cancellationToken).ConfigureAwait(false);
-                await using var leadershipEnd = leadership.ConfigureAwait(false);
-                using var end = CancellationTokenSource.CreateLinkedTokenSource(leadership.Lost, cancellationToken);
-                await caller.RunAsync(() => lead(leadership, end.Token)).ConfigureAwait(false);
+                var leadership = await RecipeCall.RunAsync(client, null, _path, ContendAsync, cancellationToken)
+                    .ConfigureAwait(client.KeepsContext);
+                await using var leadershipEnd = leadership.ConfigureAwait(client.KeepsContext);
+                await leadership.TryRunAsync(caller, end => lead(leadership, end), cancellationToken)
+                    .ConfigureAwait(client.KeepsContext);
+                hasFailed = false;
             }
-            catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+            catch (Exception e) when (!client.IsSessionEnded && e is LockLostException or SessionExpiredException
+                or ThrottledException or GrainKeeperException { IsOutcomeUnknown: true })
             {
-                // The leadership was lost.
-                continue;
+                hasFailed = true;
+                client.ReportCallbackFailure(e);
             }
-            catch (Exception e) when (e is LockLostException || (e is GrainKeeperException { IsOutcomeUnknown: true } or SessionExpiredException or ThrottledException && !client.IsSessionEnded))
+
+            async Task<Holding> ContendAsync(RecipeCall call)
             {
-                await Task.Delay(Pause, client.Time, cancellationToken).ConfigureAwait(false);
+                call.OutlastsOutages = true;
+                await (hasFailed ? call.PauseAsync(Pause) : Task.CompletedTask);
+                return await new Contender(call, _path) { Data = name }.AcquireAsync();
             }
         }
     }
@@ -63,65 +80,53 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     /// <summary>Returns the name of the current leader.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <returns>Null while no candidate exists.</returns>
-    public async Task<ReadOnlyMemory<byte>?> GetLeaderAsync(CancellationToken cancellationToken = default) => (await ReadLeaderAsync(null, cancellationToken).ConfigureAwait(false))?.Data;
+    public Task<ReadOnlyMemory<byte>?> GetLeaderAsync(CancellationToken cancellationToken = default) =>
+        RecipeCall.RunAsync(client, "Election.GetLeader", _path, ReadLeaderAsync, cancellationToken);
 
     /// <summary>Returns the leader's name now and after each change; null while no candidate exists. Changes in quick succession may be reported as one.</summary>
     /// <param name="cancellationToken">Ends the stream.</param>
     /// <exception cref="GrainKeeperException">The session has ended permanently, or the operation is not permitted.</exception>
     public async IAsyncEnumerable<ReadOnlyMemory<byte>?> ObserveAsync([EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
-        await Contender.EnsureAsync(client, _path, Core.Jute.CreateMode.Container).ConfigureAwait(false);
-        var changes = Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
-        var reported = long.MinValue;
-        while (true)
+        await RecipeCall.RunAsync(
+            client, null, _path, call => call.EnsureObservedAsync(_path, CreateMode.Container), cancellationToken)
+            .ConfigureAwait(client.KeepsContext);
+        var cache = new SubtreeCache(client, _path, SubtreeCacheOptions.Largest);
+        await using var cacheEnd = cache.ConfigureAwait(client.KeepsContext);
+        SubtreeSnapshot? snapshot = null;
+        for (long? reported = -1; ;)
         {
-            var leader = await ReadLeaderAsync(() => changes.Writer.TryWrite(true), cancellationToken).ConfigureAwait(false);
-            var token = leader?.Stat.Czxid ?? 0;
-            if (token != reported)
+            snapshot = await cache.NextAsync(snapshot, cancellationToken).ConfigureAwait(client.KeepsContext);
+            var leader = FindLeader(snapshot);
+            if (leader?.Czxid != reported)
             {
-                reported = token;
+                reported = leader?.Czxid;
                 yield return leader?.Data;
             }
-
-            await client.WaitForWatchAsync(changes.Reader.ReadAsync(cancellationToken).AsTask()).ConfigureAwait(false);
         }
     }
 
-    private async Task<NodeData?> ReadLeaderAsync(Action? changed, CancellationToken cancellationToken)
+    private CachedNode? FindLeader(SubtreeSnapshot snapshot)
     {
-        Action<WatchEvent>? watch = changed is null ? null : _ => changed();
-        while (true)
+        var candidates = snapshot.ChildrenOf(_path).Select(node => node.Path).Concat(snapshot.Unreadable);
+        var first = snapshot.Unreadable.Contains(_path) ? _path : FirstOf(candidates);
+        return first is null ? null
+            : snapshot.Find(first) ?? throw GrainKeeperException.Of(ErrorCode.NoAuth, "getData", first);
+    }
+
+    private async Task<ReadOnlyMemory<byte>?> ReadLeaderAsync(RecipeCall call)
+    {
+        while (FirstOf((await call.ListAsync(_path) ?? []).Select(name => Chroot.Child(_path, name))) is { } first)
         {
-            List<string> names;
-            try
+            if (await call.GetAsync(first) is { } leader)
             {
-                names = Contender.SortBySequence((await client.GetChildrenAsync(_path, watch, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Names);
-            }
-            catch (NoNodeException)
-            {
-                // The servers have deleted the empty container because no candidate existed; the next candidate creates it again.
-                if (watch is not null && await client.ExistsAsync(_path, watch, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is not null)
-                {
-                    continue;
-                }
-
-                return null;
-            }
-
-            if (names.Count == 0)
-            {
-                return null;
-            }
-
-            try
-            {
-                return await client.GetDataAsync($"{_path}/{names[0]}", consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false);
-            }
-            catch (NoNodeException)
-            {
-                // The leader's node was just deleted: the next candidate leads.
-                continue;
+                return leader.Data;
             }
         }
+
+        return null;
     }
+
+    private static string? FirstOf(IEnumerable<string> paths) =>
+        Contender.SortBySequence(paths).Find(path => !Contender.IsBarrier(path));
 }

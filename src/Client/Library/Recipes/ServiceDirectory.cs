@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using System.Threading.Channels;
+using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
@@ -13,7 +13,12 @@ public sealed class ServiceDirectory(GrainKeeperClient client, string path)
 {
     private readonly string _path = Chroot.Node(path);
 
-    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
+    /// <summary>Uses the session of an injected client.</summary>
+    /// <inheritdoc cref="ServiceDirectory(GrainKeeperClient, string)"/>
+    public ServiceDirectory(IGrainKeeperClient client, string path)
+        : this(GrainKeeperClient.Of(client), path)
+    {
+    }
 
     /// <summary>Registers an instance until cancelled. Registers it again if its session was renewed or its node deleted. For a background service.</summary>
     /// <param name="service">The service's name.</param>
@@ -22,32 +27,28 @@ public sealed class ServiceDirectory(GrainKeeperClient client, string path)
     /// <exception cref="GrainKeeperException">The session has ended permanently, or the operation is not permitted.</exception>
     public async Task RunAsync(string service, ServiceInstance instance, CancellationToken cancellationToken)
     {
-        var node = $"{_path}/{service}/{instance.Id}";
+        var node = $"{PathOf(service)}/{instance.Id}";
         try
         {
-            while (true)
-            {
-                try
-                {
-                    await CreateAsync(service, node, instance.Data, cancellationToken).ConfigureAwait(false);
-                    await Contender.WaitForDeletionAsync(client, node, cancellationToken).ConfigureAwait(false);
-                }
-                catch (GrainKeeperException e) when ((e.IsOutcomeUnknown || e is SessionExpiredException or ThrottledException) && !client.IsSessionEnded)
-                {
-                    await Task.Delay(Pause, client.Time, cancellationToken).ConfigureAwait(false);
-                }
-            }
+            await RecipeCall.RunAsync(client, null, node, c => RegisterAsync(c, node, instance.Data), cancellationToken)
+                .ConfigureAwait(client.KeepsContext);
         }
         catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
         {
-            await RemoveAsync(node).ConfigureAwait(false);
+            // This is the usual end of a registration.
         }
     }
 
     /// <summary>Returns the current instances of a service, sorted by id.</summary>
     /// <param name="service">The service's name.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    public Task<IReadOnlyList<ServiceInstance>> FindAsync(string service, CancellationToken cancellationToken = default) => FindAsync(service, null, cancellationToken);
+    public async Task<IReadOnlyList<ServiceInstance>> FindAsync(
+        string service, CancellationToken cancellationToken = default)
+    {
+        var cache = new SubtreeCache(client, PathOf(service), SubtreeCacheOptions.Largest);
+        await using var cacheEnd = cache.ConfigureAwait(client.KeepsContext);
+        return InstancesOf(service, await cache.GetAsync(cancellationToken).ConfigureAwait(client.KeepsContext));
+    }
 
     /// <summary>Returns the instances now, and again after each change. Changes in quick succession may be reported as one.</summary>
     /// <param name="service">The service's name.</param>
@@ -55,85 +56,45 @@ public sealed class ServiceDirectory(GrainKeeperClient client, string path)
     /// <exception cref="GrainKeeperException">The session has ended permanently, or the operation is not permitted.</exception>
     public async IAsyncEnumerable<IReadOnlyList<ServiceInstance>> ObserveAsync(string service, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
-        await Contender.EnsureAsync(client, $"{_path}/{service}", CreateMode.Persistent).ConfigureAwait(false);
-        var changes = Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
-        while (true)
+        var node = PathOf(service);
+        await RecipeCall.RunAsync(
+            client, null, node, call => call.EnsureObservedAsync(node, CreateMode.Persistent), cancellationToken)
+            .ConfigureAwait(client.KeepsContext);
+        var cache = new SubtreeCache(client, node, SubtreeCacheOptions.Largest);
+        await using var cacheEnd = cache.ConfigureAwait(client.KeepsContext);
+        for (SubtreeSnapshot? snapshot = null; ;)
         {
-            yield return await FindAsync(service, _ => changes.Writer.TryWrite(true), cancellationToken).ConfigureAwait(false);
-            await client.WaitForWatchAsync(changes.Reader.ReadAsync(cancellationToken).AsTask()).ConfigureAwait(false);
+            snapshot = await cache.NextAsync(snapshot, cancellationToken).ConfigureAwait(client.KeepsContext);
+            yield return InstancesOf(service, snapshot);
         }
     }
 
-    private async Task<IReadOnlyList<ServiceInstance>> FindAsync(string service, Action<WatchEvent>? watch, CancellationToken cancellationToken)
+    private string PathOf(string service) => Chroot.Node(Chroot.Child(_path, service));
+
+    private List<ServiceInstance> InstancesOf(string service, SubtreeSnapshot snapshot)
     {
-        IReadOnlyList<string> names;
+        var node = PathOf(service);
+        return snapshot.Unreadable.FirstOrDefault(p => p == node || Chroot.Parent(p) == node) is { } unreadable
+            ? throw GrainKeeperException.Of(ErrorCode.NoAuth, "getData", unreadable)
+            : [.. snapshot.ChildrenOf(node).Select(child => new ServiceInstance(child.Name, child.Data))];
+    }
+
+    private async Task RegisterAsync(RecipeCall call, string node, ReadOnlyMemory<byte> data)
+    {
+        call.OutlastsOutages = true;
+        var own = new OwnedNode(client, Chroot.Node(node), CreateMode.Ephemeral);
         try
         {
-            names = (await client.GetChildrenAsync($"{_path}/{service}", watch, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Names;
-        }
-        catch (NoNodeException)
-        {
-            // A failed read sets no watch. If the node has been created again in the meantime, the observer reads again at once.
-            if (watch is not null && await client.ExistsAsync($"{_path}/{service}", watch, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is not null)
+            // A node of an earlier session of this instance stays until that session ends.
+            while (true)
             {
-                return await FindAsync(service, watch, cancellationToken).ConfigureAwait(false);
-            }
-
-            return [];
-        }
-
-        var found = await Task.WhenAll(names.Order(StringComparer.Ordinal).Select(name => ReadAsync(service, name, watch, cancellationToken))).ConfigureAwait(false);
-        return [.. found.OfType<ServiceInstance>()];
-    }
-
-    private async Task<ServiceInstance?> ReadAsync(string service, string name, Action<WatchEvent>? watch, CancellationToken cancellationToken)
-    {
-        try
-        {
-            return new ServiceInstance(name, (await client.GetDataAsync($"{_path}/{service}/{name}", watch, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false)).Data);
-        }
-        catch (NoNodeException)
-        {
-            return null;
-        }
-    }
-
-    private async Task CreateAsync(string service, string node, ReadOnlyMemory<byte> data, CancellationToken cancellationToken)
-    {
-        while (true)
-        {
-            try
-            {
-                await client.CreateAsync(node, data, CreateMode.Ephemeral, cancellationToken: cancellationToken).ConfigureAwait(false);
-                return;
-            }
-            catch (NoNodeException)
-            {
-                await Contender.EnsureAsync(client, $"{_path}/{service}", CreateMode.Persistent).ConfigureAwait(false);
-            }
-            catch (NodeExistsException)
-            {
-                if (await client.ExistsAsync(node, consistency: ReadConsistency.Sequential, cancellationToken: cancellationToken).ConfigureAwait(false) is { } stat && stat.EphemeralOwner == client.SessionId)
-                {
-                    return;
-                }
-
-                // The node belongs to an earlier session of this instance, and is deleted with that session.
-                await Contender.WaitForDeletionAsync(client, node, cancellationToken).ConfigureAwait(false);
+                await own.KeepAsync(call, data);
+                await call.ChangedAsync();
             }
         }
-    }
-
-    private async Task RemoveAsync(string node)
-    {
-        try
+        finally
         {
-            await client.DeleteAsync(node).ConfigureAwait(false);
-        }
-        catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
-        {
-            // The node is deleted with the session.
-            return;
+            call.Abandon(own);
         }
     }
 }

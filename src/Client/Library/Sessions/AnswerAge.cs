@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using System.Collections.Concurrent;
 
 namespace GrainKeeper.Client.Sessions;
 
@@ -9,22 +8,18 @@ namespace GrainKeeper.Client.Sessions;
 /// </summary>
 internal sealed class AnswerAge(TimeProvider time)
 {
-    private readonly ConcurrentQueue<long> _asked = [];
     private (long AskedAt, TimeSpan Before)? _known;
 
     /// <summary>The maximum age of an answer that arrives now; null if it is unknown.</summary>
     internal TimeSpan? Current => _known is var (askedAt, before) ? time.GetElapsedTime(askedAt) + before : null;
 
-    /// <summary>Records the time at which a ping is sent.</summary>
-    internal void Asked() => _asked.Enqueue(time.GetTimestamp());
-
     /// <summary>
     /// Processes the answer to a ping. Only servers of a standby ensemble include the age of their copy of the tree, in
     /// milliseconds. A negative value means that the age is unknown.
     /// </summary>
-    internal void Answered(ReadOnlySpan<byte> body)
+    internal void Answered(long askedAt, ReadOnlySpan<byte> body)
     {
-        if (_asked.TryDequeue(out var askedAt) && body.Length == sizeof(long))
+        if (body.Length == sizeof(long))
         {
             var age = BinaryPrimitives.ReadInt64BigEndian(body);
             _known = age >= 0 ? (askedAt, TimeSpan.FromMilliseconds(Math.Min(age, int.MaxValue))) : null;

@@ -19,6 +19,13 @@ internal sealed class Chroot(string prefix)
     /// <summary>Removes trailing slashes from a node's path, which users and templates often add.</summary>
     internal static string Node(string path) => path.Length > 1 && path[^1] == '/' && path.TrimEnd('/') is { Length: > 0 } node ? node : path;
 
+    /// <summary>Returns the path of a node's parent; empty for the root.</summary>
+    internal static string Parent(string path) =>
+        path.Length <= 1 ? string.Empty : path[..Math.Max(path.LastIndexOf('/'), 1)];
+
+    /// <summary>Returns the path of a node's child.</summary>
+    internal static string Child(string path, string name) => path == "/" ? path + name : $"{path}/{name}";
+
     /// <summary>Returns the server's path in UTF-8.</summary>
     /// <param name="path">The client's path.</param>
     /// <param name="sequential">Whether the server appends a number, so that the last segment may be empty.</param>

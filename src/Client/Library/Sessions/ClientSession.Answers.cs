@@ -7,8 +7,10 @@ namespace GrainKeeper.Client.Sessions;
 /// <content>Processes frames from the server: answers, in the order of their requests, and events.</content>
 internal sealed partial class ClientSession
 {
-    private void ProcessFrames(SessionConnection sessionConnection, ReadOnlyMemory<byte> frames)
+    /// <returns>When the last answered request was sent; null if the frames contain no such answer.</returns>
+    private long? ProcessFrames(SessionConnection sessionConnection, ReadOnlyMemory<byte> frames)
     {
+        long? sentAt = null;
         while (FrameWriter.TryRead(ref frames, out var frame))
         {
             var reader = new JuteReader(frame.Span);
@@ -26,6 +28,11 @@ internal sealed partial class ClientSession
                 throw new AuthFailedException("the servers accept only authenticated clients (enforce.auth.schemes): specify credentials of a scheme that they require");
             }
 
+            if (header.Error == ErrorCode.SessionExpired && !sessionConnection.WithoutQuorum)
+            {
+                Lease.End();
+            }
+
             // Replies to Auth and SetWatches must not advance the last zxid, because events of earlier changes may still
             // be missing. The client sends a ping after these requests, and the reply to that ping advances the zxid.
             if (!sessionConnection.WithoutQuorum && header.Xid is not (ReservedXid.Auth or ReservedXid.SetWatches))
@@ -40,18 +47,25 @@ internal sealed partial class ClientSession
                 case ReservedXid.Auth:
                     _identities.ProcessReply(header.Error);
                     break;
+                case ReservedXid.Ping when sessionConnection.Pings.TryDequeue(out var pinged):
+                    sentAt = pinged;
+                    _answerAge?.Answered(pinged, frame.Span[ReplyHeader.Size..]);
+                    break;
                 case ReservedXid.Ping or ReservedXid.SetWatches:
-                    _answerAge?.Answered(frame.Span[ReplyHeader.Size..]);
                     break;
                 case var _ when header.Error == ErrorCode.SessionMoved && _requests.ResendsAfterLoss:
                     // An abandoned connection attempt has reached another server after all. The request was not applied; the client sends it again after the next attachment.
                     throw new ServerConnectionException("the session has been attached to another server");
                 default:
                     var source = new ReadSource(sessionConnection.Connection.Server, header.Zxid, sessionConnection.WithoutQuorum) { Age = _answerAge?.Current };
-                    Answered(_requests.DequeueAnswered(header.Xid), header.Error, source, frame.Span[ReplyHeader.Size..]);
+                    var request = _requests.DequeueAnswered(header.Xid);
+                    sentAt = header.Error == ErrorCode.SessionMoved ? sentAt : request.SentAt;
+                    Answered(request, header.Error, source, frame.Span[ReplyHeader.Size..]);
                     break;
             }
         }
+
+        return sentAt;
     }
 
     private void Answered(PendingRequest request, ErrorCode error, ReadSource source, ReadOnlySpan<byte> body)

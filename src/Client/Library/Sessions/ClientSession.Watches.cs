@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Connections;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Watches;
@@ -11,19 +12,53 @@ internal sealed partial class ClientSession
     /// <summary>Sets a persistent watch, and delivers events from its start position.</summary>
     internal async Task WatchAsync(PersistentWatch watch, CancellationToken token)
     {
+        _ = Chroot.ToServer(watch.Path);
         Watches.Add(watch);
         var catchUp = new WatchCatchUp(this, [watch]);
         try
         {
-            if (!await catchUp.RequestEventsAsync(first: false, token).ConfigureAwait(false))
+            if (!await catchUp.RequestEventsAsync(first: false, token))
             {
                 _ = catchUp.RunAsync(first: false);
             }
         }
+        catch (GrainKeeperException e) when (watch.IsInternal && WatchCatchUp.IsTemporary(e) && EndedBy is null)
+        {
+            _ = catchUp.RunAsync(first: false);
+        }
         catch
         {
-            Watches.Remove(watch);
+            _ = UnwatchAsync(watch);
             throw;
+        }
+    }
+
+    /// <summary>
+    /// Removes a persistent watch. The request is queued in the same step, so that it cannot overtake the request of a
+    /// new watch of the same node. If it fails, the server drops the watch with the connection.
+    /// </summary>
+    internal Task UnwatchAsync(PersistentWatch watch)
+    {
+        Watches.Remove(watch);
+        if (Watches.HasPersistent(watch.Slot, watch.Path))
+        {
+            return Task.CompletedTask;
+        }
+
+        var type = watch.Slot == ClientWatchKind.Persistent ? WatcherType.Persistent : WatcherType.PersistentRecursive;
+        var body = RequestBodies.PathMode(Chroot.ToServer(watch.Path), (int)type);
+        return Enqueue(new PendingRequest<bool>(OpCode.RemoveWatches, body, watch.Path, ReplyBodies.Nothing)
+        {
+            IsInternal = true,
+        });
+    }
+
+    /// <summary>Forgets watches that the server has removed. Recipes and caches set theirs again.</summary>
+    internal void OnWatchesRemoved(string path, ClientWatchKind[] slots)
+    {
+        foreach (var watch in Watches.RemoveAll(path, slots))
+        {
+            _ = new WatchCatchUp(this, [watch]).RunAsync(first: false);
         }
     }
 
@@ -32,7 +67,7 @@ internal sealed partial class ClientSession
     internal bool DeliverMissedEvent(IReadOnlyList<PersistentWatch> watches, WatchEventType type, ReadOnlySpan<byte> path, WatchEventPosition at)
     {
         var change = new WatchEvent(type, Chroot.FromServer(path), at.Zxid.Value) { Index = at.Ordinal };
-        ClientTelemetry.RecordWatchEvent(change);
+        Count(change);
         return Watches.DeliverMissed(watches, change, callback => _callbacks.TryAdd(() => callback(change)));
     }
 
@@ -42,7 +77,7 @@ internal sealed partial class ClientSession
     {
         var lost = new WatchEvent(WatchEventType.EventsLost, watch.Path, upTo.Zxid.Value) { Index = upTo.Ordinal };
         SessionLogMessages.EventsLost(_log, Id, watch.Path, lost.Zxid);
-        return _callbacks.TryAdd(() => watch.Callback(lost));
+        return watch.TryCallDirectly(lost) || _callbacks.TryAdd(() => watch.Callback(lost));
     });
 
     /// <summary>Ends a watch that cannot continue.</summary>
@@ -54,18 +89,9 @@ internal sealed partial class ClientSession
     }
 
     /// <summary>Waits until the callbacks queued so far have run.</summary>
-    internal async Task DrainCallbacksAsync()
-    {
-        var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        while (!_callbacks.TryAdd(done.SetResult))
-        {
-            await PauseAsync(MinReconnectPause).ConfigureAwait(false);
-        }
+    internal Task DrainCallbacksAsync() => _callbacks.DrainAsync().WaitAsync(_stop.Token);
 
-        await done.Task.WaitAsync(_stop.Token).ConfigureAwait(false);
-    }
-
-    internal Task PauseAsync(TimeSpan pause) => Task.Delay(pause, _options.TimeProvider, _stop.Token);
+    internal Task PauseAsync(TimeSpan pause) => Task.Delay(pause, _time, _stop.Token);
 
     /// <summary>Requests the events that watches have missed while no server was attached, before all other requests.</summary>
     private void ResumeWatches()
@@ -76,11 +102,19 @@ internal sealed partial class ClientSession
         }
     }
 
+    private void Count(WatchEvent change)
+    {
+        if (ClientTelemetry.CountsEvents)
+        {
+            _reports.TryAdd(() => ClientTelemetry.RecordWatchEvent(change));
+        }
+    }
+
     private void Notify(ref JuteReader reader, long zxid, bool withoutQuorum)
     {
         var happened = WatcherEvent.Read(ref reader);
         var change = new WatchEvent((WatchEventType)happened.Type, Chroot.FromServer(happened.Path), zxid) { Index = zxid < 0 || reader.Remaining == 0 ? 0 : reader.ReadInt() };
-        ClientTelemetry.RecordWatchEvent(change);
+        Count(change);
         if (!Watches.Deliver(change, callback => _callbacks.TryAddOneTime(() => callback(change)), withoutQuorum ? null : callback => _callbacks.TryAdd(() => callback(change))))
         {
             throw new ServerConnectionException(

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Connections;
+using GrainKeeper.Client.Scheduling;
 
 namespace GrainKeeper.Client.Sessions;
 
@@ -23,18 +24,18 @@ internal sealed partial class ClientSession
         _answerAge = new AnswerAge(_time);
         var seeking = _connector.ConnectAsync(_session, LastZxid, static () => false, FailOverdue, end.Token);
         var reading = ReadAsync(sessionConnection, end);
-        await Task.WhenAny(seeking, reading).ConfigureAwait(false);
-        await end.CancelAsync().ConfigureAwait(false);
-        await Task.WhenAll(seeking, reading).ContinueWith(static _ => { }, CancellationToken.None, TaskContinuationOptions.None, TaskScheduler.Default).ConfigureAwait(false);
+        await Task.WhenAny(seeking, reading);
+        end.Cancel();
+        await Task.WhenAll(seeking, reading).Ended();
         _requests.Disconnected("the client is switching to a server with a quorum");
         _answerAge = null;
         if (reading.IsFaulted && seeking.IsCompletedSuccessfully)
         {
-            await (await seeking.ConfigureAwait(false)).Connection.DisposeAsync().ConfigureAwait(false);
+            await (await seeking).Connection.DisposeAsync();
         }
 
-        await reading.ConfigureAwait(false);
-        return seeking.IsCanceled ? null : await seeking.ConfigureAwait(false);
+        await reading;
+        return seeking.IsCanceled ? null : await seeking;
     }
 
     private async Task ReadAsync(SessionConnection sessionConnection, CancellationTokenSource end)
@@ -45,11 +46,12 @@ internal sealed partial class ClientSession
             _identities.WriteAll(frames);
             if (frames.Length > 0)
             {
-                await sessionConnection.Connection.SendAsync(frames.Written, end.Token).ConfigureAwait(false);
+                await sessionConnection.Connection.SendAsync(frames.Written, end.Token);
             }
 
             _requests.Wake();
-            await RunConnectionAsync(sessionConnection, new ConnectionHeartbeat(_time, sessionConnection.Timeout, sessionConnection.Connection), end).ConfigureAwait(false);
+            var clock = new ConnectionHeartbeat(_time, sessionConnection.Timeout, sessionConnection.Connection);
+            await RunConnectionAsync(sessionConnection, clock, end);
         }
         catch (Exception e) when (e is OperationCanceledException or ServerConnectionException or FormatException)
         {
@@ -58,7 +60,7 @@ internal sealed partial class ClientSession
         }
         finally
         {
-            await sessionConnection.Connection.DisposeAsync().ConfigureAwait(false);
+            await sessionConnection.Connection.DisposeAsync();
         }
     }
 }

@@ -1,15 +1,14 @@
 using System.Diagnostics;
 using System.Text;
-using System.Threading.Channels;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Client.Sessions;
 
@@ -17,6 +16,9 @@ namespace GrainKeeper.Client.Sessions;
 /// A client's session. Keeps itself attached to a server, sends requests in order, and dispatches answers and events. After a lost connection it attaches to the next server,
 /// authenticates its identities, sets its watches, and resends all requests without an answer. The servers apply a resent write once, and return its first answer.
 /// </summary>
+/// <remarks>
+/// It runs on its <see cref="Scheduler"/>. Other threads may read its properties, send requests, and dispose of it.
+/// </remarks>
 internal sealed partial class ClientSession : IAsyncDisposable
 {
     private const int MaxConnectionsWithoutAnswer = 10;
@@ -26,24 +28,28 @@ internal sealed partial class ClientSession : IAsyncDisposable
     /// <summary>How long the client continues to receive after a send has failed.</summary>
     private static readonly TimeSpan DrainTimeout = TimeSpan.FromMilliseconds(250);
 
+    /// <summary>Below a second, within which a cancelled call returns.</summary>
+    private static readonly TimeSpan MaxCleanupSilence = TimeSpan.FromMilliseconds(800);
+
     private readonly GrainKeeperClientOptions _options;
     private readonly SessionConnector _connector;
     private readonly RequestQueue _requests;
     private readonly CallbackQueue _callbacks;
+
+    /// <summary>Calls loggers and listeners of metrics, which slow watch callbacks must not delay.</summary>
+    private readonly CallbackQueue _reports;
     private readonly CancellationTokenSource _stop = new();
     private readonly TaskCompletionSource _firstAttachment = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly SessionAuthenticator _identities = new();
-    private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly SessionLease _lease;
     private readonly TimeProvider _time;
-    private readonly ILogger _log;
-    private readonly Lock _stateLock = new();
-    private readonly Task _worker;
+    private readonly QueuedLogger _log;
 
     /// <summary>The paths on which a server without a quorum has set watches since the last attachment.</summary>
     private readonly HashSet<string> _watchedWithoutQuorum = new(StringComparer.Ordinal);
     private SessionCredentials _session = SessionCredentials.None;
-    private ClientState _state = ClientState.Connecting;
+    private Task _worker = Task.CompletedTask;
+    private volatile Exception? _endedBy;
+    private volatile ClientState _state = ClientState.Connecting;
     private long _lastZxid;
 
     /// <summary>
@@ -52,19 +58,27 @@ internal sealed partial class ClientSession : IAsyncDisposable
     /// </summary>
     private long _oldestWatchedRead = long.MaxValue;
     private bool _closing;
-    private volatile PendingRequest<bool>? _close;
+    private bool _needsLease;
+    private bool _mustPing;
+
+    /// <summary>Since when the client has waited for any answer; null if it expects none.</summary>
+    private long? _silentSince;
+    private PendingRequest<bool>? _close;
     private int _connectionsWithoutAnswer;
     private bool _isBlocked;
 
-    internal ClientSession(GrainKeeperClientOptions options, IServerDialer dialer, Random random)
+    internal ClientSession(
+        GrainKeeperClientOptions options, IServerDialer dialer, Random random, SessionScheduler scheduler)
     {
         _options = options;
-        _connector = new SessionConnector(options, dialer, random);
-        _requests = new RequestQueue(options.MaxOutstanding, options.MaxQueueDelay, options.TimeProvider);
-        _log = options.Logger ?? NullLogger.Instance;
-        _time = BootTimeProvider.For(options.TimeProvider);
-        _lease = new SessionLease(_time);
-        _callbacks = new CallbackQueue(options.MaxPendingEvents, options.CallbackFailed ?? (options.Logger is null ? null : e => SessionLogMessages.CallbackFailed(_log, e)));
+        Scheduler = scheduler;
+        _time = scheduler.Adopt(options.TimeProvider);
+        _connector = new SessionConnector(options, dialer, random, _identities, scheduler, _time);
+        _requests = new RequestQueue(options.MaxOutstanding, options.MaxQueueDelay, _time);
+        _reports = new CallbackQueue(scheduler, options.MaxPendingEvents, failed: null);
+        _log = new QueuedLogger(options.Logger, _reports);
+        _callbacks = new CallbackQueue(scheduler, options.MaxPendingEvents, options.CallbackFailed ?? LogFailure);
+        Lease = new SessionLease(_time, holders => scheduler.Cancel(holders, _callbacks.Report));
         foreach (var credentials in options.Credentials)
         {
             // The result is not awaited: rejected credentials end the session, and the session reports the error.
@@ -77,8 +91,18 @@ internal sealed partial class ClientSession : IAsyncDisposable
             ClientThreadPoolMonitor.AddSession();
         }
 
-        _worker = Task.Run(WorkAsync);
+        _silentSince = _time.GetTimestamp();
+        scheduler.Post(() => _worker = WorkAsync());
     }
+
+    internal SessionScheduler Scheduler { get; }
+
+    internal GrainKeeperClientOptions Options => _options;
+
+    /// <summary>The clock whose timers fire on the scheduler.</summary>
+    internal TimeProvider Time => _time;
+
+    internal QueuedLogger Log => _log;
 
     internal Chroot Chroot { get; }
 
@@ -87,25 +111,21 @@ internal sealed partial class ClientSession : IAsyncDisposable
     /// <summary>Completes at the first connection, which may be to a server without a quorum. Fails if the session ends before that.</summary>
     internal Task FirstConnected => _firstAttachment.Task;
 
-    /// <summary>Completes when the session has ended permanently.</summary>
-    internal Task Completion => _completion.Task;
+    /// <summary>Why the session has ended permanently; null before.</summary>
+    internal Exception? EndedBy => _endedBy;
 
-    /// <summary>See <see cref="SessionLease"/>.</summary>
-    internal CancellationToken LeaseToken => _lease.Token;
+    internal SessionLease Lease { get; }
+
+    /// <summary>The number of sessions that have expired and were replaced.</summary>
+    internal int Generation { get; private set; }
+
+    /// <summary>The library's own handlers of each change of <see cref="State"/>.</summary>
+    internal HashSet<Action> Observers { get; } = [];
 
     /// <summary>Raised for each change of state, in order, on the thread of the watch callbacks.</summary>
     internal event Action<ClientState>? StateChanged;
 
-    internal ClientState State
-    {
-        get
-        {
-            lock (_stateLock)
-            {
-                return _state;
-            }
-        }
-    }
+    internal ClientState State => _state;
 
     internal long Id => Volatile.Read(ref _session).Id;
 
@@ -138,11 +158,31 @@ internal sealed partial class ClientSession : IAsyncDisposable
     /// <summary>See <see cref="SessionConnector.IsRefusedByAll"/>.</summary>
     internal bool IsRefusedByAll => _connector.IsRefusedByAll;
 
-    /// <summary>Queues a request, which is sent once a server is attached, and waits for the answer.</summary>
-    /// <param name="request">The request.</param>
-    /// <param name="token">Cancels the wait.</param>
+    /// <summary>Queues a request, which is sent once a server is attached.</summary>
+    /// <param name="request">The request. It fails if it cannot be queued.</param>
     /// <param name="first">Whether to send it before all other waiting requests.</param>
-    internal async Task<T> SendAsync<T>(PendingRequest<T> request, CancellationToken token, bool first = false)
+    internal Task<T> Enqueue<T>(PendingRequest<T> request, bool first = false)
+    {
+        try
+        {
+            CheckSize(request);
+            _requests.Add(request, first);
+        }
+        catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
+        {
+            request.Fail(e);
+        }
+
+        return request.Result;
+    }
+
+    /// <summary>Sends a request of the program, and waits for the answer.</summary>
+    internal Task<T> SendAsync<T>(PendingRequest<T> request, CancellationToken token) =>
+        token.CanBeCanceled || !Chroot.Exists || ClientTelemetry.IsEnabled
+            ? SendObservedAsync(request, token)
+            : Enqueue(request);
+
+    private void CheckSize(PendingRequest request)
     {
         request.IsRestore = request.Body.Length > RestoresAbove && request.IsWrite;
         if (request.Body.Length + 8 > MaxFrame
@@ -157,14 +197,16 @@ internal sealed partial class ClientSession : IAsyncDisposable
                     + "or raise jute.maxbuffer on the servers and MaxFrame here (gk: --max-frame)",
                 request.Path);
         }
+    }
 
+    private async Task<T> SendObservedAsync<T>(PendingRequest<T> request, CancellationToken token)
+    {
         token.ThrowIfCancellationRequested();
-        _requests.Add(request, first);
-        var result = ClientTelemetry.IsEnabled ? ClientTelemetry.MeasureAsync(request.Type, request.Path, request.Result) : request.Result;
-        await using var registration = token.UnsafeRegister(static (state, t) => ((PendingRequest<T>)state!).Cancel(t), request).ConfigureAwait(false);
+        var result = ClientTelemetry.Measure(request.Type, request.Path, Enqueue(request));
+        using var registration = token.UnsafeRegister(static (r, t) => ((PendingRequest<T>)r!).Cancel(t), request);
         try
         {
-            return await result.ConfigureAwait(false);
+            return await result.ConfigureAwait(Scheduler.KeepsContext);
         }
         catch (NoNodeException e) when (!Chroot.Exists)
         {
@@ -201,14 +243,20 @@ internal sealed partial class ClientSession : IAsyncDisposable
             return null;
         }
 
+        return Chroot.Exists ? null : DescribeMissingChroot(path);
+    }
+
+    internal NoNodeException DescribeMissingChroot(string? path)
+    {
         var (servers, tree) = (_options.Servers, _options.Tree == TreeName.Root ? string.Empty : $" --tree {_options.Tree}");
-        return Chroot.Exists
-            ? null
-            : new NoNodeException(
-                $"the client's root {servers.Chroot} does not exist: the connect string names it after the servers. Create it with 'gk --server {servers with { Chroot = string.Empty }}{tree} create --parents {servers.Chroot}'", path)
-            {
-                IsChrootMissing = true,
-            };
+        return new NoNodeException(
+            $"the client's root {servers.Chroot} does not exist: the connect string names it after the servers. "
+                + $"Create it with 'gk --server {servers with { Chroot = string.Empty }}{tree} "
+                + $"create --parents {servers.Chroot}'",
+            path)
+        {
+            IsChrootMissing = true,
+        };
     }
 
     /// <inheritdoc cref="CallbackQueue.Report"/>
@@ -226,49 +274,122 @@ internal sealed partial class ClientSession : IAsyncDisposable
     }
 
     /// <summary>Ends the session on the servers if it is attached, and stops the client.</summary>
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync() => new(RunAsync(CloseAsync));
+
+    /// <summary>Begins work on the scheduler, in order with the caller's requests. Thread-safe.</summary>
+    /// <returns>A task whose continuations do not run on the scheduler.</returns>
+    internal Task<T> RunAsync<T>(Func<Task<T>> work)
     {
-        lock (_stateLock)
+        var result = new TaskCompletionSource<T>(TaskCreationOptions.RunContinuationsAsynchronously);
+        Scheduler.Run(() => _ = CompleteAsync());
+        return result.Task;
+
+        async Task CompleteAsync()
         {
-            if (_closing)
+            try
+            {
+                result.SetResult(await work());
+            }
+            catch (OperationCanceledException e)
+            {
+                result.SetCanceled(e.CancellationToken);
+            }
+            catch (Exception e)
+            {
+                result.SetException(e);
+            }
+        }
+    }
+
+    /// <inheritdoc cref="RunAsync{T}"/>
+    internal Task RunAsync(Func<Task> work) => RunAsync(async () =>
+    {
+        await work();
+        return true;
+    });
+
+    /// <summary>
+    /// Waits for cleanup that continues in the background, unless the servers are silent. The silence counts from its
+    /// beginning, so that several such waits during one outage do not add up.
+    /// </summary>
+    /// <param name="cleanup">The work. Its failure is ignored.</param>
+    /// <param name="silence">The limit of the silence, if it is not the usual one.</param>
+    internal async Task WaitWhileAnsweredAsync(Task cleanup, TimeSpan? silence = null)
+    {
+        var (begun, ended) = (_time.GetTimestamp(), EndAsync());
+        while (!cleanup.IsCompleted)
+        {
+            var now = _time.GetTimestamp();
+            var left = Math.Min(
+                ((silence ?? MaxCleanupSilence) - _time.GetElapsedTime(_silentSince ?? now, now)).TotalMilliseconds,
+                (_options.AttemptTimeout - _time.GetElapsedTime(begun, now)).TotalMilliseconds);
+            if (left < 1)
             {
                 return;
             }
 
-            _closing = true;
+            await ended.WaitAsync(TimeSpan.FromMilliseconds(left), _time).Ended();
         }
 
-        await CloseSessionAsync().ConfigureAwait(false);
-        await _stop.CancelAsync().ConfigureAwait(false);
-        await _worker.ConfigureAwait(false);
+        // WaitAsync would observe the result of a request on the thread pool.
+        async Task EndAsync() => await cleanup.Ended();
+    }
+
+    /// <summary>Sends a ping, which shows whether the server answers.</summary>
+    internal void Ping()
+    {
+        _mustPing = true;
+        _requests.Wake();
+    }
+
+    /// <summary>Attaches the session again after the next answer, because its lease has ended.</summary>
+    internal void RequestLease()
+    {
+        _needsLease = !_closing;
+        Ping();
+    }
+
+    private async Task CloseAsync()
+    {
+        if (_closing)
+        {
+            return;
+        }
+
+        // The holders must know before the servers pass their locks on.
+        (_closing, _needsLease) = (true, false);
+        Lease.Close();
+        if (State == ClientState.Connected)
+        {
+            // Without an answer, the servers expire the session by its timeout.
+            _close = new(OpCode.CloseSession, default, null, ReplyBodies.Nothing);
+            await WaitWhileAnsweredAsync(Enqueue(_close), _options.AttemptTimeout);
+        }
+
+        _stop.Cancel();
+        await _worker;
+        (Scheduler as SessionThread)?.RemoveSession();
         if (_options.GrowThreadPool)
         {
             ClientThreadPoolMonitor.RemoveSession();
         }
 
-        Finish(ClientState.Closed, new ObjectDisposedException(nameof(GrainKeeperClient), "the client has been closed"));
-        await _callbacks.DisposeAsync().ConfigureAwait(false);
-        _stop.Dispose();
+        var closed = new ObjectDisposedException(nameof(GrainKeeperClient), "the client has been closed");
+        Finish(ClientState.Closed, closed);
+
+        // A callback that hangs must not keep the client from closing.
+        await Task.WhenAll(_callbacks.DrainAsync(), _reports.DrainAsync()).WaitAsync(MaxCleanupSilence, _time).Ended();
     }
 
-    private async Task CloseSessionAsync()
+    private void LogFailure(Exception error)
     {
-        if (State != ClientState.Connected)
+        if (_log.Target is { } logger)
         {
-            return;
+            SessionLogMessages.CallbackFailed(logger, error);
         }
-
-        var close = new PendingRequest<bool>(OpCode.CloseSession, ReadOnlyMemory<byte>.Empty, null, static (ref JuteReader _) => true);
-        _close = close;
-        try
+        else
         {
-            _requests.Add(close);
-            await close.Result.WaitAsync(_options.AttemptTimeout, _options.TimeProvider).ConfigureAwait(false);
-        }
-        catch (Exception e) when (e is GrainKeeperException or TimeoutException)
-        {
-            // The servers expire the session by its timeout.
-            return;
+            Trace.TraceError($"a callback of a GrainKeeper client failed: {error}");
         }
     }
 
@@ -280,10 +401,12 @@ internal sealed partial class ClientSession : IAsyncDisposable
             {
                 try
                 {
-                    var sessionConnection = await _connector.ConnectAsync(_session, LastZxid, () => TakesWithoutQuorum, FailOverdue, _stop.Token).ConfigureAwait(false);
+                    _stop.Token.ThrowIfCancellationRequested();
+                    var sessionConnection = await _connector.ConnectAsync(
+                        _session, LastZxid, () => TakesWithoutQuorum, FailOverdue, _stop.Token);
                     if (sessionConnection.WithoutQuorum)
                     {
-                        if (await ReadWithoutQuorumAsync(sessionConnection).ConfigureAwait(false) is not { } found)
+                        if (await ReadWithoutQuorumAsync(sessionConnection) is not { } found)
                         {
                             continue;
                         }
@@ -292,7 +415,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
                     }
 
                     var answers = _requests.AnsweredCount;
-                    var reason = await ServeAsync(sessionConnection).ConfigureAwait(false);
+                    var reason = await ServeAsync(sessionConnection);
                     _requests.Disconnected(reason);
                     _stop.Token.ThrowIfCancellationRequested();
                     if (_close is { Result.IsCompletedSuccessfully: true })
@@ -302,10 +425,11 @@ internal sealed partial class ClientSession : IAsyncDisposable
                     }
 
                     SetState(ClientState.Connecting);
-                    ClientTelemetry.RecordConnectionLost();
+                    _silentSince ??= _time.GetTimestamp();
+                    _reports.TryAdd(ClientTelemetry.RecordConnectionLost);
                     SessionLogMessages.Lost(_log, Id, reason);
                     _connectionsWithoutAnswer = _requests.AnsweredCount == answers ? _connectionsWithoutAnswer + 1 : 0;
-                    await BackOffAsync(reason).ConfigureAwait(false);
+                    await BackOffAsync(reason);
                 }
                 catch (UnknownSessionException e) when (_options.RenewSession && !Closing)
                 {
@@ -354,14 +478,21 @@ internal sealed partial class ClientSession : IAsyncDisposable
         }
 
         var pause = MinReconnectPause * Math.Pow(2, Math.Min(_connectionsWithoutAnswer - 2, 5));
-        await Task.Delay(pause < MaxReconnectPause ? pause : MaxReconnectPause, _options.TimeProvider, _stop.Token).ConfigureAwait(false);
+        await Task.Delay(pause < MaxReconnectPause ? pause : MaxReconnectPause, _time, _stop.Token);
     }
 
     private void Renew(UnknownSessionException reason)
     {
-        ClientTelemetry.RecordSessionExpired();
+        Lease.End();
+        Generation++;
+        _reports.TryAdd(ClientTelemetry.RecordSessionExpired);
         SessionLogMessages.Renewed(_log, Id, reason.Message);
-        _lease.Invalidate();
+        if (reason.IsHistoryLost)
+        {
+            Interlocked.Exchange(ref _lastZxid, 0);
+            Watches.ForgetPositions();
+        }
+
         SetState(ClientState.Expired);
         var error = GrainKeeperException.WithMessage(
             ErrorCode.SessionExpired, reason.Message + ": its ephemeral nodes no longer exist; a new session starts, in which the operation can be retried");
@@ -370,16 +501,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
         SetState(ClientState.Connecting);
     }
 
-    private bool Closing
-    {
-        get
-        {
-            lock (_stateLock)
-            {
-                return _closing;
-            }
-        }
-    }
+    private bool Closing => _closing;
 
     private void FailOverdue()
     {
@@ -399,20 +521,21 @@ internal sealed partial class ClientSession : IAsyncDisposable
         _session = sessionConnection.Session;
         Timeout = sessionConnection.Timeout;
         Server = sessionConnection.Connection.Server;
+        Lease.Attached(sessionConnection.SentAt, Timeout);
+        (_needsLease, _silentSince) = (false, null);
         ResumeWatches();
         using var end = CancellationTokenSource.CreateLinkedTokenSource(_stop.Token);
         var clock = new ConnectionHeartbeat(_time, sessionConnection.Timeout, sessionConnection.Connection);
         try
         {
-            await sessionConnection.Connection.SendAsync(ReconnectFrames(), end.Token).ConfigureAwait(false);
-            _lease.Renew();
+            await sessionConnection.Connection.SendAsync(ReconnectFrames(sessionConnection), end.Token);
             SetState(ClientState.Connected);
-            ClientTelemetry.RecordConnected(Server);
+            _reports.TryAdd(() => ClientTelemetry.RecordConnected(sessionConnection.Connection.Server));
             SessionLogMessages.Attached(_log, Id, Server, sessionConnection.Endpoint.ToString(), Timeout.TotalMilliseconds);
             _firstAttachment.TrySetResult();
             _requests.Connected();
             _requests.Wake();
-            await RunConnectionAsync(sessionConnection, clock, end).ConfigureAwait(false);
+            await RunConnectionAsync(sessionConnection, clock, end);
             return "the connection ended";
         }
         catch (Exception e) when (e is ServerConnectionException or FormatException)
@@ -421,8 +544,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
         }
         finally
         {
-            _lease.ExpireAfter(clock.TimeRemaining);
-            await sessionConnection.Connection.DisposeAsync().ConfigureAwait(false);
+            await sessionConnection.Connection.DisposeAsync();
         }
     }
 
@@ -435,14 +557,14 @@ internal sealed partial class ClientSession : IAsyncDisposable
             ReceiveAsync(sessionConnection, clock, end.Token),
             MonitorConnectionAsync(sessionConnection, clock, end.Token),
         ];
-        var first = await Task.WhenAny(loops).ConfigureAwait(false);
-        await end.CancelAsync().ConfigureAwait(false);
-        await Task.WhenAll(loops).ContinueWith(static _ => { }, CancellationToken.None, TaskContinuationOptions.None, TaskScheduler.Default).ConfigureAwait(false);
-        await first.ConfigureAwait(false);
+        var first = await Task.WhenAny(loops);
+        end.Cancel();
+        await Task.WhenAll(loops).Ended();
+        await first;
     }
 
     /// <summary>Returns the first frames of a new connection: identities, then one-time watches.</summary>
-    private ReadOnlyMemory<byte> ReconnectFrames()
+    private ReadOnlyMemory<byte> ReconnectFrames(SessionConnection sessionConnection)
     {
         var frames = new FrameWriter();
         _identities.WriteAll(frames);
@@ -452,24 +574,36 @@ internal sealed partial class ClientSession : IAsyncDisposable
             WatchRestorer.Write(frames, Watches, Chroot, _oldestWatchedRead, _watchedWithoutQuorum);
         }
 
-        frames.Request(ReservedXid.Ping, OpCode.Ping, default);
+        WritePing(sessionConnection, frames);
         return frames.Written;
+    }
+
+    private void WritePing(SessionConnection sessionConnection, FrameWriter frames)
+    {
+        _mustPing = false;
+        frames.Request(ReservedXid.Ping, OpCode.Ping, default);
+        sessionConnection.Pings.Enqueue(_time.GetTimestamp());
     }
 
     private async Task SendAsync(SessionConnection sessionConnection, ConnectionHeartbeat clock, CancellationToken token)
     {
-        while (true)
+        for (var frames = new FrameWriter(); ; frames = frames.Reuse())
         {
-            await _requests.WaitAsync(token).ConfigureAwait(false);
-            var frames = new FrameWriter();
+            var woken = _requests.WaitAsync(token);
+            if (woken.IsCompleted)
+            {
+                // Busy callers must not keep the scheduler from answers and timers.
+                await Task.Yield();
+            }
+
+            await woken;
             _identities.WriteUnsent(frames);
             if (sessionConnection.WithoutQuorum)
             {
                 if (_requests.HasEventual)
                 {
                     // A standby's answer to a ping states the age of its copy.
-                    frames.Request(ReservedXid.Ping, OpCode.Ping, default);
-                    _answerAge?.Asked();
+                    WritePing(sessionConnection, frames);
                 }
 
                 _requests.CollectEventual(frames);
@@ -479,10 +613,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
                 _requests.Collect(frames);
             }
 
-            if (frames.Length == 0 && clock.IsPingDue)
+            if (_mustPing || (frames.Length == 0 && clock.IsPingDue))
             {
-                frames.Request(ReservedXid.Ping, OpCode.Ping, default);
-                _answerAge?.Asked();
+                WritePing(sessionConnection, frames);
             }
 
             if (frames.Length == 0)
@@ -491,14 +624,15 @@ internal sealed partial class ClientSession : IAsyncDisposable
             }
 
             clock.Sent();
+            _silentSince ??= _time.GetTimestamp();
             try
             {
-                await sessionConnection.Connection.SendAsync(frames.Written, token).ConfigureAwait(false);
+                await sessionConnection.Connection.SendAsync(frames.Written, token);
             }
             catch (ServerConnectionException)
             {
                 // The server's last answers may still be unread, such as its rejection of the client. The receive loop processes them, and then ends the connection.
-                await Task.Delay(DrainTimeout, _options.TimeProvider, token).ConfigureAwait(false);
+                await Task.Delay(DrainTimeout, _time, token);
                 throw;
             }
         }
@@ -509,11 +643,22 @@ internal sealed partial class ClientSession : IAsyncDisposable
         ProcessFrames(sessionConnection, sessionConnection.RemainingFrames);
         while (true)
         {
-            var frames = await sessionConnection.Connection.ReceiveAsync(token).ConfigureAwait(false);
-            if (!frames.IsEmpty)
+            var frames = await sessionConnection.Connection.ReceiveAsync(token);
+            if (ProcessFrames(sessionConnection, frames) is not { } sentAt)
             {
-                clock.Received();
-                ProcessFrames(sessionConnection, frames);
+                clock.ReceivedEvents();
+                continue;
+            }
+
+            clock.Received();
+            if (!sessionConnection.WithoutQuorum)
+            {
+                _silentSince = _requests.Count + sessionConnection.Pings.Count > 0 ? _time.GetTimestamp() : null;
+                Lease.Answered(sentAt);
+                if (_needsLease)
+                {
+                    throw new ServerConnectionException("answers were late, so the leader must confirm the session");
+                }
             }
         }
     }
@@ -522,15 +667,11 @@ internal sealed partial class ClientSession : IAsyncDisposable
     {
         while (true)
         {
-            await Task.Delay(clock.CheckInterval, _options.TimeProvider, token).ConfigureAwait(false);
+            await Task.Delay(clock.CheckInterval, _time, token);
             if (clock.IsSilent())
             {
-                throw new ServerConnectionException($"the server has sent no data for {clock.SilenceLimit.TotalSeconds:0.#} s");
-            }
-
-            if (!sessionConnection.WithoutQuorum)
-            {
-                _lease.Update(clock.TimeRemaining);
+                throw new ServerConnectionException(
+                    $"the server has sent no answer for {clock.SilenceLimit.TotalSeconds:0.#} s");
             }
 
             if (clock.IsPingDue)
@@ -550,14 +691,16 @@ internal sealed partial class ClientSession : IAsyncDisposable
 
     private void SetState(ClientState state)
     {
-        lock (_stateLock)
+        if (_state == state || _state is ClientState.AuthFailed or ClientState.Closed
+            || (_state == ClientState.Expired && !_options.RenewSession))
         {
-            if (_state == state || _state is ClientState.AuthFailed or ClientState.Closed || (_state == ClientState.Expired && !_options.RenewSession))
-            {
-                return;
-            }
+            return;
+        }
 
-            _state = state;
+        _state = state;
+        foreach (var observer in Observers.ToArray())
+        {
+            observer();
         }
 
         if (_options.StateChanged is { } changed)
@@ -573,6 +716,8 @@ internal sealed partial class ClientSession : IAsyncDisposable
 
     private void Finish(ClientState state, Exception reason)
     {
+        Lease.Close();
+        _endedBy ??= reason;
         if (state != ClientState.Closed || !Closing)
         {
             SessionLogMessages.Ended(_log, Id, state, reason.Message);
@@ -580,10 +725,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
 
         if (state == ClientState.Expired)
         {
-            ClientTelemetry.RecordSessionExpired();
+            _reports.TryAdd(ClientTelemetry.RecordSessionExpired);
         }
 
-        _lease.Dispose();
         SetState(state);
         _requests.Close(reason, r => CreateUnknownOutcomeError(r, reason));
         _identities.Close(reason);
@@ -593,104 +737,14 @@ internal sealed partial class ClientSession : IAsyncDisposable
             _ = _firstAttachment.Task.Exception;
         }
 
-        if (_completion.TrySetException(reason))
+        foreach (var watch in Watches.All())
         {
-            _ = _completion.Task.Exception;
+            watch.Failed?.Invoke(reason);
         }
     }
 
     /// <summary>Returns a text for logs, without the password.</summary>
     public override string ToString() => new StringBuilder().Append(_session).Append(' ').Append(State).ToString();
-}
-
-/// <summary>Runs callbacks one after another, in the order in which they were queued, independently of the connection.</summary>
-internal sealed class CallbackQueue : IAsyncDisposable
-{
-    private const int MaxStateChanges = 10_000;
-
-    private readonly Channel<Action> _queue;
-    private readonly int _capacity;
-    private readonly Action<Exception>? _failed;
-    private readonly Task _worker;
-    private int _stateChanges;
-
-    internal CallbackQueue(int capacity, Action<Exception>? failed)
-    {
-        _queue = Channel.CreateBounded<Action>(new BoundedChannelOptions((2 * capacity) + MaxStateChanges) { SingleReader = true });
-        _capacity = capacity;
-        _failed = failed;
-        _worker = Task.Run(WorkAsync);
-    }
-
-    /// <summary>The number of queued callbacks for watch events.</summary>
-    private int Events => _queue.Reader.Count - Volatile.Read(ref _stateChanges);
-
-    /// <summary>Queues the callback of a watch event.</summary>
-    /// <returns>False when the queue is full or closed.</returns>
-    internal bool TryAdd(Action callback) => Events < _capacity && _queue.Writer.TryWrite(callback);
-
-    /// <summary>
-    /// Like <see cref="TryAdd"/>, but with twice the capacity, for events of one-time watches. On a new connection the server sends these
-    /// events before any reply, and the client closes the connection if one does not fit. Without the extra capacity, a callback that waits
-    /// for a reply would therefore block forever.
-    /// </summary>
-    internal bool TryAddOneTime(Action callback) => Events < 2 * _capacity && _queue.Writer.TryWrite(callback);
-
-    /// <summary>Queues the callback of a state change. State changes have a separate limit, so that a flood of watch events cannot hide an expired session.</summary>
-    internal void AddStateChange(Action callback)
-    {
-        if (Interlocked.Increment(ref _stateChanges) > MaxStateChanges || !_queue.Writer.TryWrite(Run))
-        {
-            Interlocked.Decrement(ref _stateChanges);
-        }
-
-        void Run()
-        {
-            Interlocked.Decrement(ref _stateChanges);
-            callback();
-        }
-    }
-
-    /// <summary>Accepts no more callbacks, and waits up to one second for those in the queue. A callback that hangs must not keep the client from closing.</summary>
-    public async ValueTask DisposeAsync()
-    {
-        _queue.Writer.TryComplete();
-        await Task.WhenAny(_worker, Task.Delay(TimeSpan.FromSeconds(1))).ConfigureAwait(false);
-    }
-
-    private async Task WorkAsync()
-    {
-        await foreach (var callback in _queue.Reader.ReadAllAsync().ConfigureAwait(false))
-        {
-            try
-            {
-                callback();
-            }
-            catch (Exception e)
-            {
-                Report(e);
-            }
-        }
-    }
-
-    /// <summary>Reports an exception of a callback, which must neither end the session nor remain unnoticed.</summary>
-    internal void Report(Exception error)
-    {
-        if (_failed is null)
-        {
-            Trace.TraceError($"a callback of a GrainKeeper client failed: {error}");
-            return;
-        }
-
-        try
-        {
-            _failed(error);
-        }
-        catch (Exception e)
-        {
-            Trace.TraceError($"a callback of a GrainKeeper client failed ({error}), and so did the handler for its error: {e}");
-        }
-    }
 }
 
 /// <summary>The log messages of a session.</summary>
@@ -717,11 +771,17 @@ internal static partial class SessionLogMessages
     [LoggerMessage(6, LogLevel.Error, "A callback of the client failed")]
     internal static partial void CallbackFailed(ILogger logger, Exception error);
 
-    [LoggerMessage(9, LogLevel.Warning, "Session 0x{Session:x} may end: {Problem}")]
+    [LoggerMessage(9, LogLevel.Warning, "The callers of session 0x{Session:x} are delayed: {Problem}")]
     internal static partial void Blocked(ILogger logger, long session, string problem);
 
     [LoggerMessage(7, LogLevel.Warning, "Session 0x{Session:x}: events of the watch of {Path} up to zxid 0x{Zxid:x} are lost, because the server's log does not reach back that far; read the nodes that the watch covers again")]
     internal static partial void EventsLost(ILogger logger, long session, string path, long zxid);
+
+    [LoggerMessage(10, LogLevel.Error, "Session 0x{Session:x} cannot delete its node {Path}, and continues to try")]
+    internal static partial void NotDeleted(ILogger logger, long session, string path, Exception reason);
+
+    [LoggerMessage(13, LogLevel.Warning, "A cancelled dequeue may have removed the item {Path}")]
+    internal static partial void ItemInDoubt(ILogger logger, string path, Exception reason);
 
     [LoggerMessage(8, LogLevel.Error, "Session 0x{Session:x}: the watch of {Path} has failed")]
     internal static partial void WatchFailed(ILogger logger, long session, string path, Exception reason);

@@ -2,7 +2,10 @@ using GrainKeeper.Contracts.Threads;
 
 namespace GrainKeeper.Client.Sessions;
 
-/// <summary>Monitors the thread pool of the process, on a thread of its own, while sessions exist. The pool runs the heartbeats of the sessions, and the notifications to holders that have lost a lock. Thread-safe.</summary>
+/// <summary>
+/// Monitors the thread pool of the process, on a thread of its own, while sessions exist. The pool runs the
+/// continuations of callers, and watch callbacks. Thread-safe.
+/// </summary>
 internal static class ClientThreadPoolMonitor
 {
     private static readonly Lock Gate = new();

@@ -23,15 +23,20 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
     /// <summary>Adds the server and state of the read to the result.</summary>
     internal Func<T, ReadSource, T>? Sourced { get; init; }
 
+    /// <summary>The code of the answer, once it has arrived.</summary>
+    internal ErrorCode Code { get; private set; }
+
     internal override bool IsCompleted => _result.Task.IsCompleted;
 
     internal override void Complete(ErrorCode error, ReadSource source, ReadOnlySpan<byte> answer)
     {
+        Code = error;
         if (error == ErrorCode.Ok)
         {
             SetResult(error, source, Decode(answer));
         }
-        else if (error == Accepted)
+        else if (error == Accepted
+            || (IsInternal && error is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.BadVersion))
         {
             SetResult(error, source, Otherwise!);
         }
@@ -41,7 +46,14 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
         }
     }
 
-    internal override void Fail(Exception error) => _result.TrySetException(error);
+    internal override void Fail(Exception error)
+    {
+        if (_result.TrySetException(error) && IsInternal)
+        {
+            // The library does not await all of its requests.
+            _ = _result.Task.Exception;
+        }
+    }
 
     internal void Cancel(CancellationToken token) => _result.TrySetCanceled(token);
 

@@ -31,6 +31,21 @@ internal abstract class PendingRequest(OpCode type, ReadOnlyMemory<byte> body, s
 
     internal long QueuedAt { get; set; }
 
+    /// <summary>The timestamp before its last send.</summary>
+    internal long SentAt { get; set; }
+
+    /// <summary>Whether a write that was sent waits for its answer for as long as the session exists.</summary>
+    internal bool OutlastsOutages { get; set; }
+
+    /// <summary>For a request of several operations: their paths.</summary>
+    internal IReadOnlyList<string>? Paths { get; init; }
+
+    /// <summary>
+    /// Whether the library makes the request for itself. A missing node, an existing node and another version are then
+    /// no errors, and the result is the default value. Such a read may show later writes.
+    /// </summary>
+    internal bool IsInternal { get; init; }
+
     /// <summary>Whether its answer registers a one-time watch.</summary>
     internal virtual bool SetsWatch => false;
 

@@ -71,6 +71,19 @@ internal static class RequestBodies
         return body.WrittenMemory;
     }
 
+    /// <summary>Writes a multi that deletes an ephemeral node only if it belongs to the given session.</summary>
+    internal static ReadOnlyMemory<byte> DeleteOwned(byte[] path, long session)
+    {
+        var body = new ArrayBufferWriter<byte>(128 + (2 * path.Length));
+        var writer = new JuteWriter(body);
+        MultiHeader.Request(OpCode.CheckStat).Write(writer);
+        new CheckStatRequest(path, -1, new Stat(-1, -1, -1, -1, -1, -1, -1, session, -1, -1, -1)).Write(writer);
+        MultiHeader.Request(OpCode.Delete).Write(writer);
+        writer.WriteRaw(PathVersion(path, -1).Span);
+        MultiHeader.End.Write(writer);
+        return body.WrittenMemory;
+    }
+
     internal static ReadOnlyMemory<byte> PathVersion(byte[] path, int version)
     {
         var body = new ArrayBufferWriter<byte>(8 + path.Length);
@@ -198,6 +211,13 @@ internal sealed class FrameWriter
     private readonly ArrayBufferWriter<byte> _frames = new(256);
 
     internal int Length => _frames.WrittenCount;
+
+    /// <summary>Returns an empty writer: this one, unless it has grown large.</summary>
+    internal FrameWriter Reuse()
+    {
+        _frames.ResetWrittenCount();
+        return _frames.Capacity > 64 * 1024 ? new FrameWriter() : this;
+    }
 
     /// <summary>Returns the size of a request's frame in bytes, with its length prefix.</summary>
     internal static int SizeOf(ReadOnlyMemory<byte> body) => 12 + body.Length;

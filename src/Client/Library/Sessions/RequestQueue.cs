@@ -20,6 +20,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
     private readonly Queue<PendingRequest> _sent = [];
     private readonly Channel<bool> _signal = Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
     private readonly WriteWindow _window = new();
+    private readonly ReadsInFlight _reads = new();
+    private bool _waitsForRead;
     private Exception? _closed;
     private int _xid;
     private long _answers;
@@ -114,6 +116,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
     {
         lock (_lock)
         {
+            var now = time.GetTimestamp();
             while (_waiting.First is { Value: var request } && (frames.Length == 0 || frames.Length + FrameWriter.SizeOf(request.Body) <= BatchBytes))
             {
                 if (request.IsCompleted && !IsNumbered(request))
@@ -122,9 +125,10 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                     continue;
                 }
 
-                if (!_window.CanSend(request))
+                _waitsForRead = _reads.Blocks(request);
+                if (_waitsForRead || !_window.CanSend(request))
                 {
-                    // The next answer frees space in the window.
+                    // The next answer wakes the sender.
                     return;
                 }
 
@@ -140,6 +144,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 }
 
                 request.Sends++;
+                request.SentAt = now;
+                _reads.Count(request, 1);
                 _sent.Enqueue(request);
                 var isLinearizable = request.Consistency == ReadConsistency.Linearizable;
                 frames.Request(request.Xid, request.Type, request.Body.Span, isLinearizable, request.IsRestore);
@@ -217,6 +223,12 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 }
             }
 
+            _reads.Count(request, -1);
+            if (_waitsForRead)
+            {
+                Wake();
+            }
+
             return _sent.Dequeue();
         }
     }
@@ -252,6 +264,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 
             _sent.Clear();
             _window.Clear();
+            _reads.Clear();
         }
 
         foreach (var request in Enumerable.Reverse(lost))
@@ -272,7 +285,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 var next = node.Next;
                 if (IsNumbered(node.Value))
                 {
-                    if (!node.Value.IsCompleted && WaitOf(node.Value) >= limit)
+                    if (node.Value is { IsCompleted: false, OutlastsOutages: false } && WaitOf(node.Value) >= limit)
                     {
                         overdue.Add(node.Value);
                     }

@@ -1,12 +1,19 @@
 using System.Buffers;
 using System.Text;
 using GrainKeeper.Client.Connections;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Sessions;
 
 /// <summary>Attaches a session to one server after another until one accepts it.</summary>
-internal sealed class SessionConnector(GrainKeeperClientOptions options, IServerDialer dialer, Random random)
+internal sealed class SessionConnector(
+    GrainKeeperClientOptions options,
+    IServerDialer dialer,
+    Random random,
+    SessionAuthenticator identities,
+    SessionScheduler scheduler,
+    TimeProvider time)
 {
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
@@ -19,6 +26,9 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
     private readonly HashSet<ServerEndpoint> _refusals = [];
     private readonly HashSet<ServerEndpoint> _foreignEndpoints = [];
     private readonly Lock _lock = new();
+
+    /// <summary>The servers that have accepted the last connection, and then closed it instead of answering.</summary>
+    private readonly HashSet<ServerEndpoint> _unwilling = [];
 
     /// <summary>Why the servers did not accept the session: for each server the result of its last attempt.</summary>
     internal string Failures
@@ -81,12 +91,13 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
 
         // A server that hangs must not delay the attachment to another one for long: the first round has short timeouts, later rounds longer ones.
         var timeout = session.Id == 0 ? options.AttemptTimeout : options.AttemptTimeout / 4;
+        var checkedAt = time.GetTimestamp();
         for (var round = 0; ; round++)
         {
             for (var i = 0; i < _rotation.Count; i++)
             {
                 var endpoint = _rotation.Next();
-                if (await TryConnectAsync(endpoint, session, lastZxid, timeout, false, token).ConfigureAwait(false) is { } sessionConnection)
+                if (await TryConnectAsync(endpoint, session, lastZxid, timeout, false, token) is { } sessionConnection)
                 {
                     lock (_lock)
                     {
@@ -96,7 +107,8 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
                     return sessionConnection;
                 }
 
-                if (round > 0 && takesWithoutQuorum() && await TryConnectAsync(endpoint, SessionCredentials.None, 0, timeout, true, token).ConfigureAwait(false) is { } other)
+                if (round > 0 && takesWithoutQuorum()
+                    && await TryConnectAsync(endpoint, SessionCredentials.None, 0, timeout, true, token) is { } other)
                 {
                     return other;
                 }
@@ -104,29 +116,131 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
                 attemptFailed();
             }
 
-            await Task.Delay(pause * (0.5 + (random.NextDouble() / 2)), options.TimeProvider, token).ConfigureAwait(false);
+            if (lastZxid > 0 && time.GetElapsedTime(checkedAt) >= options.SessionTimeout)
+            {
+                await ThrowIfHistoryIsLostAsync(lastZxid, token);
+                checkedAt = time.GetTimestamp();
+            }
+
+            await Task.Delay(pause * (0.5 + (random.NextDouble() / 2)), time, token);
             pause = pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay;
             timeout = timeout * 2 < options.AttemptTimeout ? timeout * 2 : options.AttemptTimeout;
+        }
+    }
+
+    /// <summary>
+    /// Detects an ensemble that was emptied or replaced by an older copy. Its servers do not answer a client that has
+    /// seen later changes, but wait for those. A single server with wrong data must not end the session.
+    /// </summary>
+    private async Task ThrowIfHistoryIsLostAsync(long lastZxid, CancellationToken token)
+    {
+        var behind = 0;
+        foreach (var endpoint in 2 * _unwilling.Count >= _rotation.Count ? _unwilling.ToArray() : [])
+        {
+            var zxid = await ReadLastZxidAsync(endpoint, token);
+            if (zxid >= lastZxid)
+            {
+                return;
+            }
+
+            behind += zxid is null ? 0 : 1;
+        }
+
+        if (2 * behind >= _rotation.Count)
+        {
+            throw new UnknownSessionException($"the servers have lost changes up to zxid 0x{lastZxid:x} of the session")
+            {
+                IsHistoryLost = true,
+            };
+        }
+    }
+
+    /// <summary>Opens and closes a session. Both are commits, so a server that only lags has caught up then.</summary>
+    /// <returns>Null if the server does not answer.</returns>
+    private async Task<long?> ReadLastZxidAsync(ServerEndpoint endpoint, CancellationToken token)
+    {
+        var limit = options.AttemptTimeout;
+        if (await TryConnectAsync(endpoint, SessionCredentials.None, 0, limit, false, token) is not { } probe)
+        {
+            return null;
+        }
+
+        await using var connection = probe.Connection;
+        using var timer = new CancellationTokenSource(limit, time);
+        using var attempt = CancellationTokenSource.CreateLinkedTokenSource(token, timer.Token);
+        try
+        {
+            var frames = new FrameWriter();
+            identities.WriteAll(frames);
+            frames.Request(1, OpCode.CloseSession, default);
+            await connection.SendAsync(frames.Written, attempt.Token);
+            while (true)
+            {
+                var answers = await connection.ReceiveAsync(attempt.Token);
+                while (FrameWriter.TryRead(ref answers, out var answer))
+                {
+                    var reader = new JuteReader(answer.Span);
+                    if (ReplyHeader.Read(ref reader) is { Xid: 1, Error: ErrorCode.Ok, Zxid: var zxid })
+                    {
+                        return zxid;
+                    }
+                }
+            }
+        }
+        catch (Exception e) when (e is ServerConnectionException or FormatException or OperationCanceledException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Opens a connection. Ends at the cancellation, even if the dialer waits for the thread pool.</summary>
+    private async Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken token)
+    {
+        var dialling = dialer.DialAsync(endpoint, token);
+        try
+        {
+            return await dialling.WaitAsync(token);
+        }
+        catch (OperationCanceledException)
+        {
+            _ = CloseLateAsync();
+            throw;
+        }
+
+        async Task CloseLateAsync()
+        {
+            await dialling.Ended();
+            if (dialling.IsCompletedSuccessfully)
+            {
+                await (await dialling).DisposeAsync();
+            }
         }
     }
 
     private async Task<SessionConnection?> TryConnectAsync(
         ServerEndpoint endpoint, SessionCredentials session, long lastZxid, TimeSpan timeout, bool withoutQuorum, CancellationToken token)
     {
-        using var timer = new CancellationTokenSource(timeout, options.TimeProvider);
+        using var timer = new CancellationTokenSource(timeout, time);
         using var attempt = CancellationTokenSource.CreateLinkedTokenSource(token, timer.Token);
         IServerConnection? connection = null;
-        var begun = options.TimeProvider.GetTimestamp();
+        var begun = time.GetTimestamp();
+        if (!withoutQuorum)
+        {
+            _unwilling.Remove(endpoint);
+        }
+
         try
         {
-            connection = await dialer.DialAsync(endpoint, attempt.Token).ConfigureAwait(false);
-            await connection.SendAsync(Request(session, lastZxid, withoutQuorum), attempt.Token).ConfigureAwait(false);
-            var (answer, rest) = await FirstFrameAsync(connection, attempt.Token).ConfigureAwait(false);
-            var sessionConnection = Read(answer, connection, endpoint, session, rest);
+            connection = await DialAsync(endpoint, attempt.Token);
+            connection.MoveTo(scheduler);
+            var sentAt = time.GetTimestamp();
+            await connection.SendAsync(Request(session, lastZxid, withoutQuorum), attempt.Token);
+            var (answer, rest) = await FirstFrameAsync(connection, attempt.Token);
+            var sessionConnection = Read(answer, connection, endpoint, session, rest) with { SentAt = sentAt };
             if (withoutQuorum && !sessionConnection.WithoutQuorum)
             {
                 // The server has found a leader in the meantime and created a session of the ensemble, which the client does not need.
-                await connection.SendAsync(CloseRequest(), attempt.Token).ConfigureAwait(false);
+                await connection.SendAsync(CloseRequest(), attempt.Token);
                 throw new ServerConnectionException($"server {connection.Server} has just found a leader");
             }
 
@@ -140,7 +254,12 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
         catch (Exception e) when (e is ServerConnectionException or FormatException)
         {
             var isForeign = connection is null && e is ServerConnectionException { IsPermanent: true };
-            Failed(endpoint, e.Message, isForeign || (connection is null && options.TimeProvider.GetElapsedTime(begun) < RefusalThreshold), isForeign);
+            var isRefusal = isForeign || (connection is null && time.GetElapsedTime(begun) < RefusalThreshold);
+            Failed(endpoint, e.Message, isRefusal, isForeign);
+            if (connection is not null)
+            {
+                _unwilling.Add(endpoint);
+            }
         }
         catch (Exception e) when (e is not (OperationCanceledException or UnknownSessionException))
         {
@@ -151,7 +270,7 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
         {
             if (connection is not null)
             {
-                await connection.DisposeAsync().ConfigureAwait(false);
+                await connection.DisposeAsync();
             }
         }
 
@@ -189,7 +308,7 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
     {
         while (true)
         {
-            var frames = await connection.ReceiveAsync(token).ConfigureAwait(false);
+            var frames = await connection.ReceiveAsync(token);
             if (FrameWriter.TryRead(ref frames, out var first))
             {
                 return (first, frames);
@@ -226,7 +345,15 @@ internal sealed class SessionConnector(GrainKeeperClientOptions options, IServer
 /// <param name="WithoutQuorum">Whether the server is disconnected from the quorum: it answers only reads of <see cref="ReadConsistency.Eventual"/>, in a local session.</param>
 /// <param name="ReplyCacheSize">For a new session: the number of answers to writes that the servers store for resends; 0 if they store none.</param>
 internal sealed record SessionConnection(
-    IServerConnection Connection, ServerEndpoint Endpoint, SessionCredentials Session, TimeSpan Timeout, ReadOnlyMemory<byte> RemainingFrames, bool WithoutQuorum, int ReplyCacheSize);
+    IServerConnection Connection, ServerEndpoint Endpoint, SessionCredentials Session, TimeSpan Timeout,
+    ReadOnlyMemory<byte> RemainingFrames, bool WithoutQuorum, int ReplyCacheSize)
+{
+    /// <summary>The timestamp before the request to attach the session was sent.</summary>
+    internal long SentAt { get; init; }
+
+    /// <summary>The timestamps of the pings that are not answered yet.</summary>
+    internal Queue<long> Pings { get; } = new();
+}
 
 /// <summary>The credentials for attaching a session again. The password is never logged.</summary>
 /// <param name="Id">The session's id; 0 before a session exists.</param>
@@ -240,4 +367,8 @@ internal sealed record SessionCredentials(long Id, byte[] Password)
 }
 
 /// <summary>The servers no longer know the session.</summary>
-internal sealed class UnknownSessionException(string message) : Exception(message);
+internal sealed class UnknownSessionException(string message) : Exception(message)
+{
+    /// <summary>Whether the servers have not reached the zxids that the client has seen.</summary>
+    internal bool IsHistoryLost { get; init; }
+}

@@ -28,9 +28,17 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
     internal async Task<bool> RequestEventsAsync(bool first, CancellationToken token)
     {
         var from = session.Watches.GetResumePosition(watches);
-        var request = new PendingRequest<CatchUpStatus>(OpCode.ResumeWatches, Body(from), watches[0].Path, Take);
-        return await session.SendAsync(request, token, first).ConfigureAwait(false) == CatchUpStatus.Live;
+        var request = new PendingRequest<CatchUpStatus>(OpCode.ResumeWatches, Body(from), watches[0].Path, Take)
+        {
+            // A watch without a position must not miss the writes that the program calls after it.
+            IsInternal = from is not null,
+        };
+        using var cancellation = token.UnsafeRegister(_ => request.Cancel(token), null);
+        return await session.Enqueue(request, first) == CatchUpStatus.Live;
     }
+
+    internal static bool IsTemporary(GrainKeeperException error) => error.Code is ErrorCode.ConnectionLoss
+        or ErrorCode.OperationTimeout or ErrorCode.Throttled or ErrorCode.SessionExpired;
 
     /// <summary>Requests events until the watches have caught up or were removed.</summary>
     /// <param name="first">Whether to send the first request before all others.</param>
@@ -42,23 +50,23 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
             {
                 try
                 {
-                    await WaitForCapacityAsync(first).ConfigureAwait(false);
-                    if (await RequestEventsAsync(first, CancellationToken.None).ConfigureAwait(false))
+                    await WaitForCapacityAsync(first);
+                    if (await RequestEventsAsync(first, CancellationToken.None))
                     {
-                        await RemoveCancelledWatchesAsync().ConfigureAwait(false);
+                        RemoveCancelledWatches();
                         return;
                     }
                 }
-                catch (GrainKeeperException e) when (!session.Completion.IsCompleted && e.Code is ErrorCode.ConnectionLoss or ErrorCode.OperationTimeout or ErrorCode.Throttled or ErrorCode.SessionExpired)
+                catch (GrainKeeperException e) when (session.EndedBy is null && IsTemporary(e))
                 {
                     // The session continues, attached to another server or as a new session.
-                    await session.PauseAsync(Pause).ConfigureAwait(false);
+                    await session.PauseAsync(Pause);
                 }
 
                 first = false;
             }
         }
-        catch (Exception e) when (session.Completion.IsCompleted || e is OperationCanceledException or ObjectDisposedException)
+        catch (Exception e) when (session.EndedBy is not null || e is OperationCanceledException)
         {
             // The end of the session is reported to all callers separately.
             return;
@@ -81,28 +89,23 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
             return;
         }
 
-        await session.DrainCallbacksAsync().ConfigureAwait(false);
+        if (!watches[0].IsInternal)
+        {
+            await session.DrainCallbacksAsync();
+        }
+
         foreach (var watch in watches)
         {
-            await (watch.WaitForCapacity?.Invoke() ?? Task.CompletedTask).ConfigureAwait(false);
+            await (watch.WaitForCapacity?.Invoke() ?? Task.CompletedTask);
         }
     }
 
     /// <summary>Removes watches from the server that were removed in the client while the server was setting them.</summary>
-    private async Task RemoveCancelledWatchesAsync()
+    private void RemoveCancelledWatches()
     {
-        foreach (var watch in watches.Where(w => w.IsRemoved && !session.Watches.HasPersistent(w.Slot, w.Path)))
+        foreach (var watch in watches.Where(w => w.IsRemoved))
         {
-            var type = watch.Slot == ClientWatchKind.Persistent ? WatcherType.Persistent : WatcherType.PersistentRecursive;
-            var body = RequestBodies.PathMode(session.Chroot.ToServer(watch.Path), (int)type);
-            try
-            {
-                await session.SendAsync(new PendingRequest<bool>(OpCode.RemoveWatches, body, watch.Path, ReplyBodies.Nothing), CancellationToken.None).ConfigureAwait(false);
-            }
-            catch (GrainKeeperException e) when (e.Code is ErrorCode.NoWatcher)
-            {
-                continue;
-            }
+            _ = session.UnwatchAsync(watch);
         }
     }
 
@@ -142,7 +145,7 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
             }
         }
 
-        switch (status)
+        switch (watches.Any(w => w.HasGap) ? ResumeWatchesStatus.Lost : status)
         {
             case ResumeWatchesStatus.More:
                 session.Watches.AdvanceTo(watches, position);
@@ -172,7 +175,7 @@ internal static class WatchBatcher
         var bytes = 0;
         foreach (var watch in watches)
         {
-            if (watch.WaitForCapacity is not null)
+            if (watch.IsInternal || watch.WaitForCapacity is not null)
             {
                 yield return [watch];
                 continue;

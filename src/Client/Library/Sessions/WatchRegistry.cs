@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using System.Threading.Channels;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Quorum;
@@ -11,6 +12,7 @@ internal sealed class WatchRegistry
     private readonly Lock _lock = new();
     private readonly Dictionary<(ClientWatchKind Slot, string Path), List<Action<WatchEvent>>> _callbacks = [];
     private readonly Dictionary<(ClientWatchKind Slot, string Path), List<PersistentWatch>> _persistent = [];
+    private readonly Dictionary<(ClientWatchKind Slot, string Path), HashSet<Action<WatchEventType>>> _signals = [];
 
     /// <summary>Adds the callback of a one-time watch. Adding the same callback again for the same watch has no effect.</summary>
     internal void Add(ClientWatchKind slot, string path, Action<WatchEvent> callback)
@@ -34,16 +36,42 @@ internal sealed class WatchRegistry
         }
     }
 
-    /// <summary>Removes the callback of a one-time watch, if it is still registered. The watch remains on the server until it fires.</summary>
-    internal void Remove(ClientWatchKind slot, string path, Action<WatchEvent> callback)
+    /// <summary>Adds a one-time watch of a recipe. It is called at once, however many callbacks are queued.</summary>
+    internal void AddSignal(ClientWatchKind slot, string path, Action<WatchEventType> signal)
     {
-        var key = (slot, Chroot.Node(path));
         lock (_lock)
         {
-            if (_callbacks.TryGetValue(key, out var list) && list.Remove(callback) && list.Count == 0)
+            (CollectionsMarshal.GetValueRefOrAddDefault(_signals, (slot, path), out _) ??= []).Add(signal);
+        }
+    }
+
+    /// <summary>Removes a watch of a recipe. It remains on the server until it fires.</summary>
+    internal void RemoveSignal(ClientWatchKind slot, string path, Action<WatchEventType> signal)
+    {
+        lock (_lock)
+        {
+            if (_signals.TryGetValue((slot, path), out var signals) && signals.Remove(signal) && signals.Count == 0)
             {
-                _callbacks.Remove(key);
+                _signals.Remove((slot, path));
             }
+        }
+    }
+
+    /// <summary>Returns all persistent watches.</summary>
+    internal List<PersistentWatch> All()
+    {
+        lock (_lock)
+        {
+            return [.. _persistent.Values.SelectMany(watches => watches)];
+        }
+    }
+
+    /// <summary>Makes all persistent watches report a gap, because the servers have another history.</summary>
+    internal void ForgetPositions()
+    {
+        foreach (var watch in All().Where(w => w.Position is not null))
+        {
+            (watch.Position, watch.HasGap) = (WatchEventPosition.After(Zxid.Zero), true);
         }
     }
 
@@ -73,21 +101,34 @@ internal sealed class WatchRegistry
         }
     }
 
-    /// <summary>Removes all watches of a path.</summary>
-    internal void RemoveAll(string path, params ReadOnlySpan<ClientWatchKind> slots)
+    /// <summary>Removes the program's watches of a path, except those that the server has not set yet.</summary>
+    /// <returns>The watches of caches, which must be set again.</returns>
+    internal List<PersistentWatch> RemoveAll(string path, params ReadOnlySpan<ClientWatchKind> slots)
     {
         path = Chroot.Node(path);
+        var interrupted = new List<PersistentWatch>();
         lock (_lock)
         {
             foreach (var slot in slots)
             {
                 _callbacks.Remove((slot, path));
-                if (_persistent.Remove((slot, path), out var watches))
+                Signal(slot, path, WatchEventType.EventsLost);
+                foreach (var watch in _persistent.GetValueOrDefault((slot, path))?.FindAll(w => w.IsAnswered) ?? [])
                 {
-                    watches.ForEach(w => w.IsRemoved = true);
+                    if (watch.CaughtUp is null)
+                    {
+                        Remove(watch);
+                    }
+                    else if (watch.IsLive)
+                    {
+                        watch.IsLive = false;
+                        interrupted.Add(watch);
+                    }
                 }
             }
         }
+
+        return interrupted;
     }
 
     /// <summary>Delivers a new event to the watches that cover it, and removes the one-time watches among them. For a persistent watch an event counts as delivered once its callback was queued.</summary>
@@ -99,9 +140,16 @@ internal sealed class WatchRegistry
     {
         lock (_lock)
         {
+            // A holder must learn of its deleted node before any callback does.
+            var slots = OneShotSlots(change.Type);
+            foreach (var slot in slots)
+            {
+                Signal(slot, change.Path, change.Type);
+            }
+
             var queued = new HashSet<Action<WatchEvent>>();
             var isFull = false;
-            foreach (var slot in OneShotSlots(change.Type))
+            foreach (var slot in slots)
             {
                 if (_callbacks.TryGetValue((slot, change.Path), out var callbacks))
                 {
@@ -169,7 +217,8 @@ internal sealed class WatchRegistry
             foreach (var watch in watches)
             {
                 watch.AdvanceTo(from);
-                watch.IsLive = true;
+                (watch.IsLive, watch.HasGap) = (true, false);
+                watch.CaughtUp?.Invoke();
             }
         }
     }
@@ -182,7 +231,7 @@ internal sealed class WatchRegistry
             WatchEventPosition? earliest = null;
             foreach (var watch in watches)
             {
-                if (watch.Position is { } position && (earliest is null || position < earliest))
+                if (!watch.HasGap && watch.Position is { } position && (earliest is null || position < earliest))
                 {
                     earliest = position;
                 }
@@ -227,7 +276,8 @@ internal sealed class WatchRegistry
     {
         lock (_lock)
         {
-            return [.. _callbacks.Keys.Concat(_persistent.Keys).Where(k => k.Slot == slot).Select(k => k.Path).Order(StringComparer.Ordinal)];
+            return [.. _callbacks.Keys.Union(_signals.Keys).Concat(_persistent.Keys)
+                .Where(k => k.Slot == slot).Select(k => k.Path).Order(StringComparer.Ordinal)];
         }
     }
 
@@ -236,7 +286,7 @@ internal sealed class WatchRegistry
         var at = new WatchEventPosition(new Zxid(change.Zxid), change.Index);
         foreach (var watch in watches.Where(w => w.IsBefore(at)))
         {
-            if (!enqueue(watch.Callback))
+            if (!watch.TryCallDirectly(change) && !enqueue(watch.Callback))
             {
                 return false;
             }
@@ -257,7 +307,7 @@ internal sealed class WatchRegistry
 
         if (change.Type != WatchEventType.NodeChildrenChanged)
         {
-            for (var above = change.Path; above.Length > 0; above = Parent(above))
+            for (var above = change.Path; above.Length > 0; above = Chroot.Parent(above))
             {
                 if (_persistent.TryGetValue((ClientWatchKind.Recursive, above), out var watches))
                 {
@@ -287,10 +337,15 @@ internal sealed class WatchRegistry
         _ => [],
     };
 
-    private static string Parent(string path)
+    private void Signal(ClientWatchKind slot, string path, WatchEventType type)
     {
-        var slash = path.LastIndexOf('/');
-        return path.Length == 1 ? string.Empty : slash == 0 ? "/" : path[..slash];
+        if (_signals.Remove((slot, path), out var signals))
+        {
+            foreach (var signal in signals)
+            {
+                signal(type);
+            }
+        }
     }
 }
 
@@ -318,6 +373,18 @@ internal sealed class PersistentWatch(ClientWatchKind slot, string path, Action<
     /// <summary>Waits until the watch can accept <see cref="MaxEvents"/> events. Watches without this function share requests.</summary>
     internal Func<Task>? WaitForCapacity { get; init; }
 
+    /// <summary>Whether the callback belongs to a stream or cache, and so bypasses the program's callbacks.</summary>
+    internal bool IsInternal { get; init; }
+
+    /// <summary>For a cache: called whenever the watch becomes live.</summary>
+    internal Action? CaughtUp { get; init; }
+
+    /// <summary>Whether a server has answered a request for this watch.</summary>
+    internal bool IsAnswered { get; private set; }
+
+    /// <summary>Whether events are missing although the servers cannot know it.</summary>
+    internal bool HasGap { get; set; }
+
     /// <summary>Called when the watch cannot continue.</summary>
     internal Action<Exception>? Failed { get; init; }
 
@@ -334,6 +401,17 @@ internal sealed class PersistentWatch(ClientWatchKind slot, string path, Action<
         set => _isOver = value;
     }
 
+    /// <summary>Delivers an event, unless the callback is code of the program.</summary>
+    internal bool TryCallDirectly(WatchEvent change)
+    {
+        if (IsInternal)
+        {
+            callback(change);
+        }
+
+        return IsInternal;
+    }
+
     /// <summary>Whether the watch covers an event.</summary>
     internal bool Covers(WatchEventType type, string node) => slot == ClientWatchKind.Persistent
         ? node == Path
@@ -346,6 +424,7 @@ internal sealed class PersistentWatch(ClientWatchKind slot, string path, Action<
     /// <summary>Notes that all events up to the position were delivered.</summary>
     internal void AdvanceTo(WatchEventPosition at)
     {
+        IsAnswered = true;
         if (Position is null || Position < at)
         {
             Position = at;
@@ -408,14 +487,15 @@ internal sealed class WatchStream : IDisposable
     {
         while (!_ended && _events.Reader.Count + MaxPastEvents > Math.Max(1, _capacity / 2))
         {
-            await _read.WaitAsync().ConfigureAwait(false);
+            await _read.WaitAsync();
         }
     }
 
     /// <summary>Returns the next event; null at the end of the stream.</summary>
-    internal async Task<WatchEvent?> NextAsync(CancellationToken token)
+    internal async Task<WatchEvent?> NextAsync(bool keepsContext, CancellationToken token)
     {
-        if (!await _events.Reader.WaitToReadAsync(token).ConfigureAwait(false) || !_events.Reader.TryRead(out var change))
+        if (!await _events.Reader.WaitToReadAsync(token).ConfigureAwait(keepsContext)
+            || !_events.Reader.TryRead(out var change))
         {
             return null;
         }

@@ -17,8 +17,15 @@ public static class ClientTelemetry
     public const string Name = "GrainKeeper.Client";
 
     private static readonly Meter Meter = new(Name);
-    private static readonly Histogram<double> Durations =
-        Meter.CreateHistogram<double>("grainkeeper.client.operation.duration", "s", "Time from the call to its answer; tags operation and outcome (ok or the error's name)");
+    private static readonly Histogram<double> Durations = Meter.CreateHistogram(
+        "grainkeeper.client.operation.duration",
+        "s",
+        "Time from the call to its answer; tags operation and outcome (ok or the error's name)",
+        advice: new InstrumentAdvice<double>
+        {
+            HistogramBucketBoundaries =
+                [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30],
+        });
 
     private static readonly UpDownCounter<long> Active = Meter.CreateUpDownCounter<long>("grainkeeper.client.operation.active", "{operation}", "Operations that wait or are in flight");
     private static readonly Counter<long> Attachments = Meter.CreateCounter<long>("grainkeeper.client.attachments", "{attachment}", "Sessions attached to a server; tag server");
@@ -43,9 +50,18 @@ public static class ClientTelemetry
     /// <summary>Whether any listener observes operations.</summary>
     internal static bool IsEnabled => Durations.Enabled || Active.Enabled || Activities.HasListeners();
 
-    internal static async Task<T> MeasureAsync<T>(OpCode type, string? path, Task<T> result)
+    internal static bool CountsEvents => Events.Enabled;
+
+    /// <summary>Reports a request of the program.</summary>
+    internal static Task<T> Measure<T>(OpCode type, string? path, Task<T> result) =>
+        IsEnabled ? MeasureAsync(type.ToString(), path, result) : result;
+
+    /// <summary>Reports a call of a recipe as one operation. Some of its requests are expected to fail.</summary>
+    internal static Task<T> Measure<T>(string name, string path, Task<T> result) =>
+        IsEnabled ? MeasureAsync(name, path, result) : result;
+
+    private static async Task<T> MeasureAsync<T>(string name, string? path, Task<T> result)
     {
-        var name = type.ToString();
         var operation = new KeyValuePair<string, object?>("operation", name);
         using var activity = Activities.StartActivity(name, ActivityKind.Client);
         activity?.SetTag("db.system", "grainkeeper").SetTag("db.operation.name", name).SetTag("grainkeeper.path", path);
@@ -59,7 +75,7 @@ public static class ClientTelemetry
         catch (Exception e)
         {
             outcome = e switch { GrainKeeperException g => g.Code.ToString(), OperationCanceledException => "cancelled", _ => e.GetType().Name };
-            activity?.SetStatus(ActivityStatusCode.Error, outcome);
+            activity?.SetStatus(e is OperationCanceledException ? default : ActivityStatusCode.Error, outcome);
             throw;
         }
         finally
@@ -90,13 +106,8 @@ public static class ClientTelemetry
             .Select(g => new UnfinishedTransactions(g.Key, g.Count(), g.Min(d => d.Since)))];
     }
 
-    internal static void RecordWatchEvent(WatchEvent change)
-    {
-        if (Events.Enabled)
-        {
-            Events.Add(1, new KeyValuePair<string, object?>("type", change.Type.ToString()));
-        }
-    }
+    internal static void RecordWatchEvent(WatchEvent change) =>
+        Events.Add(1, new KeyValuePair<string, object?>("type", change.Type.ToString()));
 
     /// <summary>The unfinished transactions in a database.</summary>
     private sealed record UnfinishedTransactions(string Database, int Count, DateTimeOffset Since);

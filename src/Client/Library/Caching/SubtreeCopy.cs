@@ -1,0 +1,233 @@
+using System.Collections.Immutable;
+using GrainKeeper.Client.Sessions;
+using GrainKeeper.Core.Watches;
+
+namespace GrainKeeper.Client.Caching;
+
+/// <summary>
+/// The nodes that a cache has read, and those that it must read. It takes events and answers in the server's order. A
+/// live watch reports each change before any answer shows it. So if nothing is pending right after an answer, the nodes
+/// are the state at the zxid of that answer.
+/// </summary>
+internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
+{
+    /// <summary>Stands for a zxid in <see cref="_pending"/> if the node's children are unknown too.</summary>
+    private const long Unlisted = 0;
+
+    private const int MaxSmallNodes = 100;
+    private const int MaxSmallBytes = 64 * 1024;
+
+    /// <summary>The nodes to read, parents first, each with the zxid of its first change that was not read.</summary>
+    private readonly SortedDictionary<string, long> _pending = new(StringComparer.Ordinal) { [root] = Unlisted };
+    private long _bytes;
+
+    internal ImmutableSortedSet<CachedNode> Nodes { get; private set; } = NodeSets.Empty;
+
+    internal ImmutableSortedSet<string> Unreadable { get; private set; } =
+        ImmutableSortedSet.Create<string>(StringComparer.Ordinal);
+
+    internal bool IsComplete => _pending.Count == 0;
+
+    /// <summary>Whether the children of all nodes are known.</summary>
+    internal bool HasOnlyChanges => !_pending.ContainsValue(Unlisted);
+
+    /// <summary>Whether reading all nodes costs little more than reading one.</summary>
+    internal bool IsSmall => Nodes.Count + Unreadable.Count <= MaxSmallNodes && _bytes <= MaxSmallBytes;
+
+    /// <summary>The limit that the subtree exceeds, or null.</summary>
+    internal string? Excess =>
+        Nodes.Count + Unreadable.Count > options.MaxNodes || HasTooManyPending
+            ? $"more than {options.MaxNodes} nodes are below {root}: choose a path further down, or raise MaxNodes"
+            : _bytes > options.MaxBytes
+                ? $"more than {options.MaxBytes} bytes are below {root}: choose a path further down, or raise MaxBytes"
+                : null;
+
+    private bool HasTooManyPending => _pending.Count > 2 * options.MaxNodes;
+
+    internal void OnEvent(WatchEvent change)
+    {
+        if (change.Type == WatchEventType.EventsLost)
+        {
+            ReadAllAgain();
+        }
+        else if (change.Type == WatchEventType.NodeDeleted)
+        {
+            _pending.Remove(change.Path);
+            Remove(change.Path);
+        }
+        else if (_pending.TryAdd(change.Path, change.Zxid) && HasTooManyPending)
+        {
+            Clear();
+        }
+    }
+
+    /// <summary>Makes all nodes pending. This finds what no event reports: gaps, and changed permissions.</summary>
+    internal void ReadAllAgain()
+    {
+        foreach (var path in (string[])[root, .. _pending.Keys, .. Unreadable, .. Nodes.Select(node => node.Path)])
+        {
+            _pending[path] = Unlisted;
+        }
+    }
+
+    /// <summary>Frees all nodes, and begins again.</summary>
+    internal void Clear()
+    {
+        (Nodes, Unreadable, _bytes) = (NodeSets.Empty, Unreadable.Clear(), 0);
+        _pending.Clear();
+        ReadAllAgain();
+    }
+
+    /// <summary>Returns the next reads. If nothing is pending, the answer shows that no event is missing.</summary>
+    /// <param name="maxNodes">The maximum number of nodes.</param>
+    /// <param name="maxBytes">The approximate limit of the request.</param>
+    /// <param name="overhead">The bytes of a read beside its path.</param>
+    internal List<TreeRead> NextReads(int maxNodes, int maxBytes, int overhead)
+    {
+        var reads = new List<TreeRead>();
+        foreach (var (path, since) in _pending.Take(maxNodes))
+        {
+            // A character takes at most three bytes.
+            if ((maxBytes -= 2 * (overhead + (3 * path.Length))) < 0 && reads.Count > 0)
+            {
+                break;
+            }
+
+            reads.Add(new TreeRead.Data(path));
+            if (since == Unlisted)
+            {
+                reads.Add(new TreeRead.Children(path));
+            }
+        }
+
+        return reads.Count > 0 ? reads : [new TreeRead.Data(root)];
+    }
+
+    internal void OnAnswer(List<TreeRead> reads, IReadOnlyList<TreeReadResult> results)
+    {
+        for (var i = 0; i < reads.Count; i++)
+        {
+            var isListed = i + 1 < reads.Count && reads[i + 1] is TreeRead.Children;
+            if (reads[i] is TreeRead.Data(var path) && _pending.TryGetValue(path, out var since)
+                && (isListed || since != Unlisted))
+            {
+                _pending.Remove(path);
+                Store(path, results[i], isListed ? results[i + 1].Children : null);
+            }
+        }
+    }
+
+    /// <summary>Returns the present state, if only reported changes are missing in it; otherwise null.</summary>
+    internal PartialSnapshot? Capture(long zxid) =>
+        HasOnlyChanges ? new(root, zxid, Nodes, Unreadable, new(_pending)) : null;
+
+    private void Store(string path, TreeReadResult result, IReadOnlyList<string>? children)
+    {
+        if (result.Error == ErrorCode.NoNode)
+        {
+            Remove(path);
+        }
+        else if (path != root && Chroot.Parent(path) is var parent && Nodes.Find(parent) is null)
+        {
+            // The parent is unreadable, or its listing will find the node again.
+            Remove(path);
+            _pending[parent] = Unlisted;
+        }
+        else if (result.Node is { Data: var data, Stat: var stat })
+        {
+            if (Unreadable.Contains(path) && children is null)
+            {
+                _pending[path] = Unlisted;
+            }
+
+            Unreadable = Unreadable.Remove(path);
+            Put(new CachedNode(path, data, stat.Version, stat.Czxid, stat.Mzxid));
+            foreach (var child in (children ?? []).Select(name => Chroot.Child(path, name)))
+            {
+                if (!HasTooManyPending && Nodes.Find(child) is null && !Unreadable.Contains(child))
+                {
+                    _pending.TryAdd(child, Unlisted);
+                }
+            }
+        }
+        else if (!Unreadable.Contains(path))
+        {
+            Remove(path);
+            Unreadable = Unreadable.Add(path);
+        }
+    }
+
+    private void Put(CachedNode node)
+    {
+        var old = Nodes.Find(node.Path);
+        if (old?.Mzxid != node.Mzxid || !old.Data.Span.SequenceEqual(node.Data.Span))
+        {
+            _bytes += SizeOf(node) - SizeOf(old);
+            Nodes = Nodes.Remove(node).Add(node);
+        }
+    }
+
+    private void Remove(string path)
+    {
+        Unreadable = Unreadable.Remove(path);
+        if (Nodes.Find(path) is { } top)
+        {
+            foreach (var node in Nodes.Below(path).Append(top))
+            {
+                _bytes -= SizeOf(node);
+                Nodes = Nodes.Remove(node);
+            }
+        }
+    }
+
+    private static int SizeOf(CachedNode? node) => node is null ? 0 : node.Path.Length + node.Data.Length;
+}
+
+/// <summary>A state as of a zxid, except for some nodes. The history of the subtree completes it.</summary>
+/// <param name="root">The subtree.</param>
+/// <param name="zxid">The transaction.</param>
+/// <param name="nodes">The nodes.</param>
+/// <param name="unreadable">The nodes that the session may not read.</param>
+/// <param name="changed">The outdated and missing nodes, each with the zxid of its first unknown change.</param>
+internal sealed class PartialSnapshot(
+    string root,
+    long zxid,
+    ImmutableSortedSet<CachedNode> nodes,
+    IReadOnlyList<string> unreadable,
+    Dictionary<string, long> changed)
+{
+    private ImmutableSortedSet<CachedNode> _nodes = nodes;
+
+    internal long Zxid => zxid;
+
+    /// <summary>All changes up to this zxid are applied.</summary>
+    internal long Position { get; private set; } = changed.Values.Min() - 1;
+
+    internal SubtreeSnapshot ToSnapshot() => new(zxid, _nodes, unreadable, null);
+
+    /// <returns>False if the page does not continue at <see cref="Position"/>.</returns>
+    internal bool TryApply(HistoryPage page)
+    {
+        if (page.Since > Position || page.Position <= Position)
+        {
+            return false;
+        }
+
+        // Deletions were applied when they were reported. Each changed node exists at the end.
+        foreach (var change in page.Changes.Where(c => c.Zxid >= changed.GetValueOrDefault(c.Path, long.MaxValue)))
+        {
+            var node = change.Type switch
+            {
+                NodeChangeType.Created when change.Path == root || _nodes.Find(Chroot.Parent(change.Path)) is not null
+                    => new CachedNode(change.Path, change.Data, 0, change.Zxid, change.Zxid),
+                NodeChangeType.DataChanged when _nodes.Find(change.Path) is { } old
+                    => old with { Data = change.Data, Version = change.Version, Mzxid = change.Zxid },
+                _ => null,
+            };
+            _nodes = node is null ? _nodes : _nodes.Remove(node).Add(node);
+        }
+
+        Position = page.Position;
+        return true;
+    }
+}

@@ -1,0 +1,283 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Sessions;
+using GrainKeeper.Core.Jute;
+
+namespace GrainKeeper.Client.Caching;
+
+/// <summary>Keeps a <see cref="SubtreeCopy"/> up to date, and publishes it. Runs on the session's scheduler.</summary>
+internal sealed class SubtreeFollower
+{
+    private const int MaxBatchNodes = 1_000;
+    private const int ReadOverhead = 32;
+
+    /// <summary>If new changes have arrived during this many reads, the history completes the snapshot.</summary>
+    private const int MaxRounds = 4;
+
+    private static readonly TimeSpan HistoryPause = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan FailurePause = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan MaxLag = TimeSpan.FromSeconds(5);
+
+    private readonly string _path;
+    private readonly SubtreeCacheOptions _options;
+    private readonly RecipeCall _call;
+    private readonly SubtreeCopy _copy;
+    private readonly PersistentWatch _watch;
+    private readonly HashSet<RecipeCall> _readers = [];
+    private volatile SubtreeSnapshot _current;
+    private ITimer? _check;
+    private int _batchNodes = MaxBatchNodes;
+    private long _updates;
+    private long _asOf;
+    private bool _isBehind = true;
+
+    internal SubtreeFollower(RecipeCall call, string path, SubtreeCacheOptions options)
+    {
+        (_call, _path, _options, _copy) = (call, path, options, new SubtreeCopy(path, options));
+        _current = new SubtreeSnapshot(0, NodeSets.Empty, [], new TimeoutException($"{path} is not loaded yet"));
+        _watch = new PersistentWatch(ClientWatchKind.Recursive, path, OnEvent)
+        {
+            IsInternal = true, CaughtUp = FallBehind, Failed = call.Abort,
+        };
+        _ = RunAsync();
+    }
+
+    /// <summary>The last snapshot. Thread-safe.</summary>
+    internal SubtreeSnapshot Current => _current;
+
+    /// <summary>Why it has stopped permanently; null while it runs.</summary>
+    internal Exception? EndedBy { get; private set; }
+
+    private ClientSession Session => _call.Session;
+
+    /// <summary>Waits for a snapshot that has the changes which the session has seen, or is stale.</summary>
+    /// <param name="reader">The call that waits.</param>
+    /// <param name="isWanted">A further condition.</param>
+    internal async Task<SubtreeSnapshot> WaitAsync(RecipeCall reader, Func<SubtreeSnapshot, bool> isWanted)
+    {
+        var (updates, seen) = (_updates, Session.LastZxid);
+        _readers.Add(reader);
+        try
+        {
+            await reader.UntilAsync(() => EndedBy is not null || (isWanted(_current)
+                && (!_isBehind || _current.IsStale || (_updates > updates && _asOf >= seen))));
+            return EndedBy is null ? _current : throw EndedBy;
+        }
+        finally
+        {
+            _readers.Remove(reader);
+        }
+    }
+
+    /// <summary>Reads all nodes again.</summary>
+    internal void Check()
+    {
+        _copy.ReadAllAgain();
+        FallBehind();
+    }
+
+    internal void Stop(Exception reason)
+    {
+        if (EndedBy is null)
+        {
+            SetProblem(reason);
+            EndedBy = reason;
+            _call.Abort(reason);
+            _call.Dispose();
+            _check?.Dispose();
+            Session.Observers.Remove(OnStateChanged);
+            _ = Session.UnwatchAsync(_watch);
+        }
+    }
+
+    private async Task RunAsync()
+    {
+        Session.Observers.Add(OnStateChanged);
+        try
+        {
+            await _call.WaitAsync(Session.WatchAsync(_watch, CancellationToken.None));
+            while (true)
+            {
+                await _call.ChangedAsync();
+                if (_isBehind && _watch.IsLive)
+                {
+                    await TryUpdateAsync();
+                }
+            }
+        }
+        catch (Exception e)
+        {
+            Stop(e);
+        }
+    }
+
+    private async Task TryUpdateAsync()
+    {
+        if (_options.Delay > TimeSpan.Zero && _current.Zxid > 0)
+        {
+            await _call.PauseAsync(_options.Delay);
+        }
+
+        try
+        {
+            using var lag = _call.After(MaxLag, ReportLag);
+            await UpdateAsync();
+        }
+        catch (Exception e) when (e is InvalidOperationException or GrainKeeperException
+            && (EndedBy ?? Session.EndedBy) is null)
+        {
+            SetProblem(e);
+            _copy.Clear();
+            await _call.PauseAsync(FailurePause);
+        }
+
+        _check ??= _call.After(_options.CheckInterval, () =>
+        {
+            _check = null;
+            Check();
+        });
+    }
+
+    private async Task UpdateAsync()
+    {
+        var updates = _updates;
+        for (var round = 1; _updates == updates && _watch.IsLive; round++)
+        {
+            // A node that has become unreadable reports no changes, so only a read shows that it is outdated.
+            if ((round == 1 && _options.ChecksAll) || (_copy.IsSmall && (round == 1 || _copy.HasOnlyChanges)))
+            {
+                _copy.ReadAllAgain();
+            }
+
+            var partial = await ReadAsync(captures: round >= MaxRounds);
+            if (_copy.Excess is { } excess)
+            {
+                throw new InvalidOperationException(excess);
+            }
+
+            if (partial is not null)
+            {
+                await CompleteAsync(partial);
+                await _call.PauseAsync(HistoryPause);
+            }
+        }
+    }
+
+    /// <summary>Reads some pending nodes, and publishes the copy if that completes it.</summary>
+    private async Task<PartialSnapshot?> ReadAsync(bool captures)
+    {
+        PartialSnapshot? partial = null;
+        var reads = _copy.NextReads(_batchNodes, Session.MaxFrame, ReadOverhead + Session.Chroot.Length);
+        var body = RequestBodies.Reads(reads, Session.Chroot);
+        var fits = await _call.RetryAsync(() => new PendingRequest<bool>(OpCode.MultiRead, body, _path, Take)
+        {
+            IsInternal = true, Accepted = ErrorCode.MarshallingError,
+        });
+        if (!fits)
+        {
+            _batchNodes = reads.Count(read => read is TreeRead.Data) is > 1 and var nodes ? nodes / 2
+                : throw new InvalidOperationException(
+                    $"{((TreeRead.Data)reads[0]).Path} and the names of its children exceed the limit of an answer: "
+                    + "choose a path further down");
+        }
+
+        return partial;
+
+        // Runs in order with the events.
+        bool Take(ref JuteReader reader)
+        {
+            var results = ReplyBodies.Reads(ref reader);
+            _copy.OnAnswer(reads, results.Count == reads.Count ? results : throw new FormatException("results differ"));
+            if (_watch.IsLive && _copy.Excess is null)
+            {
+                if (_copy.IsComplete)
+                {
+                    _isBehind = false;
+                    Publish(new SubtreeSnapshot(Session.LastZxid, _copy.Nodes, _copy.Unreadable, null));
+                }
+                else if (captures)
+                {
+                    partial = _copy.Capture(Session.LastZxid);
+                }
+            }
+
+            return true;
+        }
+    }
+
+    /// <summary>Publishes a past state of a subtree that changes during every round trip.</summary>
+    private async Task CompleteAsync(PartialSnapshot partial)
+    {
+        var (chroot, generation) = (Session.Chroot, Session.Generation);
+        while (partial.Position < partial.Zxid)
+        {
+            var body = RequestBodies.History(chroot.ToServer(_path), true, partial.Position, partial.Zxid, 10_000);
+            var page = await _call.RetryAsync(() => new PendingRequest<HistoryPage?>(
+                OpCode.GetHistory, body, _path, (ref JuteReader reader) => ReplyBodies.History(ref reader, chroot))
+            {
+                IsInternal = true, Accepted = ErrorCode.Unimplemented,
+            });
+            if (page is null || generation != Session.Generation || !partial.TryApply(page))
+            {
+                return;
+            }
+        }
+
+        if (Session.State == ClientState.Connected)
+        {
+            Publish(partial.ToSnapshot());
+        }
+    }
+
+    private void OnEvent(WatchEvent change)
+    {
+        _copy.OnEvent(change);
+        FallBehind();
+    }
+
+    private void FallBehind()
+    {
+        _isBehind = true;
+        _call.Signal();
+    }
+
+    private void OnStateChanged()
+    {
+        if (Session.State == ClientState.Expired)
+        {
+            // The next session may reach servers with other data.
+            Check();
+        }
+        else if (Session.State == ClientState.Connecting && _current.Problem is not ConnectionLossException)
+        {
+            SetProblem(new ConnectionLossException($"no server is connected, so {_path} may have changed", _path));
+        }
+    }
+
+    private void ReportLag()
+    {
+        if (!_current.IsStale && _isBehind)
+        {
+            SetProblem(new TimeoutException($"changes of {_path} were not read within {MaxLag.TotalSeconds} s"));
+        }
+    }
+
+    private void SetProblem(Exception problem) =>
+        Replace(new SubtreeSnapshot(_current.Zxid, _current.Set, _current.Unreadable, problem));
+
+    private void Publish(SubtreeSnapshot next)
+    {
+        (_updates, _asOf) = (_updates + 1, next.Zxid);
+        var isSame = !_current.IsStale && next.Set == _current.Set && next.Unreadable == _current.Unreadable;
+        Replace(isSame ? _current : next);
+    }
+
+    private void Replace(SubtreeSnapshot next)
+    {
+        _current = EndedBy is null ? next : _current;
+        foreach (var reader in _readers)
+        {
+            reader.Wake();
+        }
+    }
+}

@@ -1,0 +1,277 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Sessions;
+using GrainKeeper.Client.Telemetry;
+using GrainKeeper.Core.Watches;
+
+namespace GrainKeeper.Client.Recipes;
+
+/// <summary>
+/// One call of a recipe, on the session's scheduler: its retries, watches and cancellation. All its waits end when it
+/// is aborted, or when the session ends permanently. <see cref="RecipeRequests"/> has the operations on nodes.
+/// </summary>
+internal sealed class RecipeCall : IDisposable
+{
+    private const int MinPauseMilliseconds = 25;
+    private const int MaxDoublings = 6;
+
+    private readonly List<PendingRequest> _requests = [];
+    private readonly HashSet<(ClientWatchKind Kind, string Path)> _watches = [];
+    private readonly long _begun;
+    private TaskCompletionSource? _wake;
+    private Exception? _abortedBy;
+    private Task _cleanup = Task.CompletedTask;
+    private bool _isSignalled;
+    private int _generation;
+    private int _failures;
+
+    internal RecipeCall(GrainKeeperClient client)
+    {
+        Client = client;
+        (_begun, _generation) = (Session.Time.GetTimestamp(), Session.Generation);
+        Session.Observers.Add(Wake);
+    }
+
+    internal GrainKeeperClient Client { get; }
+
+    internal ClientSession Session => Client.Session;
+
+    /// <summary>
+    /// Whether the call outlasts any outage, as it does once it has waited for a change. Otherwise it fails after
+    /// <see cref="GrainKeeperClientOptions.QueueTimeout"/>, like a single request.
+    /// </summary>
+    internal bool OutlastsOutages { get; set; }
+
+    /// <summary>Called as soon as a watched node is deleted.</summary>
+    internal Action? Deleted { get; init; }
+
+    /// <summary>Runs a call of the program. Thread-safe.</summary>
+    /// <param name="client">The client.</param>
+    /// <param name="name">The operation's name in traces and metrics; null to omit it there.</param>
+    /// <param name="path">The recipe's node.</param>
+    /// <param name="body">The work. It must not call the program.</param>
+    /// <param name="token">Aborts the call.</param>
+    internal static Task<T> RunAsync<T>(
+        GrainKeeperClient client, string? name, string path, Func<RecipeCall, Task<T>> body, CancellationToken token)
+    {
+        var session = client.Session;
+        var result = session.RunAsync(async () =>
+        {
+            token.ThrowIfCancellationRequested();
+            using var call = new RecipeCall(client);
+            var cancellation = token.UnsafeRegister(
+                _ => session.Scheduler.Post(() => call.Abort(new OperationCanceledException(token))), null);
+            try
+            {
+                return await body(call);
+            }
+            catch
+            {
+                await call.WaitForCleanupAsync();
+                throw;
+            }
+            finally
+            {
+                cancellation.Unregister();
+            }
+        });
+        return name is null ? result : ClientTelemetry.Measure(name, path, result);
+    }
+
+    /// <inheritdoc cref="RunAsync{T}"/>
+    internal static Task RunAsync(
+        GrainKeeperClient client, string? name, string path, Func<RecipeCall, Task> body, CancellationToken token)
+    {
+        return RunAsync(client, name, path, WithResultAsync, token);
+
+        async Task<bool> WithResultAsync(RecipeCall call)
+        {
+            await body(call);
+            return true;
+        }
+    }
+
+    /// <summary>Fails the present wait and all later ones. Requests that were not sent are dropped.</summary>
+    internal void Abort(Exception reason)
+    {
+        _abortedBy ??= reason;
+        _requests.ForEach(request => request.Fail(reason));
+        Wake();
+    }
+
+    /// <summary>Sends a request once.</summary>
+    internal Task<T> SendAsync<T>(PendingRequest<T> request)
+    {
+        ThrowIfEnded();
+        _requests.RemoveAll(static r => r.IsCompleted);
+        _requests.Add(request);
+        return Session.Enqueue(request);
+    }
+
+    /// <summary>Sends requests until one is answered.</summary>
+    /// <param name="create">Creates the request of each attempt.</param>
+    /// <param name="isRepeatable">Whether to repeat it even if it may have taken effect.</param>
+    internal async Task<T> RetryAsync<T>(Func<PendingRequest<T>> create, bool isRepeatable = true)
+    {
+        while (true)
+        {
+            var request = create();
+            try
+            {
+                var result = await SendAsync(request);
+                _failures = 0;
+                return result;
+            }
+            catch (GrainKeeperException e)
+                when (MayRetry(e) && (isRepeatable || request.Sends == 0 || !e.IsOutcomeUnknown))
+            {
+                await BackOffAsync();
+            }
+        }
+    }
+
+    /// <summary>Whether an error is temporary. If the call was aborted, its next wait throws the reason.</summary>
+    internal bool MayRetry(GrainKeeperException error) =>
+        Session.EndedBy is null && error.Code switch
+        {
+            ErrorCode.SessionExpired or ErrorCode.SessionMoved => true,
+            ErrorCode.Throttled => OutlastsOutages,
+            _ => error.IsOutcomeUnknown
+                && (OutlastsOutages || Session.Time.GetElapsedTime(_begun) < Session.Options.QueueTimeout),
+        };
+
+    /// <summary>Pauses after a failure, twice as long as after the previous one.</summary>
+    internal Task BackOffAsync() =>
+        PauseAsync(TimeSpan.FromMilliseconds(MinPauseMilliseconds << Math.Min(_failures++, MaxDoublings)));
+
+    internal async Task PauseAsync(TimeSpan time)
+    {
+        var isOver = false;
+        using var timer = After(time, () =>
+        {
+            isOver = true;
+            Wake();
+        });
+        await UntilAsync(() => isOver);
+    }
+
+    internal ITimer After(TimeSpan time, Action action) =>
+        Session.Time.CreateTimer(_ => action(), null, time, Timeout.InfiniteTimeSpan);
+
+    /// <summary>Registers a watch that the server has just set.</summary>
+    internal void Watch(ClientWatchKind kind, string path)
+    {
+        _watches.Add((kind, path));
+        Session.Watches.AddSignal(kind, path, OnEvent);
+    }
+
+    /// <summary>Ends the present or next <see cref="ChangedAsync"/>.</summary>
+    internal void Signal()
+    {
+        _isSignalled = true;
+        Wake();
+    }
+
+    /// <summary>Waits for a watch, a signal or a new session. The caller then reads and watches again.</summary>
+    internal async Task ChangedAsync()
+    {
+        OutlastsOutages = true;
+        await UntilAsync(() => _isSignalled || _generation != Session.Generation);
+        (_isSignalled, _generation) = (false, Session.Generation);
+        ForgetWatches();
+    }
+
+    /// <summary>Waits for work that continues if the call is aborted.</summary>
+    internal async Task WaitAsync(Task work)
+    {
+        _ = WakeAsync();
+        await UntilAsync(() => work.IsCompleted);
+        await work;
+
+        async Task WakeAsync()
+        {
+            await work.Ended();
+            Wake();
+        }
+    }
+
+    /// <summary>Checks a condition after each <see cref="Wake"/> and change of state, until it holds.</summary>
+    internal async Task UntilAsync(Func<bool> condition)
+    {
+        for (ThrowIfEnded(); !condition(); ThrowIfEnded())
+        {
+            _wake = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            await _wake.Task;
+        }
+    }
+
+    internal void Wake() => _wake?.TrySetResult();
+
+    /// <summary>Deletes a node in the background. A call that fails waits for that while the servers answer.</summary>
+    internal void Abandon(OwnedNode node)
+    {
+        var removal = node.RemoveAsync();
+        _cleanup = _cleanup.IsCompleted ? removal : Task.WhenAll(_cleanup, removal);
+    }
+
+    internal Task WaitForCleanupAsync() => Session.WaitWhileAnsweredAsync(_cleanup);
+
+    public void Dispose()
+    {
+        Session.Observers.Remove(Wake);
+        ForgetWatches();
+    }
+
+    private void OnEvent(WatchEventType type)
+    {
+        if (type == WatchEventType.NodeDeleted)
+        {
+            Deleted?.Invoke();
+        }
+
+        Signal();
+    }
+
+    private void ForgetWatches()
+    {
+        foreach (var (kind, path) in _watches)
+        {
+            Session.Watches.RemoveSignal(kind, path, OnEvent);
+        }
+
+        _watches.Clear();
+    }
+
+    private void ThrowIfEnded()
+    {
+        if ((_abortedBy ?? Session.EndedBy) is { } reason)
+        {
+            throw reason;
+        }
+    }
+}
+
+/// <summary>What the recipes of one client share. Only the session's scheduler uses it.</summary>
+internal sealed class RecipeState
+{
+    private const int MaxKnownParents = 4_096;
+
+    private readonly HashSet<string> _parents = new(StringComparer.Ordinal);
+
+    /// <summary>For each exclusive lock, the client's newest entry while it waits.</summary>
+    internal Dictionary<string, OwnedNode> LastEntries { get; } = new(StringComparer.Ordinal);
+
+    /// <summary>The counters with pending additions.</summary>
+    internal Dictionary<string, CounterWriter> Counters { get; } = new(StringComparer.Ordinal);
+
+    /// <summary>Whether the client has not used a parent recently, so that it may be missing.</summary>
+    internal bool IsNewParent(string path)
+    {
+        if (_parents.Count == MaxKnownParents)
+        {
+            _parents.Clear();
+        }
+
+        return _parents.Add(path);
+    }
+}
