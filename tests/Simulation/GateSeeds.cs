@@ -21,6 +21,9 @@ public static class GateSeeds
     /// <summary>Atomic commit. Each protocol runs this number of seeds.</summary>
     public const int Commit = 2_000;
 
+    /// <summary>The .NET client with its recipes.</summary>
+    public const int Client = 150;
+
     /// <summary>Migrations from ZooKeeper.</summary>
     public const int Migration = 80;
 

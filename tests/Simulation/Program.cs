@@ -31,6 +31,11 @@ if (options.Combined is { } required)
     return PairSimulationCommand.Run(required, options);
 }
 
+if (options.Client)
+{
+    return SeedCommand.Client.Run(options);
+}
+
 if (options.Commit is { } protocol)
 {
     return CommitSimulationCommand.Run(protocol, options);

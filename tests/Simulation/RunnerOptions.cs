@@ -26,12 +26,14 @@ public sealed record RunnerOptions
           --combined     all features together: each seed chooses some, with faults and operator commands
           --with F,G     the same, but each seed includes these features, for example Witness,PaxosCommit
           --pairs        the same as --with Pair
+          --client       the .NET client with all recipes, in programs whose threads and links stall
           --keep-going   do not stop at the first failure
         """;
 
     /// <summary>The number of seeds to run.</summary>
     public long Seeds => Wanted ?? this switch
     {
+        { Client: true } => GateSeeds.Client,
         { Migration: true } => GateSeeds.Migration,
         { Liveness: true } => GateSeeds.Liveness,
         { Combined: not null } => GateSeeds.Combined,
@@ -88,6 +90,9 @@ public sealed record RunnerOptions
     /// <summary>For runs of all features together: those that each seed includes. Otherwise null.</summary>
     public Features? Combined { get; private init; }
 
+    /// <summary>Whether to run the .NET client.</summary>
+    public bool Client { get; private init; }
+
     /// <summary>Whether to continue after a failure.</summary>
     public bool KeepGoing { get; private init; }
 
@@ -113,6 +118,7 @@ public sealed record RunnerOptions
                 "--combined" => options with { Combined = Features.None },
                 "--with" => options with { Combined = Required() },
                 "--pairs" => options with { Combined = Features.Pair },
+                "--client" => options with { Client = true },
                 "--keep-going" => options with { KeepGoing = true },
                 "--seeds" => options with { Wanted = Number(1) },
                 "--from" => options with { From = Number(0) },

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using GrainKeeper.Simulation.Library;
 using GrainKeeper.Simulation.Liveness;
 using GrainKeeper.Simulation.Migration;
 
@@ -10,6 +11,9 @@ namespace GrainKeeper.Simulation;
 public sealed class SeedCommand(string option, Action<long, Action<string>?> run)
 {
     private const int LastLines = 60;
+
+    /// <summary>The .NET client with its recipes.</summary>
+    public static SeedCommand Client { get; } = new("--client", (seed, to) => LibrarySimulation.Run(seed, to));
 
     /// <summary>A migration from ZooKeeper.</summary>
     public static SeedCommand Migration { get; } = new("--migration", (seed, to) => MigrationSimulation.Run(seed, to));

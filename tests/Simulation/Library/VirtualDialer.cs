@@ -1,0 +1,137 @@
+using System.Threading.Channels;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Connections;
+using GrainKeeper.Client.Sessions;
+using GrainKeeper.Core.Replica;
+
+namespace GrainKeeper.Simulation.Library;
+
+/// <summary>The network of one program. Each direction can stall on its own, and connections can break.</summary>
+internal sealed class VirtualDialer(World world, SimRandom random, int keptResults) : IServerDialer
+{
+    private readonly int _latency = random.Pick([200, 2_000, 20_000]);
+    private Connection? _last;
+
+    /// <summary>Carries data to the servers.</summary>
+    public VirtualThread Up { get; } = new(world.Loop, random, maxDelay: 0);
+
+    /// <summary>Carries data to the program.</summary>
+    public VirtualThread Down { get; } = new(world.Loop, random, maxDelay: 0);
+
+    public long RefusesUntil { get; set; }
+
+    /// <summary>When the program last received an answer.</summary>
+    public long LastAnswer { get; private set; }
+
+    public Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
+    {
+        var server = world.Servers[endpoint.Port - 1];
+        if (!server.Running || world.Loop.Now < RefusesUntil)
+        {
+            throw new ServerConnectionException("refused");
+        }
+
+        var connection = _last = new Connection(this, server, world.NextConnection(), keptResults);
+        connection.ToServer(() => server.Open(connection));
+        return Task.FromResult<IServerConnection>(connection);
+    }
+
+    public Task<IServerRpcClient> OpenRpcClientAsync(ServerEndpoint endpoint, CancellationToken cancellationToken) =>
+        throw new NotSupportedException("recipes use only the session");
+
+    /// <summary>Breaks the connection. Answers in transit are lost, and requests may still arrive.</summary>
+    public void Reset() => _last?.Break("reset");
+
+    /// <summary>Splits frames at a random boundary, because the events of one transaction can arrive apart.</summary>
+    private int FindSplit(ReadOnlyMemory<byte> frames)
+    {
+        var rest = frames;
+        while (FrameWriter.TryRead(ref rest, out _) && random.Chance(0.8))
+        {
+            // The first part has at least one frame.
+        }
+
+        return frames.Length - rest.Length;
+    }
+
+    private void Carry(VirtualThread direction, ref long last, Action arrive)
+    {
+        last = Math.Max(last, world.Loop.Now + random.Between(_latency / 2, _latency));
+        world.Loop.At(last, () => direction.Post(arrive));
+    }
+
+    private void Arrived(ReadOnlyMemory<byte> frames)
+    {
+        while (FrameWriter.TryRead(ref frames, out var frame))
+        {
+            LastAnswer = frame.Span is [0xff, 0xff, 0xff, 0xff, ..] ? LastAnswer : world.Loop.Now;
+        }
+    }
+
+    private sealed class Connection(VirtualDialer network, VirtualServer server, ConnectionId id, int keptResults)
+        : IServerConnection, IVirtualClientConnection
+    {
+        private readonly Channel<ReadOnlyMemory<byte>> _received = Channel.CreateUnbounded<ReadOnlyMemory<byte>>();
+        private long _lastUp;
+        private long _lastDown;
+        private string? _broken;
+
+        public int Server => server.Id.Value;
+
+        public ConnectionId Id => id;
+
+        public int KeptResults => keptResults;
+
+        public void ToServer(Action arrive) => network.Carry(network.Up, ref _lastUp, () => server.Deliver(arrive));
+
+        public ValueTask SendAsync(ReadOnlyMemory<byte> frames, CancellationToken cancellationToken)
+        {
+            var all = _broken is null ? new List<ReadOnlyMemory<byte>>() : throw new ServerConnectionException(_broken);
+            while (FrameWriter.TryRead(ref frames, out var frame))
+            {
+                all.Add(frame.ToArray());
+            }
+
+            ToServer(() => server.Take(id, all));
+            return ValueTask.CompletedTask;
+        }
+
+        public async ValueTask<ReadOnlyMemory<byte>> ReceiveAsync(CancellationToken cancellationToken) =>
+            await _received.Reader.WaitToReadAsync(cancellationToken) && _received.Reader.TryRead(out var frames)
+                ? frames
+                : throw new ServerConnectionException(_broken!);
+
+        public void SendToClient(ReadOnlyMemory<byte> frames)
+        {
+            while (!frames.IsEmpty)
+            {
+                var part = frames[..network.FindSplit(frames)];
+                frames = frames[part.Length..];
+                network.Carry(network.Down, ref _lastDown, () => Receive(part));
+            }
+        }
+
+        public void CloseByServer(string reason) => network.Carry(network.Down, ref _lastDown, () => Break(reason));
+
+        public void Break(string reason)
+        {
+            _broken ??= reason;
+            _received.Writer.TryComplete();
+        }
+
+        public ValueTask DisposeAsync()
+        {
+            Break("closed");
+            ToServer(() => server.Close(id));
+            return ValueTask.CompletedTask;
+        }
+
+        private void Receive(ReadOnlyMemory<byte> frames)
+        {
+            if (_received.Writer.TryWrite(frames))
+            {
+                network.Arrived(frames);
+            }
+        }
+    }
+}

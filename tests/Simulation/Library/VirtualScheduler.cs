@@ -1,0 +1,143 @@
+using GrainKeeper.Client.Scheduling;
+
+namespace GrainKeeper.Simulation.Library;
+
+/// <summary>The threads and the clock of a program, in virtual time.</summary>
+internal sealed class VirtualScheduler(EventLoop loop, SimRandom random) : SessionScheduler
+{
+    /// <summary>The thread of the session. It stalls only with the whole process.</summary>
+    public VirtualThread Session { get; } = new(loop, random, maxDelay: 20);
+
+    /// <summary>Runs the program and its continuations.</summary>
+    public VirtualThread Pool { get; } = new(loop, random, maxDelay: 300);
+
+    /// <summary>Runs watch callbacks and loggers.</summary>
+    public VirtualThread Callbacks { get; } = new(loop, random, maxDelay: 300);
+
+    public TimeProvider Clock { get; } = new Timers(loop);
+
+    /// <summary>Called after each piece of the library's work, which is before each of its continuations.</summary>
+    public Action? Stepped { get; set; }
+
+    internal override bool KeepsContext => true;
+
+    public override void Post(SendOrPostCallback d, object? state) => Session.Post(() =>
+    {
+        Run(() => d(state));
+        Stepped?.Invoke();
+    });
+
+    internal override void Run(Action work) => VirtualThread.RunIn(this, work);
+
+    internal override void RunProgram(Action work) => Callbacks.Post(work);
+
+    internal override void Cancel(IReadOnlyList<CancellationTokenSource> sources, Action<Exception> failed)
+    {
+        // The callbacks of simulated programs only queue continuations.
+        foreach (var source in sources)
+        {
+            source.Cancel();
+        }
+    }
+
+    internal override Guid NewId() =>
+        new([.. BitConverter.GetBytes(random.NextBits()), .. BitConverter.GetBytes(random.NextBits())]);
+
+    private sealed class Timers(EventLoop loop) : TimeProvider
+    {
+        public override long TimestampFrequency => EventLoop.Second;
+
+        public override long GetTimestamp() => loop.Now;
+
+        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
+        {
+            var timer = new OneShot(loop, () => callback(state));
+            timer.Change(dueTime, period);
+            return timer;
+        }
+    }
+
+    private sealed class OneShot(EventLoop loop, Action fire) : ITimer
+    {
+        private int _version;
+
+        public bool Change(TimeSpan dueTime, TimeSpan period)
+        {
+            ArgumentOutOfRangeException.ThrowIfNotEqual(period, Timeout.InfiniteTimeSpan);
+            var version = ++_version;
+            if (dueTime != Timeout.InfiniteTimeSpan)
+            {
+                loop.After((long)dueTime.TotalMicroseconds, () => (version == _version ? fire : null)?.Invoke());
+            }
+
+            return true;
+        }
+
+        public void Dispose() => _version++;
+
+        public ValueTask DisposeAsync()
+        {
+            Dispose();
+            return ValueTask.CompletedTask;
+        }
+    }
+}
+
+/// <summary>Runs work in order, after small random delays, unless it is stalled.</summary>
+internal sealed class VirtualThread(EventLoop loop, SimRandom random, int maxDelay) : SynchronizationContext
+{
+    private readonly int _owner = Environment.CurrentManagedThreadId;
+    private readonly Queue<Action> _queue = new();
+
+    public long StalledUntil { get; private set; }
+
+    /// <summary>The stack of a real thread that has run the library's code; null while none has.</summary>
+    public string? Escape { get; private set; }
+
+    public static void RunIn(SynchronizationContext? context, Action work)
+    {
+        var before = Current;
+        SetSynchronizationContext(context);
+        try
+        {
+            work();
+        }
+        finally
+        {
+            SetSynchronizationContext(before);
+        }
+    }
+
+    public void Stall(long time) => StalledUntil = Math.Max(StalledUntil, loop.Now + time);
+
+    public override void Post(SendOrPostCallback d, object? state) => Post(() => d(state));
+
+    public void Post(Action work)
+    {
+        if (Environment.CurrentManagedThreadId != _owner)
+        {
+            Escape = Environment.StackTrace;
+            return;
+        }
+
+        _queue.Enqueue(work);
+        if (_queue.Count == 1)
+        {
+            Schedule();
+        }
+    }
+
+    private void Schedule() => loop.At(Math.Max(loop.Now, StalledUntil) + random.Between(0, maxDelay), () =>
+    {
+        if (StalledUntil <= loop.Now)
+        {
+            RunIn(this, _queue.Peek());
+            _queue.Dequeue();
+        }
+
+        if (_queue.Count > 0)
+        {
+            Schedule();
+        }
+    });
+}
