@@ -26,5 +26,10 @@ internal sealed class AcceptorGrain(LocalServer local, TransactionHosts servers)
     }
 
     /// <inheritdoc/>
-    public Task<PeerBatchOutcome> DeliverCommitBatch(CommitBatch batch) => Task.FromResult(servers.Router.Receive(servers.Acceptor, batch));
+    public Task<PeerBatchOutcome> DeliverCommitBatch(CommitBatch batch)
+    {
+        var outcome = servers.Router.Receive(servers.Acceptor, batch);
+        var isFull = outcome == PeerBatchOutcome.Accepted && servers.IsAcceptorNearlyFull;
+        return Task.FromResult(isFull ? PeerBatchOutcome.NearlyFull : outcome);
+    }
 }

@@ -69,4 +69,7 @@ public enum PeerBatchOutcome
 
     /// <summary>The batch is invalid (unknown sender, wrong tree, damaged or too large): an operator must check the log.</summary>
     Refused = 3,
+
+    /// <summary>Only from acceptors: the batch is queued, but no new transaction should depend on this one.</summary>
+    NearlyFull = 4,
 }

@@ -36,6 +36,8 @@ public static class GrainKeeperMetrics
 
     private static readonly ConcurrentDictionary<object, Func<IEnumerable<(string Participant, int Count, long Oldest)>>> _databases = new();
 
+    private static int _removedTrees;
+
     static GrainKeeperMetrics()
     {
         _meter.CreateObservableGauge("grainkeeper.databases.prepared", () => Prepared(p => (long)p.Count), "{txn}", "Transactions that are prepared in a database that this server manages");
@@ -56,6 +58,9 @@ public static class GrainKeeperMetrics
 
     /// <summary>The durations of all snapshots written to disk.</summary>
     internal static LatencyHistogram Snapshots { get; } = new();
+
+    /// <summary>The number of calls of <see cref="RemoveTree"/>.</summary>
+    internal static int RemovedTrees => Volatile.Read(ref _removedTrees);
 
     internal static Meter Meter => _meter;
 
@@ -86,6 +91,8 @@ public static class GrainKeeperMetrics
         {
             counter.Remove(tree);
         }
+
+        Interlocked.Increment(ref _removedTrees);
     }
 
     internal static void Flushed(ReadOnlySpan<long> counts, TimeSpan took)

@@ -114,6 +114,10 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
     }
 
     /// <inheritdoc/>
+    public AcceptorShortage? FindAcceptorShortage(IReadOnlyList<int> sites) =>
+        sites.Count > 0 ? Context.FindAcceptorShortage?.Invoke(sites) : null;
+
+    /// <inheritdoc/>
     public void CountMemory(long bytes, long paxosBytes)
     {
         _memory.Set(host.Incarnation?.Environment == this ? bytes + log.Bytes : 0);

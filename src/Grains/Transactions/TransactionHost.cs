@@ -185,7 +185,11 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
     {
-        await _executor.StopAsync(() => End("the server stops"));
+        await _executor.StopAsync(() =>
+        {
+            End("the server or the tree stops");
+            Timeline.Clear();
+        });
         await _stopping.CancelAsync();
         _stopping.Dispose();
     }
@@ -278,6 +282,9 @@ internal sealed record TransactionHostContext(
 
     /// <summary>Returns the number of roles of this server's acceptor.</summary>
     public Func<int>? CountAcceptorRoles { get; init; }
+
+    /// <summary>See <see cref="IRoleEnvironment.FindAcceptorShortage"/>.</summary>
+    public Func<IReadOnlyList<int>, AcceptorShortage?>? FindAcceptorShortage { get; init; }
 
     /// <summary>For tests: the host crashes before it carries out an effect for which this returns true.</summary>
     public Func<TransactionStateMachine, TransactionEffect, bool>? CrashesBefore { get; init; }

@@ -1,7 +1,9 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;
@@ -49,6 +51,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
             options, LeaderOf, kinds, ensemble, liveness, grains, trees.Capacity.Transactions, logger);
         Existence = new TreeExistenceChecker(options.Self, trees, grains, liveness, CallTimeout, logger);
         trees.ReplicaStarted = OnReplicaStarted;
+        trees.TreeDeleted = RemoveAsync;
     }
 
     /// <summary>The participants.</summary>
@@ -69,6 +72,11 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     /// <summary>The log of the acceptor; null until it runs.</summary>
     public AcceptorLog? AcceptorLog => _acceptor is null ? null : _acceptorLog;
 
+    /// <summary>Whether the acceptor has room only for the transactions that have already begun.</summary>
+    public bool IsAcceptorNearlyFull => _options.Transactions.MaxParties is var limit
+        && (_acceptor?.RoleCount >= limit - Math.Min(limit / 4, 1_000)
+            || _trees.Capacity.Transactions.IsFull(TransactionStage.Begin));
+
     /// <summary>All hosts of transaction roles on this server.</summary>
     public IReadOnlyList<TransactionHost> Hosts => [.. _hosts.Values, .. _acceptor is { } acceptor ? new[] { acceptor } : []];
 
@@ -88,7 +96,16 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     public int[] SelectAcceptors() => [.. _ensemble.Quorum.Participants.OrderByDescending(s => s == _options.Self || _liveness.IsUp(s)).ThenBy(s => s.Value).Take(TransactionDescriptor.MaxAcceptors).Select(s => s.Value)];
 
     /// <summary>Returns how many of those servers a transaction uses by default.</summary>
-    public int CountDefaultAcceptors() => AcceptorCount.DefaultFor(_ensemble.Quorum, _liveness.IsUp);
+    public int CountDefaultAcceptors()
+    {
+        var count = AcceptorCount.DefaultFor(_ensemble.Quorum, _liveness.IsUp);
+
+        // Acceptors forget nothing while one of them is down, so waiting for room would not help.
+        var isBlocked = _ensemble.Quorum.Participants.Count(IsUp) < count
+            && (FindAcceptorShortage([.. SelectAcceptors().Take(count)])?.Problem
+                ?? _trees.Capacity.Transactions.FindPaxosShortage(HasWitness())) is not null;
+        return isBlocked ? TransactionAnswer.NoAcceptors : count;
+    }
 
     /// <summary>Returns the host of a tree; null if the tree has not run on this server yet.</summary>
     public TransactionHost? HostOf(string tree) => _hosts.GetValueOrDefault(tree);
@@ -167,7 +184,34 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         }
     }
 
-    // A re-created tree reuses the host of the earlier tree with the same name. The new replica notifies the host which leadership is valid.
+    private bool IsUp(ServerId server) => server == _options.Self || _liveness.IsUp(server);
+
+    private bool HasWitness() => _ensemble.Quorum is var quorum && quorum.Participants.Any(quorum.IsWitness);
+
+    private AcceptorShortage? FindAcceptorShortage(IReadOnlyList<int> sites) =>
+        AcceptorCount.FindBlocking([.. sites.Select(s => new ServerId(s))], IsUp, Router.IsAcceptorFull)
+            is [_, ..] full
+            ? new AcceptorShortage(
+                $"the acceptor of server {string.Join(", ", full)} is full: start or repair the other servers, "
+                    + "use 2PC, or raise its memory and transactions.maxParties",
+                IsLasting: !sites.All(s => IsUp(new ServerId(s))))
+            : null;
+
+    private async Task RemoveAsync(string tree)
+    {
+        TransactionHost? host;
+        lock (_gate)
+        {
+            if (_stopped || !_hosts.TryRemove(tree, out host))
+            {
+                return;
+            }
+        }
+
+        await host.DisposeAsync();
+        Router.RemoveTree(tree);
+    }
+
     private void OnReplicaStarted(TreeHost tree, ReplicaHost replica)
     {
         if (StartHostOf(tree.Context.Tree) is { } host)
@@ -177,7 +221,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         }
     }
 
-    // Returns the tree's host, and creates it on first use. A tree keeps its host until the silo stops; after that the result is null.
+    // Returns the tree's host, and creates it on first use. Returns null after the silo has stopped.
     private TransactionHost? StartHostOf(string tree)
     {
         lock (_gate)
@@ -218,7 +262,8 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         LeadershipEnded = epoch => ParticipantRegistry.Databases.Resign(tree, epoch),
         FindRemovalReason = WhyGoneAsync,
         Memory = _trees.Capacity.Transactions,
-        HasWitness = () => _ensemble.Quorum is var quorum && quorum.Participants.Any(quorum.IsWitness),
+        HasWitness = HasWitness,
+        FindAcceptorShortage = FindAcceptorShortage,
         CountAcceptorRoles = () => _acceptor?.RoleCount ?? 0,
         NeedsTwoPhase = () => _trees.Standby.IsPaired,
         CrashesBefore = (machine, effect) => CrashesBefore?.Invoke(machine, effect) == true,

@@ -92,6 +92,18 @@ internal sealed class TransactionMessageRouter(
         }
     }
 
+    /// <summary>Whether a server's acceptor has last reported that it is nearly full.</summary>
+    public bool IsAcceptorFull(ServerId server) => _links.GetValueOrDefault((null, server))?.IsFull == true;
+
+    /// <summary>Drops the links to the hosts of a deleted tree.</summary>
+    public void RemoveTree(string tree)
+    {
+        foreach (var key in _links.Keys.Where(k => k.Tree == tree))
+        {
+            _links.TryRemove(key, out _);
+        }
+    }
+
     private Link LinkTo(string? tree, ServerId server)
     {
         var key = ServerGrainKey.Format(tree ?? TreeName.Root, server);
@@ -109,6 +121,7 @@ internal sealed class TransactionMessageRouter(
     private sealed class Link(TransactionMessageRouter router, ServerId server, ICommitGrain grain, string name)
     {
         private const int BatchBytes = 2 * 1024 * 1024;
+        private const int ProbeInterval = 500;
         private readonly Func<int, byte[], CommitBatch> _wrap = router._authenticator.WrapperFor(server);
         private readonly Lock _gate = new();
         private readonly Queue<(FrameBuffer Bytes, int Count)> _waiting = new();
@@ -117,6 +130,23 @@ internal sealed class TransactionMessageRouter(
         private int _count;
         private long _queued;
         private bool _running;
+        private volatile bool _isFull;
+        private long _nextProbe;
+
+        /// <summary>The receiver's last report. A full one gets few messages, so an empty batch asks again.</summary>
+        public bool IsFull
+        {
+            get
+            {
+                if (_isFull && Environment.TickCount64 >= Volatile.Read(ref _nextProbe))
+                {
+                    Volatile.Write(ref _nextProbe, Environment.TickCount64 + ProbeInterval);
+                    _ = Task.Run(() => DeliverAsync(_wrap(0, [])));
+                }
+
+                return _isFull;
+            }
+        }
 
         /// <summary>Queues a message, or drops it when too much waits.</summary>
         public void Send(TransactionDelivery delivery)
@@ -197,6 +227,7 @@ internal sealed class TransactionMessageRouter(
                 answer = grain.DeliverCommitBatch(batch);
                 answer.Ignore();
                 var outcome = await answer.WaitAsync(TimeSpan.FromMilliseconds(router._options.Transactions.CallTimeout), token);
+                _isFull = outcome == PeerBatchOutcome.NearlyFull;
                 if (outcome == PeerBatchOutcome.Refused)
                 {
                     router._logger.LogError("{Grain} refuses messages of transactions: do all servers run the same version with the same secret?", name);

@@ -140,6 +140,8 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
                 TransactionStatus.Refused,
                 id.ToString(),
                 "another transaction was submitted under this id: allocate one for each"),
+            SubmissionRefusal.NoAcceptors =>
+                TransactionAnswer.Of(TransactionStatus.Refused, id.ToString(), result.Problem),
             SubmissionRefusal.Overloaded =>
                 TransactionAnswer.Of(TransactionStatus.Overloaded, id.ToString(), result.Problem),
             _ => throw new InvariantViolationException($"unknown refusal {result.Refusal}"),

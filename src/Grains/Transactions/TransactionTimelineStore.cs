@@ -67,6 +67,16 @@ internal sealed class TransactionTimelineStore(int server, string host, int limi
         }
     }
 
+    /// <summary>Deletes all lines, and releases their memory.</summary>
+    public void Clear()
+    {
+        (_last, _lines) = (null, 0);
+        while (_blocks.TryDequeue(out var block))
+        {
+            memory.Release(block);
+        }
+    }
+
     /// <summary>Returns the lines of a transaction, in order.</summary>
     public TransactionLine[] Of(TransactionId id)
     {

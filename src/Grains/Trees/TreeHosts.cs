@@ -57,6 +57,9 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
                 + "save them with 'gk log export' on that server"
             : null;
 
+    /// <summary>Called when a deleted tree has stopped, before another one with its name starts.</summary>
+    public Func<string, Task> TreeDeleted { get; set; } = _ => Task.CompletedTask;
+
     public IEnumerable<TreeHost> All => _trees.Values;
 
     public TreeHost? Find(string tree) => _trees.GetValueOrDefault(tree);

@@ -361,6 +361,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
                 _logger.LogInformation("Tree {Tree}, created at {Created}, was deleted and is stopped", name, created);
                 _trees.Remove(tree);
                 await tree.StopAsync(0, CancellationToken.None);
+                await _trees.TreeDeleted(name);
                 GrainKeeperMetrics.RemoveTree(name);
             }
         }

@@ -20,6 +20,9 @@ public sealed record TransactionAnswer(
     /// <summary>The maximum number of <see cref="SpareIds"/>.</summary>
     public const int MaxSpareIds = 64;
 
+    /// <summary>As <see cref="DefaultAcceptors"/>: they are full while one is down, so 2PC must be used.</summary>
+    public const int NoAcceptors = -1;
+
     /// <summary>The time in ms from a request for <see cref="SpareIds"/> within which transactions get them.</summary>
     public const int SpareIdLifetime = 50;
 

@@ -27,6 +27,7 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
     private Meter? _named;
     private MeterProvider? _provider;
     private int _plannedTrees;
+    private int _removedTrees;
     private bool _ended;
 
     /// <summary>Whether the environment configures a push endpoint, by the variables that OpenTelemetry's exporters read.</summary>
@@ -48,8 +49,12 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
             {
                 ObjectDisposedException.ThrowIf(_ended, this);
                 _seenTrees.UnionWith(trees.Trees);
-                if (_provider is null || _seenTrees.Count > MaxTreesSeen)
+
+                // A provider would export the histograms of a deleted tree forever.
+                var removed = GrainKeeperMetrics.RemovedTrees;
+                if (_provider is null || _seenTrees.Count > MaxTreesSeen || removed != _removedTrees)
                 {
+                    _removedTrees = removed;
                     DisposeProvider();
                     _seenTrees.IntersectWith(trees.Trees);
 

@@ -69,6 +69,9 @@ public sealed class DeletedTreeTests
         Assert.Equal(99, Assert.Single(await bank.BalancesAsync(TreeBankCluster.Left, [account])));
         await Eventually.Is(
             () => bank.Cluster.Running.All(s => s.Services.GetRequiredService<TreeHosts>() is { Use.TreesInUse.Count: 0 } trees && trees.Find(TreeBankCluster.Right) is null), () => bank.Cluster.Describe(), Ensemble.TimeoutMilliseconds);
+        await Eventually.Is(
+            () => bank.Cluster.Ids.All(server => bank.HostOf(server, TreeBankCluster.Right) is null),
+            () => "the host of the deleted tree remains");
     }
 
     // A tree must not be reported as deleted only because it does not run on a server: it may not have started yet. No

@@ -4,6 +4,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Tests.Replica.Transactions;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Reconfiguration;
@@ -160,18 +161,37 @@ public class ChangeWithTreesTests
     }
 
     [Theory]
-    [InlineData(9, 0, ErrorCode.ReconfigInProgress)]
-    [InlineData(1, 2_000, ErrorCode.ReconfigInProgress)]
-    [InlineData(1, 0, ErrorCode.Ok)]
-    public void Root_alone_keeps_the_acceptors_of_a_transaction_that_is_slow_or_has_lost_one(
-        int third, int age, ErrorCode expected)
+    [InlineData(true, ErrorCode.Ok, "Refused: most of the acceptors")]
+    [InlineData(false, ErrorCode.ReconfigInProgress, "Done")]
+    public void Root_alone_waits_for_a_young_transaction_and_admits_no_further_one(
+        bool ends, ErrorCode expected, string later)
     {
         Assert.Equal(ErrorCode.Ok, _administrator.Error(OpCode.Delete, Frames.PathVersion("/zookeeper/trees/t")));
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
-        Prepare(_root[1], 3, 4, third);
-        _root.Advance(age);
+        var key = Prepare(_root[1], 3, 4, 1);
 
-        Assert.Equal(expected, _administrator.Change(1, 2));
+        var xid = _administrator.Send(OpCode.Reconfig, ServerChanges.Request(ServerChanges.Lines(1, 2)));
+        _root.Run();
+        Assert.StartsWith("Refused: most of the acceptors", Vote(2, 1, 3, 4), StringComparison.Ordinal);
+        Assert.Equal("Done", Vote(3, 1, 2, 3));
+        Assert.DoesNotContain(_administrator.Received, r => r.Xid == xid);
+        if (ends)
+        {
+            _root[1].State.TransactionRecordTable.Remove(key);
+        }
+
+        _root.Advance(2_100);
+        Assert.Equal(expected, _administrator.Received.Single(r => r.Xid == xid).Error);
+        Assert.StartsWith(later, Vote(4, 1, 3, 4), StringComparison.Ordinal);
+
+        string? Vote(int number, params int[] sites)
+        {
+            var (id, role) = TransactionLogProbe.Key(number);
+            var terms = new TransactionDescriptor(CommitProtocol.PaxosCommit, [role.Participant], 3) { Sites = sites };
+            var ticket = _root[1].Write(new(id, role, new TransactionRecord.Prepared(terms, default, default)));
+            _root.Advance(100);
+            return _root[1].AnswerTo(ticket);
+        }
     }
 
     [Theory]

@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text;
 using System.Text.RegularExpressions;
 using GrainKeeper.Endpoint.Tests.Hosting;
+using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Hosting;
 using Microsoft.Extensions.DependencyInjection;
@@ -67,6 +68,20 @@ public sealed partial class MetricsTests
             // The exporter caches a response for 300 ms.
             await Eventually.Is(async () => NamesOf((await port.GetAsync("metrics")).Text).SequenceEqual(port.Server.Trees), $"a series for each tree of generation {generation}");
         }
+    }
+
+    [Fact]
+    public async Task Deleted_tree_leaves_no_histogram()
+    {
+        await using var port = await AdminServerHarness.OpenAsync(AdminServerHarness.Configuration);
+        await IsExportedAsync();
+        GrainKeeperMetrics.Persisted("deleted", 1);
+        await Eventually.Is(IsExportedAsync, "the series");
+        GrainKeeperMetrics.RemoveTree("deleted");
+        await Eventually.Is(async () => !await IsExportedAsync(), "the end of the series");
+
+        async Task<bool> IsExportedAsync() =>
+            (await port.GetAsync("metrics")).Text.Contains("tree=\"deleted\"", StringComparison.Ordinal);
     }
 
     [Fact]

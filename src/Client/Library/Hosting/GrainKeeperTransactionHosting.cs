@@ -37,7 +37,7 @@ public static class GrainKeeperTransactionHosting
             return new TransactionRecoveryService(
                 provider.GetService<IGrainKeeperClient>() ?? throw new InvalidOperationException("AddGrainKeeperTransactions needs a client: call AddGrainKeeperClient too"),
                 options.Databases.Count > 0 ? [.. options.Databases] : throw new InvalidOperationException("AddGrainKeeperTransactions needs the databases of the transactions: name them with Recover"),
-                provider.GetService<TimeProvider>() ?? TimeProvider.System,
+                TimeProvider.System,
                 provider.GetRequiredService<ILogger<TransactionRecoveryService>>());
         });
     }

@@ -49,6 +49,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     {
         settings ??= new TransactionSettings();
         settings.Validate();
+        settings = AdaptTo(ticket, settings);
         return (settings.Protocol == CommitProtocol.PaxosCommit) == (ticket.Sites.Count > 0)
             ? new TransactionBuilder(this, settings with { Home = TransactionId.Parse(ticket.Id).Home }, ticket, isContinued: true)
             : throw new ArgumentException($"the ticket of {ticket.Id} {(ticket.Sites.Count > 0 ? "names acceptors" : "names no acceptors")}, so it was not begun with protocol {settings.Protocol}: use its original protocol");
@@ -250,7 +251,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
         var sites = SitesOf(settings, answer.Sites, answer.DefaultAcceptors);
         var ticket = new TransactionTicket(id, sites, answer.Until, answer.Seal);
-        return new TransactionBuilder(this, settings, ticket) { Flow = flow };
+        return new TransactionBuilder(this, AdaptTo(ticket, settings), ticket) { Flow = flow };
     }
 
     private async Task<TransactionOutcome> SubmitAsync(
@@ -320,9 +321,16 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         _ => null,
     };
 
+    /// <summary>A Paxos Commit that has received no default acceptors runs by 2PC.</summary>
+    private static TransactionSettings AdaptTo(TransactionTicket ticket, TransactionSettings settings) =>
+        settings is { Protocol: CommitProtocol.PaxosCommit, Acceptors: 0 } && ticket.Sites.Count == 0
+            ? settings with { Protocol = CommitProtocol.TwoPhase }
+            : settings;
+
     private static int[] SitesOf(TransactionSettings settings, int[] offered, int byDefault)
     {
-        if (settings.Protocol != CommitProtocol.PaxosCommit)
+        if (settings.Protocol != CommitProtocol.PaxosCommit
+            || (settings.Acceptors == 0 && byDefault == TransactionAnswer.NoAcceptors))
         {
             return [];
         }

@@ -40,6 +40,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private readonly PendingReadConfirmations _confirmations;
     private readonly ReconfigurationRules _membership;
     private readonly ServerChangeGuard _serverChanges;
+    private readonly PaxosVoteGate _votes;
     private readonly SessionRequestValidator _guard;
     private readonly TreeResourceManager _resourceManager;
     private readonly LockWaitQueue _waiters;
@@ -85,8 +86,10 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _changes = new OutstandingChanges(() => state.Tree, seed);
         _serverChanges = serverChanges;
         serverChanges.BeginLeadership();
+        _votes = new PaxosVoteGate(state, peer);
         _membership = new ReconfigurationRules(
-            self, options, state, peer, _changes, ForwardedRequests, host, serverChanges, () => _proposals.Now.Wall);
+            self, options, state, peer, _changes, ForwardedRequests, host, serverChanges, _votes,
+            () => _proposals.Now.Monotonic);
         _preparer = new RequestPreparer(
             _changes, new RequestPreparerOptions(options.TtlNodes, options.SkipAcl, options.Tree == SystemPaths.RootTree, options.EnforceQuota, options.Reconfiguration, options.MaxTxnBytes), _membership, host.DataCapacity, seed);
         _preparer.HasAdministrator = options is not
@@ -98,7 +101,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _logSpace = new LogSpaceWait(host.DataCapacity, state);
         _expiry = new SessionExpiry(_sessions, options.TickTime, this, _since);
         _collector = new ExpiredNodeCollector(options, state, this, now.Monotonic);
-        TransactionLogWriter = new TransactionLogWriter(options, state, _proposals, _resourceManager, effects);
+        TransactionLogWriter = new TransactionLogWriter(options, state, _proposals, _resourceManager, _votes, effects);
 
         // Clients had no leader until now, so each session gets its whole timeout to reach the new leader.
         foreach (var (session, timeout) in state.Sessions.ToSortedArray())
@@ -122,7 +125,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 
     /// <summary>Monotonic ms at which <see cref="Tick"/> is due.</summary>
     public long NextDeadline => Math.Min(
-        Math.Min(Math.Min(_collector.NextDeadline, _expiry.NextDeadline), _serverChanges.NextDeadline),
+        Math.Min(
+            Math.Min(_collector.NextDeadline, _expiry.NextDeadline),
+            Math.Min(_serverChanges.NextDeadline, _votes.NextDeadline)),
         Math.Min(_proposals.NextDeadline, Math.Min(_waiters.NextDeadline, _resourceManager.NextDeadline)));
 
     /// <summary>Whether a request becomes a proposal at once, because none waits before it.</summary>
@@ -320,7 +325,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     public void ProposeWaiting()
     {
         TransactionLogWriter.ProposeWaiting();
-        if (_serverChanges.TakeEnded(_proposals.Now.Monotonic))
+        if (_serverChanges.TakeEnded(_proposals.Now.Monotonic) | _votes.TakeRetry(_proposals.Now.Monotonic))
         {
             _waiters.RetryAll();
         }
@@ -508,6 +513,13 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         var request = held.Request;
         if (!_preparer.TryPrepare(request, _peer.NextZxid, _proposals.Now.Wall, out var payload))
         {
+            return;
+        }
+
+        if (request.Type == OpCode.Reconfig && _votes.TakeWaiting() && !_waiters.IsOutOfTime(held))
+        {
+            // The refusal has changed nothing, so it can be dropped.
+            _waiters.Postpone(held);
             return;
         }
 

@@ -18,7 +18,8 @@ internal sealed class ReconfigurationRules(
     ForwardedRequestHandler servers,
     ReplicaHostInfo host,
     ServerChangeGuard guard,
-    Func<long> wallClock) : IReconfigurationContext
+    PaxosVoteGate votes,
+    Func<long> clock) : IReconfigurationContext
 {
     private Zxid _lastListChange;
 
@@ -68,7 +69,9 @@ internal sealed class ReconfigurationRules(
     public bool MustWait(long now) => options.Reconfiguration && IsListShared && guard.MustWait(now);
 
     public ErrorCode CheckDependents(QuorumConfiguration next) =>
-        IsListShared ? guard.Check(next, AreTreesChanging) : guard.CheckAlone(next, wallClock());
+        votes.MustWait(next, !IsListShared, clock()) ? ErrorCode.ReconfigInProgress
+        : IsListShared ? guard.Check(next, AreTreesChanging, votes.Acceptors)
+        : guard.CheckAlone(next, votes.Acceptors);
 
     public bool IsQuorumSynced(QuorumConfiguration next) => next.IsQuorum([self, .. servers.Learners]);
 

@@ -31,6 +31,14 @@ public sealed record LedTree(
         .Where(role => role.IsOpen).Select(SitesOf)
         .Where(sites => sites.Length > 0).DistinctBy(sites => string.Join(',', sites));
 
+    /// <summary>Returns the acceptors that a participant's vote names; none for other records.</summary>
+    internal static IReadOnlyList<int> SitesOf(TransactionRecord record) => record switch
+    {
+        TransactionRecord.Prepared prepared => prepared.Descriptor.Sites,
+        TransactionRecord.Announced announced => announced.Descriptor.Sites,
+        _ => [],
+    };
+
     /// <exception cref="FormatException">The bytes are not a report.</exception>
     internal static LedTree Read(ref CompactReader reader)
     {
@@ -59,12 +67,7 @@ public sealed record LedTree(
 
     private static ServerId[] SitesOf(TransactionRecordSet role) =>
     [
-        .. role.Records().SelectMany(record => record switch
-        {
-            TransactionRecord.Prepared prepared => prepared.Descriptor.Sites,
-            TransactionRecord.Announced announced => announced.Descriptor.Sites,
-            _ => [],
-        }).Distinct().Order().Select(site => new ServerId(site)),
+        .. role.Records().SelectMany(SitesOf).Distinct().Order().Select(site => new ServerId(site)),
     ];
 
     private static void WriteServers(CompactWriter writer, IReadOnlyList<ServerId> servers)

@@ -18,9 +18,6 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
     /// <summary>Milliseconds for which a request waits for answers, and for which they are used afterwards.</summary>
     private const int SurveyTime = 2_000;
 
-    /// <summary>Milliseconds after which an unfinished transaction is not expected to end by itself soon.</summary>
-    private const int TransactionTime = 2_000;
-
     private long? _begunAt;
     private long? _endedAt;
     private string? _refusal;
@@ -65,26 +62,23 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
     /// <summary>Checks a new list. <see cref="Flush"/> reports the reason of a refusal.</summary>
     /// <param name="next">The new list.</param>
     /// <param name="areTreesChanging">Whether the creation or deletion of a tree is proposed, but not applied.</param>
-    public ErrorCode Check(QuorumConfiguration next, bool areTreesChanging) => Answer(FindUnsupported(next)
+    /// <param name="acceptors">The acceptors of the root tree's unfinished transactions.</param>
+    public ErrorCode Check(
+        QuorumConfiguration next, bool areTreesChanging, IEnumerable<IReadOnlyList<ServerId>> acceptors) =>
+        Answer(FindUnsupported(next)
         ?? (areTreesChanging ? Refusal.Wait("a tree is being created or deleted") : null)
         ?? TreeList.Of(state).Select(tree => FindObstacle(tree, next)).FirstOrDefault(r => r is not null)
-        ?? FindEndangered(SystemPaths.RootTree, LedTree.AcceptorsOf(state.TransactionRecordTable.Unsettled), next)
+        ?? FindEndangered(SystemPaths.RootTree, acceptors, next)
         ?? pair.FindObstacle(next));
 
-    /// <summary>
-    /// The same if only the root tree depends on the list. One request may then remove many servers, and must succeed
-    /// while new transactions begin all the time. Removed servers remain acceptors until they are stopped. So a
-    /// transaction is an obstacle only if it is slow, or has lost an acceptor in an earlier change.
-    /// </summary>
-    /// <param name="next">The new list.</param>
-    /// <param name="time">The wall-clock time.</param>
-    public ErrorCode CheckAlone(QuorumConfiguration next, long time)
-    {
-        var roles = state.TransactionRecordTable.Unsettled;
-        var slow = LedTree.AcceptorsOf(roles.Where(role => Math.Abs(time - role.Since) >= TransactionTime));
-        var reduced = LedTree.AcceptorsOf(roles).Where(sites => !sites.All(peer.Configuration.Contains));
-        return Answer(FindEndangered(SystemPaths.RootTree, slow.Concat(reduced), next));
-    }
+    /// <summary>The same if only the root tree depends on the list. One request may then remove many servers.</summary>
+    public ErrorCode CheckAlone(QuorumConfiguration next, IEnumerable<IReadOnlyList<ServerId>> acceptors) =>
+        Answer(FindEndangered(SystemPaths.RootTree, acceptors, next));
+
+    /// <summary>Whether a change removes an acceptor of a transaction, and leaves it no majority.</summary>
+    public static bool Endangers(
+        QuorumConfiguration present, QuorumConfiguration next, IReadOnlyList<ServerId> sites) =>
+        sites.Any(s => present.Contains(s) && !next.Contains(s)) && !AcceptorCount.HasMajority(next, sites);
 
     /// <summary>Ends a step. A reason is reported once, because clients repeat their requests.</summary>
     public void Flush(List<Effect> effects)
@@ -142,9 +136,7 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
     private Refusal? FindEndangered(
         string tree, IEnumerable<IReadOnlyList<ServerId>> acceptors, QuorumConfiguration next)
     {
-        var present = peer.Configuration;
-        var endangered = acceptors.FirstOrDefault(sites =>
-            sites.Any(s => present.Contains(s) && !next.Contains(s)) && !AcceptorCount.HasMajority(next, sites));
+        var endangered = acceptors.FirstOrDefault(sites => Endangers(peer.Configuration, next, sites));
         return endangered is null ? null : Refusal.Wait(
             $"an unfinished Paxos Commit transaction in tree {tree} needs a majority of the servers "
             + $"{string.Join(", ", endangered)}: see 'gk tx list'");

@@ -20,6 +20,13 @@ public static class AcceptorCount
         return count % 2 == 1 ? count : count - 1;
     }
 
+    /// <summary>Returns the full acceptors, if the other running ones are no majority; otherwise none.</summary>
+    public static ServerId[] FindBlocking(
+        IReadOnlyCollection<ServerId> acceptors, Func<ServerId, bool> isUp, Func<ServerId, bool> isFull) =>
+        acceptors.Count(s => isUp(s) && !isFull(s)) > acceptors.Count / 2
+            ? []
+            : [.. acceptors.Where(s => isUp(s) && isFull(s))];
+
     /// <summary>Whether a list has a majority of a transaction's acceptors, so that it can be decided.</summary>
     public static bool HasMajority(QuorumConfiguration ensemble, IReadOnlyCollection<ServerId> acceptors) =>
         acceptors.Count(ensemble.Contains) > acceptors.Count / 2;

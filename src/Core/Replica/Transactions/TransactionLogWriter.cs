@@ -1,6 +1,7 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
@@ -11,7 +12,13 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// <summary>
 /// Writes the records of atomic commit, on the leader: proposes them in order, before the waiting requests of clients, and answers when they are committed. A new one is created for each leadership.
 /// </summary>
-internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState state, ITxnProposer leader, TreeResourceManager part, List<Effect> notifications)
+internal sealed class TransactionLogWriter(
+    ReplicaOptions options,
+    ReplicaState state,
+    ITxnProposer leader,
+    TreeResourceManager part,
+    PaxosVoteGate votes,
+    List<Effect> notifications)
 {
     private const int MaxPending = 8_192;
     private const int MaxEntries = 4_096;
@@ -154,7 +161,8 @@ internal sealed class TransactionLogWriter(ReplicaOptions options, ReplicaState 
         TransactionRecordCodec.Encode(_entry, write.Entry);
         var isOwn = write.Entry.Role == part.Self;
         var known = new TransactionRoleKey(write.Entry.Id, write.Entry.Role);
-        if (((isOwn ? part.FindRecordProblem(known.Id, write.Entry.Record) : null) ?? Problem(known, _entry.Length)) is { } problem)
+        if (((isOwn ? part.FindRecordProblem(known.Id, write.Entry.Record) : null) ?? Problem(known, _entry.Length)
+            ?? votes.Admit(write.Entry, leader.NextZxid, leader.Now.Monotonic)) is { } problem)
         {
             Answer(write.Ticket, TransactionLogResult.Refused, problem);
             return;

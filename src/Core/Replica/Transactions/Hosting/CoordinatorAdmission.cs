@@ -83,6 +83,12 @@ public sealed class CoordinatorAdmission(
                 return new(refusal);
             }
 
+            if (MayStart(id) && Environment.FindAcceptorShortage(request.Descriptor.Sites) is { } full)
+            {
+                var kind = full.IsLasting ? SubmissionRefusal.NoAcceptors : SubmissionRefusal.Overloaded;
+                return new(kind, Problem: full.Problem);
+            }
+
             if (FindOverload(id, request) is { } problem)
             {
                 return new(SubmissionRefusal.Overloaded, Problem: problem);
@@ -192,9 +198,14 @@ public sealed class CoordinatorAdmission(
 /// <summary>The immediate result of a submission. Without a refusal and an outcome, the caller waits.</summary>
 /// <param name="Refusal">Why the submission had no effect, or null.</param>
 /// <param name="Outcome">The outcome, if it is already known.</param>
-/// <param name="Problem">With <see cref="SubmissionRefusal.Overloaded"/>: the limit and the remedy.</param>
+/// <param name="Problem">If a limit is reached: the limit and the remedy.</param>
 public readonly record struct SubmissionResult(
     SubmissionRefusal? Refusal, SubmissionOutcome? Outcome = null, string Problem = "");
+
+/// <summary>Why no majority of a transaction's acceptors has room for it.</summary>
+/// <param name="Problem">The limit and the remedy.</param>
+/// <param name="IsLasting">Whether one of them is down. The others forget nothing until it returns.</param>
+public sealed record AcceptorShortage(string Problem, bool IsLasting);
 
 /// <summary>Why a submission had no effect.</summary>
 public enum SubmissionRefusal
@@ -216,6 +227,9 @@ public enum SubmissionRefusal
 
     /// <summary>A limit is reached.</summary>
     Overloaded,
+
+    /// <summary>A limit of the acceptors is reached until a server returns.</summary>
+    NoAcceptors,
 }
 
 /// <summary>Waits for the outcome of a transaction.</summary>

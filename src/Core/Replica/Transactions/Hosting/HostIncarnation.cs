@@ -128,7 +128,10 @@ public sealed class HostIncarnation
 
         // A leader that an acceptor's Done creates frees memory, and RememberedRoles limits the number of such leaders.
         var freesMemory = key.Role.Kind == TransactionRoleKind.Leader && message is TransactionMessage.Done;
-        if (!freesMemory && (RoleCount >= Options.MaxRoles * (isNew ? 1L : 2L)
+
+        // Transactions may have begun before their coordinator learned that this acceptor is full, and hold locks.
+        var freesLocks = message is TransactionMessage.Phase1A;
+        if (!freesMemory && ((!freesLocks && RoleCount >= Options.MaxRoles * (isNew ? 1L : 2L))
             || Environment.IsFull(isNew ? TransactionStage.Join : TransactionStage.Finish)))
         {
             if (PaxosAcceptor.AnswerWithoutMemory(delivery.Envelope) is { } answer)
