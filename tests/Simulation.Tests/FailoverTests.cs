@@ -16,6 +16,10 @@ public sealed class FailoverTests
         Assert.True(pending > 3 * _seeds, $"only {pending} writes were pending during the changes");
     }
 
+    [Fact]
+    public void Clients_stay_connected_if_the_new_leader_crashes_at_once() =>
+        ForEachSeed(seed => FailoverSimulation.RunTwice(seed));
+
     [Theory]
     [InlineData(34)]
     [InlineData(45)]

@@ -18,6 +18,7 @@ public sealed class PairTests(ITestOutputHelper output)
         output.WriteLine($"{seen}\n{seen.Met}");
         Assert.True(seen.Failures.Count == 0, seen.Failures.Values.FirstOrDefault());
         Assert.True(seen.Acknowledged > 500 * seen.Runs, "writes were acknowledged");
+        Assert.True(seen.CheckedReplies > 100 * seen.Runs, "replies were compared with the model");
         Assert.True(seen.Commits > 10 * seen.Runs, "transactions were committed");
         Assert.True(seen.Locks > 10 * seen.Runs, "clients had locks");
         Assert.True(seen.Disasters > 0 && seen.Switches > 0, "the operator worked");

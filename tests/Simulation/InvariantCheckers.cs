@@ -1,6 +1,8 @@
+using System.Diagnostics.CodeAnalysis;
 using GrainKeeper.Core;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Model;
@@ -11,38 +13,34 @@ namespace GrainKeeper.Simulation;
 /// <summary>Combines all checks of one run.</summary>
 public sealed class InvariantCheckers : IServerListener
 {
+    private readonly EventLoop _loop;
     private readonly Trace _trace;
+    private readonly bool _isBare;
+    private readonly CombinedRun? _combined;
 
-    /// <summary>Creates the checks.</summary>
-    public InvariantCheckers(EventLoop loop, QuorumConfiguration configuration, Trace trace, bool bare)
+    /// <summary>Creates the checks of one tree in one ensemble.</summary>
+    public InvariantCheckers(
+        EventLoop loop, QuorumConfiguration configuration, Trace trace, bool bare, CombinedRun? combined = null)
     {
-        _trace = trace;
+        (_loop, _trace, _isBare, _combined) = (loop, trace, bare, combined);
+        Requests = combined?.Requests ?? new();
         Broadcast = new BroadcastChecker(loop, configuration);
-        States = new StateChecker(bare ? null : Model, PartyRecords, Transactions);
-        Sequence = new CommitOrderChecker(loop, Model, Requests, PartyRecords, Transactions);
-        Clients = new ClientChecker(Broadcast, Model, Requests, Sequence);
+        Broadcast.Committed += committed => trace.Mix(committed.Txn.Zxid.Value);
+        BuildModel();
         if (!bare)
         {
-            Broadcast.Established += Sequence.Established;
-            Broadcast.Proposed += Sequence.Proposed;
-            Sequence.SessionExpired += Clients.SessionExpired;
+            Broadcast.Established += epoch => Sequence.Established(epoch);
+            Broadcast.Proposed += (leader, txn) => Sequence.Proposed(leader, txn);
+            Broadcast.Committed += committed => Sequence.Committed(committed.Txn);
+            Broadcast.Shortened += BuildModel;
         }
-
-        Broadcast.Committed += committed =>
-        {
-            trace.Mix(committed.Txn.Zxid.Value);
-            if (!bare)
-            {
-                Sequence.Committed(committed.Txn);
-            }
-        };
     }
 
     /// <summary>ZAB's properties.</summary>
     public BroadcastChecker Broadcast { get; }
 
     /// <summary>The expected state of the tree.</summary>
-    public TreeModel Model { get; } = new();
+    public TreeModel Model { get; private set; }
 
     /// <summary>The records of atomic commit.</summary>
     public TransactionRecordChecker PartyRecords { get; } = new();
@@ -51,31 +49,31 @@ public sealed class InvariantCheckers : IServerListener
     public TreeTransactionChecker Transactions { get; } = new();
 
     /// <summary>The requests of the clients.</summary>
-    public RequestRegistry Requests { get; } = new();
+    public RequestRegistry Requests { get; }
 
     /// <summary>Compares the servers' states with each other and with the model.</summary>
-    public StateChecker States { get; }
+    public StateChecker States { get; private set; }
 
     /// <summary>Compares transactions with requests.</summary>
-    public CommitOrderChecker Sequence { get; }
+    public CommitOrderChecker Sequence { get; private set; }
 
     /// <summary>Checks what clients observe.</summary>
-    public ClientChecker Clients { get; }
+    public ClientChecker Clients { get; private set; }
 
     /// <summary>The number of checked steps.</summary>
     public long Steps { get; private set; }
 
     /// <inheritdoc/>
-    public void Started(SimServer server) => Broadcast.Started(server);
+    public void Started(CheckedServer server) => Broadcast.Started(server);
 
     /// <inheritdoc/>
-    public void Stopped(SimServer server) => Broadcast.Stopped(server.Id);
+    public void Stopped(CheckedServer server) => Broadcast.Stopped(server.Id);
 
     /// <inheritdoc/>
-    public void Stepped(SimServer server, IReadOnlyList<Effect> effects)
+    public void Stepped(CheckedServer server, IReadOnlyList<Effect> effects)
     {
         Steps++;
-        var status = server.Replica!.Status;
+        var status = server.Status!;
         _trace.Mix((server.Id.Value << 20) + effects.Count);
         Broadcast.Stepped(server, status, effects);
         if (status.StateDifference is { } difference)
@@ -83,9 +81,9 @@ public sealed class InvariantCheckers : IServerListener
             throw new PropertyViolatedException("equal states have equal hashes", $"server {server.Id}: {difference}");
         }
 
-        foreach (var effect in effects)
+        for (var i = 0; i < effects.Count; i++)
         {
-            if (effect is not ReplicaEffect.SendToClient send)
+            if (effects[i] is not ReplicaEffect.SendToClient send)
             {
                 continue;
             }
@@ -99,7 +97,7 @@ public sealed class InvariantCheckers : IServerListener
     }
 
     /// <summary>Compares the states of all serving servers.</summary>
-    public void CompareStates(IEnumerable<SimServer> servers)
+    public void CompareStates(IEnumerable<CheckedServer> servers)
     {
         foreach (var server in servers)
         {
@@ -111,5 +109,33 @@ public sealed class InvariantCheckers : IServerListener
     }
 
     /// <inheritdoc/>
-    public void DiskChanged(SimServer server) => Broadcast.DiskChanged(server, Broadcast.Disks);
+    public void DiskChanged(CheckedServer server) => Broadcast.DiskChanged(server);
+
+    /// <summary>Creates the model of the committed sequence, and the checks that depend on it.</summary>
+    [MemberNotNull(nameof(Model), nameof(States), nameof(Sequence), nameof(Clients))]
+    private void BuildModel()
+    {
+        Model = new TreeModel();
+        States = new StateChecker(_isBare ? null : Model, PartyRecords, Transactions);
+        Sequence = new CommitOrderChecker(_loop, Model, Requests, PartyRecords, Transactions) { Combined = _combined };
+        Clients = new ClientChecker(Broadcast, Model, Requests, Sequence);
+        foreach (var committed in Broadcast.Sequence)
+        {
+            Sequence.Committed(committed.Txn);
+        }
+
+        Sequence.SessionExpired += Clients.SessionExpired;
+    }
+}
+
+/// <summary>What the checks of a tree must know in a run of all features. Both ensembles share it.</summary>
+/// <param name="ClockDrift">The maximum error of the servers' monotonic clocks, in millionths.</param>
+/// <param name="IsSplit">Whether a false statement of the operator lets both ensembles serve now.</param>
+public sealed record CombinedRun(int ClockDrift, Func<bool> IsSplit)
+{
+    /// <summary>The requests of the clients whose replies are compared with the model.</summary>
+    public RequestRegistry Requests { get; } = new();
+
+    /// <summary>The state that a migration has left, if any.</summary>
+    public ReplicaState? Inherited { get; set; }
 }

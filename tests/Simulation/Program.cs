@@ -21,6 +21,11 @@ if (options.Hashes)
     return 0;
 }
 
+if (options.Failover)
+{
+    return SeedCommand.Failover.Run(options);
+}
+
 if (options.Migration || options.Liveness)
 {
     return (options.Migration ? SeedCommand.Migration : SeedCommand.Liveness).Run(options);

@@ -23,6 +23,7 @@ public sealed record RunnerOptions
           --commit P     atomic commit instead: TwoPhase, ThreePhase or PaxosCommit
           --migration    a migration from ZooKeeper instead
           --liveness     progress of a working majority, while all other faults are permanent
+          --failover     new leaders crash at once, and clients of other servers must stay connected
           --combined     all features together: each seed chooses some, with faults and operator commands
           --with F,G     the same, but each seed includes these features, for example Witness,PaxosCommit
           --pairs        the same as --with Pair
@@ -84,6 +85,9 @@ public sealed record RunnerOptions
     /// <summary>Whether to run a migration from ZooKeeper instead of an ensemble.</summary>
     public bool Migration { get; private init; }
 
+    /// <summary>Whether to kill new leaders.</summary>
+    public bool Failover { get; private init; }
+
     /// <summary>Whether to check progress under permanent faults.</summary>
     public bool Liveness { get; private init; }
 
@@ -115,6 +119,7 @@ public sealed record RunnerOptions
                 "--witness" => options with { Witness = true },
                 "--migration" => options with { Migration = true },
                 "--liveness" => options with { Liveness = true },
+                "--failover" => options with { Failover = true },
                 "--combined" => options with { Combined = Features.None },
                 "--with" => options with { Combined = Required() },
                 "--pairs" => options with { Combined = Features.Pair },

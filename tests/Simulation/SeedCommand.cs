@@ -1,5 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Simulation.Library;
+
+using GrainKeeper.Simulation.Failover;
 using GrainKeeper.Simulation.Liveness;
 using GrainKeeper.Simulation.Migration;
 
@@ -20,6 +22,9 @@ public sealed class SeedCommand(string option, Action<long, Action<string>?> run
 
     /// <summary>Progress despite permanent faults.</summary>
     public static SeedCommand Liveness { get; } = new("--liveness", (seed, to) => LivenessSimulation.RunSeed(seed, to));
+
+    /// <summary>New leaders that crash at once.</summary>
+    public static SeedCommand Failover { get; } = new("--failover", FailoverSimulation.RunTwice);
 
     /// <summary>Runs one seed or several.</summary>
     /// <returns>The exit code.</returns>

@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 
 namespace GrainKeeper.Simulation;
 
@@ -86,7 +87,10 @@ public sealed record SimulationProfile
     public int SnapshotSlice { get; init; } = 1_000;
 
     /// <summary>The time in ms for which servers without clients may be excluded from small rounds.</summary>
-    public int ThriftyDelay { get; init; }
+    public int ThriftyDelay { get; init; } = ShippedOptions.Zab.ThriftyDelay;
+
+    /// <summary>False for servers whose configuration sets the sync timeout.</summary>
+    public bool LearnsSilence { get; init; } = ShippedOptions.Zab.LearnsSilence;
 
     /// <summary>The number of transactions that a leader keeps in memory for its learners.</summary>
     public int RecentTxns { get; init; } = 50;

@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Simulation.Faults;
 
 namespace GrainKeeper.Simulation;
@@ -57,7 +58,8 @@ public static class SimulationProfileMaker
             FarIds = seed % 16 == 15,
             ChangingTimeouts = seed % 16 == 7,
             Channels = seed % (bare ? 8 : 16) == 0,
-            ThriftyDelay = (int)(seed % 3) * 20,
+            ThriftyDelay = (int)(seed % 3) * ShippedOptions.Zab.ThriftyDelay,
+            LearnsSilence = seed % 5 != 0,
         };
     }
 

@@ -8,7 +8,7 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation;
 
 /// <summary>The components of one run.</summary>
-public sealed class World(SimulationProfile profile, EventLoop loop, Trace trace)
+public sealed class World(SimulationProfile profile, EventLoop loop, Trace trace) : IClientWorld
 {
     private long _connections;
     private long _values;
@@ -33,6 +33,9 @@ public sealed class World(SimulationProfile profile, EventLoop loop, Trace trace
 
     /// <summary>The servers, by id.</summary>
     public List<SimServer> Servers { get; } = [];
+
+    /// <inheritdoc/>
+    IReadOnlyList<VirtualServer> IClientWorld.Servers => Servers;
 
     /// <summary>The clients, by number.</summary>
     public List<SimClient> Clients { get; } = [];

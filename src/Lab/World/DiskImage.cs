@@ -294,7 +294,7 @@ public static class DiskImageRecovery
     /// <param name="server">A number below 2^20 that no other server has.</param>
     /// <param name="start">The number of the server's start.</param>
     public static ReplicaOptions WithNewHistoryId(this ReplicaOptions options, int server, int start) =>
-        options with { Zab = options.Zab with { NewHistoryId = new HistoryId(((start + 1L) << 20) + server) } };
+        ShippedOptions.For(options, options.Tree, new HistoryId(((start + 1L) << 20) + server));
 
     /// <summary>Loads the state from the disk.</summary>
     /// <param name="image">The disk.</param>

@@ -152,7 +152,7 @@ public sealed class BroadcastCheckerTests
         Establish();
         Commit(Leader, One);
         Follower.Image.Truncate(Zxid.Zero);
-        Violates("committed is durable", () => _checker.DiskChanged(Follower, _servers));
+        Violates("committed is durable", () => _checker.DiskChanged(Follower));
     }
 
     [Fact]
@@ -160,9 +160,9 @@ public sealed class BroadcastCheckerTests
     {
         Establish();
         Leader.Image.CurrentEpoch = default;
-        _checker.DiskChanged(Follower, _servers);
+        _checker.DiskChanged(Follower);
         Follower.Image.AcceptedEpoch = default;
-        Violates("epochs", () => _checker.DiskChanged(Follower, _servers));
+        Violates("epochs", () => _checker.DiskChanged(Follower));
     }
 
     [Fact]
@@ -209,7 +209,7 @@ public sealed class BroadcastCheckerTests
         foreach (var server in new[] { Leader, Follower })
         {
             server.Promise(epoch).Enter(epoch);
-            _checker.DiskChanged(server, _servers);
+            _checker.DiskChanged(server);
         }
 
         Step(Leader, ReplicaRole.Leading, epoch, _checker.LastCommitted);

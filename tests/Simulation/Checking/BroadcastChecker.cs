@@ -1,6 +1,7 @@
 using GrainKeeper.Core;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Servers;
 
@@ -10,15 +11,30 @@ namespace GrainKeeper.Simulation.Checking;
 /// Checks ZAB's properties (DSN 2011, section III) after every step, against everything that the servers have passed to their disks. It stores the committed
 /// sequence of the run, and the predecessor of each transaction at its leader. Every log must agree with both.
 /// </summary>
+/// <remarks>
+/// The sequence only grows, except when the operator declares a loss, or a standby commits a copy of the other
+/// ensemble's state.
+/// </remarks>
 public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configuration)
 {
-    private readonly QuorumRule _rule = new(configuration.Members);
+    private readonly Dictionary<QuorumConfiguration, QuorumRule> _rules = new(ReferenceEqualityComparer.Instance);
     private readonly Dictionary<ServerId, ServerView> _views = [];
     private readonly Dictionary<Zxid, ProposedTxn> _proposed = [];
     private readonly Dictionary<Epoch, (ServerId Server, int Core)> _leaders = [];
     private readonly Dictionary<Zxid, int> _places = [];
     private readonly List<CommittedTxn> _committed = [];
     private readonly Dictionary<Epoch, Zxid> _ends = [];
+    private readonly Dictionary<Zxid, ProposedTxn> _everCommitted = [];
+    private readonly HashSet<ProposedTxn> _copiedStates = [];
+    private readonly List<ServerId> _holders = [];
+    private QuorumConfiguration? _committedIn;
+    private Zxid _inherited;
+
+    /// <summary>Raised when the end of <see cref="Sequence"/> was removed.</summary>
+    public event Action? Shortened;
+
+    /// <summary>The checker of the other ensemble of a pair, whose committed transactions a leader may copy.</summary>
+    public BroadcastChecker? Source { get; set; }
 
     /// <summary>Raised for the epoch of each established leader.</summary>
     public event Action<Epoch>? Established;
@@ -49,6 +65,32 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
 
     /// <summary>Whether the transaction is in the committed sequence.</summary>
     public bool IsCommitted(Zxid zxid) => zxid == Zxid.Zero || _places.ContainsKey(zxid);
+
+    /// <summary>Whether the transaction was ever committed here, even if it was lost later.</summary>
+    public bool WasCommitted(Zxid zxid) => zxid <= _inherited || _everCommitted.ContainsKey(zxid);
+
+    /// <summary>Before the first start: accepts an existing history, as one transaction without a payload.</summary>
+    public void Inherit(Zxid last)
+    {
+        _inherited = last;
+        Commit(new ProposedTxn(new Txn(last, TxnKind.Application, default), null, default), last.Epoch);
+    }
+
+    /// <summary>Called when the operator gives up everything but the history that ends with a transaction.</summary>
+    public void DeclareLoss(Zxid kept)
+    {
+        var last = _proposed.GetValueOrDefault(kept);
+        while (last is not null && !IsInSequence(last))
+        {
+            last = last.Parent;
+        }
+
+        _committedIn = null;
+        Shorten(last);
+    }
+
+    /// <summary>Called when a server that is down has got other data, whose epochs may be lower.</summary>
+    public void DiskReplaced(ServerId server) => _views.Remove(server);
 
     /// <summary>Called when a server has started from its disk.</summary>
     public void Started(ICheckedServer server)
@@ -87,12 +129,12 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         Require(status.AcceptedEpoch >= view.Accepted, "epochs", server.Id, $"accepted epoch fell from {view.Accepted} to {status.AcceptedEpoch}");
         Require(status.CurrentEpoch >= view.Current, "epochs", server.Id, $"current epoch fell from {view.Current} to {status.CurrentEpoch}");
         Require(status.CurrentEpoch <= status.AcceptedEpoch, "epochs", server.Id, $"current epoch {status.CurrentEpoch} beyond accepted {status.AcceptedEpoch}");
-        var rebuilds = effects.Any(e => e is ZabEffect.Restart);
+        var rebuilds = status.LastApplied > status.LastLogged && effects.Any(e => e is ZabEffect.Restart);
         Require(rebuilds || status.LastApplied <= status.LastLogged, "one apply path", server.Id, $"applied {status.LastApplied} beyond its log {status.LastLogged}");
     }
 
     /// <summary>Checks a server's durable data after a change.</summary>
-    public void DiskChanged(ICheckedServer server, IEnumerable<ICheckedServer> all)
+    public void DiskChanged(ICheckedServer server)
     {
         var view = View(server.Id);
         view.Accepted = server.Image.IsReplaced ? Epoch.None : view.Accepted;
@@ -100,7 +142,7 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         Require(server.Image.CurrentEpoch >= view.Current || server.Image.Lost is not null, "epochs", server.Id, $"its current epoch on disk fell from {view.Current} to {server.Image.CurrentEpoch}");
         view.Accepted = server.Image.AcceptedEpoch;
         view.Current = server.Image.CurrentEpoch;
-        RequireQuorum("committed is durable", server.Id, LastCommitted, all);
+        RequireDurable(server.Id);
     }
 
     /// <summary>The servers whose disks count for quorums; set before the run.</summary>
@@ -132,7 +174,9 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
             var epoch = status.CurrentEpoch;
             var promised = Disks.Where(d => d.Image.AcceptedEpoch >= epoch || Acknowledged(d).AcceptedEpoch >= epoch)
                 .Select(d => d.Id).ToList();
-            Require(_rule.IsQuorum(promised), "promises are durable", server.Id, $"ends discovery of epoch {epoch}, which only servers {string.Join(", ", promised)} have durably promised");
+            Require(
+                RuleOf(server.ReplicaQuorum).IsQuorum(promised), "promises are durable", server.Id,
+                $"ends discovery of epoch {epoch}, which only {string.Join(", ", promised)} have durably promised");
         }
 
         view.EndedDiscovery = ended ? status.CurrentEpoch : null;
@@ -170,13 +214,15 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         var last = view.Log.Last;
         var ready = Disks.Where(d => Acknowledged(d) is var image && image.CurrentEpoch >= epoch && (image.Covers(last) || image.CurrentEpoch > epoch)).Select(d => d.Id).ToList();
         Established?.Invoke(epoch);
-        Require(_rule.IsQuorum(ready), "epoch durable before serving", server.Id, $"leads epoch {epoch} from {last} on, but only servers {string.Join(", ", ready)} have made both durable");
+        Require(
+            RuleOf(server.ReplicaQuorum).IsQuorum(ready), "epoch durable before serving", server.Id,
+            $"leads epoch {epoch} from {last} on, but only servers {string.Join(", ", ready)} have made both durable");
     }
 
     // A slow leader may be established after a later epoch has started. It only needs the transactions committed before its own epoch.
     private Zxid LastCommittedBefore(Epoch epoch)
     {
-        if (LastCommitted.Epoch < epoch)
+        if (_committed.Count == 0 || _committed[^1].Epoch < epoch)
         {
             return LastCommitted;
         }
@@ -187,7 +233,7 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         }
 
         var i = _committed.Count - 1;
-        while (i >= 0 && _committed[i].Txn.Zxid.Epoch >= epoch)
+        while (i >= 0 && _committed[i].Epoch >= epoch)
         {
             i--;
         }
@@ -218,7 +264,14 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
                 CheckToken(server, view, install.Token);
                 Installs++;
                 CheckLoss(server, view, install.Zxid, "installs a received state");
-                Require(install.Zxid == Zxid.Zero || _proposed.ContainsKey(install.Zxid), "integrity", server.Id, $"installs a state at {install.Zxid}, which no leader proposed");
+                if (view.Led is not null && Source?._everCommitted.GetValueOrDefault(install.Zxid) is { } copied)
+                {
+                    _copiedStates.Add(_proposed[install.Zxid] = copied);
+                }
+
+                Require(
+                    install.Zxid <= _inherited || _proposed.ContainsKey(install.Zxid), "integrity", server.Id,
+                    $"installs a state at {install.Zxid}, which no leader proposed");
                 view.Log.Install(install.Zxid);
                 break;
             case ZabEffect.WriteAcceptedEpoch accepted:
@@ -226,7 +279,7 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
                 break;
             case ZabEffect.WriteHistoryId history:
                 CheckToken(server, view, history.Token);
-                var isOnly = Disks.All(d => d.Image.HistoryId == HistoryId.None || d.Image.HistoryId == history.Id);
+                var isOnly = Disks.All(d => MayCoexist(d.Image, history.Id, view.Log.Last));
                 Require(isOnly, "a history has one identity", server.Id, $"stores a second one, {history.Id}");
                 break;
             case ZabEffect.WriteCurrentEpoch current:
@@ -240,6 +293,11 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         }
     }
 
+    /// <summary>A history that has begun without its first leader's identity adopts it as not original.</summary>
+    private static bool MayCoexist(DiskImage other, HistoryId id, Zxid last) =>
+        other.HistoryId == HistoryId.None || other.HistoryId == id
+        || (other.HistoryId == id.WithOriginal(!id.IsOriginal) && (id.IsOriginal ? last : other.Last) == Zxid.Zero);
+
     private static void CheckToken(ICheckedServer server, ServerView view, long token)
     {
         Require(server.Core != view.TokenCore || token > view.Token, "disk tokens grow", server.Id, $"used token {token} after {view.Token}");
@@ -251,16 +309,28 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
     {
         var previous = view.Log.Last;
         Require(previous.IsDirectlyBefore(txn.Zxid), "local primary order", server.Id, $"logs {txn.Zxid} after {previous}");
-        if (_proposed.TryGetValue(txn.Zxid, out var known))
+        if ((view.Leading ?? view.Led) > txn.Zxid.Epoch
+            && Source?._everCommitted.GetValueOrDefault(txn.Zxid) is { } copied)
         {
-            Require(known.Txn.Kind == txn.Kind && known.Txn.Payload.Span.SequenceEqual(txn.Payload.Span), "integrity", server.Id, $"logs {txn.Zxid} with other bytes than server {known.Proposer} proposed");
+            _proposed[txn.Zxid] = copied;
+        }
+
+        if (txn.Zxid <= _inherited)
+        {
+            // The simulation that has written it has checked it.
+        }
+        else if (_proposed.TryGetValue(txn.Zxid, out var known))
+        {
+            Require(
+                AreSame(known.Txn, txn) || (Source is not null && AreSame(StandbyTranslation.Of(known.Txn), txn)),
+                "integrity", server.Id, $"logs {txn.Zxid} with other bytes than server {known.Proposer} proposed");
             Require(known.Previous == previous, "total order", server.Id, $"logs {txn.Zxid} after {previous}; its leader had {known.Previous} before it");
         }
         else
         {
             var leads = view.Leading == txn.Zxid.Epoch || view.Led == txn.Zxid.Epoch;
             Require(leads, "primary integrity", server.Id, $"logs {txn.Zxid}, which no leader proposed, and does not lead its epoch");
-            _proposed.Add(txn.Zxid, new ProposedTxn(txn, previous, server.Id));
+            _proposed.Add(txn.Zxid, new ProposedTxn(txn, _proposed.GetValueOrDefault(previous), server.Id));
             Proposed?.Invoke(server.Id, txn);
         }
 
@@ -290,45 +360,83 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         Require(view.Log.Contains(now), "agreement", server.Id, $"commits {now}, which is not in its log that ends at {view.Log.Last}");
         if (now <= LastCommitted)
         {
-            Require(IsCommitted(now) || now.Counter == 0, "agreement", server.Id, $"commits {now}, which the ensemble skipped on its way to {LastCommitted}");
+            Require(
+                WasCommitted(now) || now.Counter == 0, "agreement", server.Id,
+                $"commits {now}, which the ensemble skipped on its way to {LastCommitted}");
             return;
         }
 
         Require(view.Log.Contains(LastCommitted), "agreement", server.Id, $"commits {now} without {LastCommitted}, which is committed");
         var chain = new Stack<ProposedTxn>();
-        for (var at = now; at > LastCommitted; at = chain.Peek().Previous)
+        var common = _proposed[now];
+        for (; common is not null && !IsInSequence(common); common = common.Parent)
         {
-            chain.Push(_proposed[at]);
+            chain.Push(common);
+        }
+
+        if (chain.Peek() is var first && first.Previous != LastCommitted)
+        {
+            Require(
+                chain.Any(_copiedStates.Contains), "total order", server.Id,
+                $"commits {first.Txn.Zxid} after {LastCommitted}; its leader had {first.Previous} before it");
+            Shorten(common);
         }
 
         while (chain.TryPop(out var txn))
         {
-            Require(txn.Previous == LastCommitted, "total order", server.Id, $"commits {txn.Txn.Zxid} after {LastCommitted}; its leader had {txn.Previous} before it");
-            _places.Add(txn.Txn.Zxid, _committed.Count);
-            var committed = new CommittedTxn(txn.Txn, loop.Now);
-            _committed.Add(committed);
-            Committed?.Invoke(committed);
+            var isCopied = Source?._everCommitted.GetValueOrDefault(txn.Txn.Zxid) == txn;
+            Commit(txn, isCopied ? status.CurrentEpoch : txn.Txn.Zxid.Epoch);
         }
 
-        RequireQuorum("committed is durable", server.Id, LastCommitted, Disks);
+        // Once a list has committed something, the quorums of earlier lists no longer count.
+        var used = server.ReplicaQuorum ?? configuration;
+        _committedIn = _committedIn?.Version > used.Version ? _committedIn : used;
+        RequireDurable(server.Id);
     }
+
+    private static bool AreSame(Txn a, Txn b) => a.Kind == b.Kind && a.Payload.Span.SequenceEqual(b.Payload.Span);
+
+    private bool IsInSequence(ProposedTxn txn) =>
+        _places.TryGetValue(txn.Txn.Zxid, out var place) && ReferenceEquals(_committed[place].Txn, txn.Txn);
+
+    private void Commit(ProposedTxn txn, Epoch epoch)
+    {
+        _places.Add(txn.Txn.Zxid, _committed.Count);
+        _everCommitted[txn.Txn.Zxid] = _proposed[txn.Txn.Zxid] = txn;
+        _committed.Add(new CommittedTxn(txn.Txn, loop.Now, epoch));
+        Committed?.Invoke(_committed[^1]);
+    }
+
+    private void Shorten(ProposedTxn? last)
+    {
+        var count = last is null ? 0 : _places[last.Txn.Zxid] + 1;
+        _committed[count..].ForEach(lost => _places.Remove(lost.Txn.Zxid));
+        _committed.RemoveRange(count, _committed.Count - count);
+        _ends.Clear();
+        Shortened?.Invoke();
+    }
+
+    private QuorumRule RuleOf(QuorumConfiguration? used) =>
+        _rules.GetValueOrDefault(used ??= configuration) ?? (_rules[used] = new QuorumRule(used.Members));
 
     // The data that a disk had before it was damaged was acknowledged, so it counts towards a quorum. Data that is copied to the disk later counts
     // only when the copy is complete.
     private static DiskImage Acknowledged(ICheckedServer server) => server.Image.Lost ?? server.Image;
 
-    private void RequireQuorum(string property, ServerId server, Zxid zxid, IEnumerable<ICheckedServer> all)
+    private void RequireDurable(ServerId server)
     {
-        var holders = new List<ServerId>();
-        foreach (var disk in all)
+        _holders.Clear();
+        for (var i = 0; i < Disks.Count; i++)
         {
-            if (Acknowledged(disk).Covers(zxid))
+            if (Acknowledged(Disks[i]).Covers(LastCommitted))
             {
-                holders.Add(disk.Id);
+                _holders.Add(Disks[i].Id);
             }
         }
 
-        Require(_rule.IsQuorum(holders), property, server, $"made a change after which {zxid} is committed but durable only on servers {string.Join(", ", holders)}");
+        Require(
+            _committedIn is null || RuleOf(_committedIn).IsQuorum(_holders), "committed is durable", server,
+            $"made a change after which {LastCommitted} is durable only on servers {string.Join(", ", _holders)}");
     }
 
     private sealed class ServerView

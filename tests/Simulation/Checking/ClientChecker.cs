@@ -62,7 +62,10 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
         // - The leader has decided to close the session. If that leader fails, the next one makes the same decision later.
         // - A leader with too many outstanding requests has made this decision, but cannot propose it yet.
         // - A leader that is unaware of its replacement does not know the sessions that its successor has opened (seed 1710).
-        var decided = _epochs[client.Connection!.Value] < (model.Sessions.GetValueOrDefault(client.Session)?.Opened.Epoch ?? Epoch.None) || judge.IsClosing(client.Session) || _askedToClose.Contains(client.Session) || client.Silence >= (client.TimeoutsAsked.Append(client.Timeout).Min() * 99L / 100) - 20;
+        var opened = model.Sessions.GetValueOrDefault(client.Session)?.Opened.Epoch ?? Epoch.None;
+        var decided = _epochs[client.Connection!.Value] < opened || judge.IsClosing(client.Session)
+            || _askedToClose.Contains(client.Session)
+            || client.Silence >= judge.Shortest(client.TimeoutsAsked.Append(client.Timeout).Min());
         if (client.Session != 0 && model.Sessions[client.Session].Closed is null && !decided)
         {
             throw new PropertyViolatedException("sessions expire only after their timeout", $"{client.Name} received the expiry of session {client.Session:x}, which no transaction contains");
@@ -105,7 +108,7 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
             throw new PropertyViolatedException("session order", $"{client.Name} saw {client.LastSeen} and then {zxid} in the answer to {request?.ToString() ?? "a ping"}");
         }
 
-        if (!broadcast.IsCommitted(zxid) && zxid.Counter != 0)
+        if (!broadcast.WasCommitted(zxid) && zxid.Counter != 0)
         {
             throw new PropertyViolatedException("only committed state is shown", $"{client.Name} saw {zxid}, which is not committed, in the answer to {request?.ToString() ?? "a ping"}");
         }
@@ -284,7 +287,10 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
         var ofChildren = request.Type is OpCode.GetChildren or OpCode.GetChildren2;
         if (ofChildren)
         {
-            Require(request.Children.SequenceEqual(node.Children, StringComparer.Ordinal), client, request, string.Join(", ", request.Children), string.Join(", ", node.Children));
+            if (!request.Children.SequenceEqual(node.Children, StringComparer.Ordinal))
+            {
+                Require(false, client, request, string.Join(", ", request.Children), string.Join(", ", node.Children));
+            }
         }
         else if (request.Type == OpCode.GetData)
         {

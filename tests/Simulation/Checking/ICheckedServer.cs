@@ -13,4 +13,7 @@ public interface ICheckedServer
 
     /// <summary>Its durable data.</summary>
     DiskImage Image { get; }
+
+    /// <summary>The configuration that its replica uses; null if that is always the first one.</summary>
+    QuorumConfiguration? ReplicaQuorum => null;
 }

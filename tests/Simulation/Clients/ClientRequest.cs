@@ -15,6 +15,9 @@ public sealed class ClientRequest
     /// <summary>The value to write; unique in the run.</summary>
     public long Value { get; init; }
 
+    /// <summary>The length of the data, if it does not follow from the value.</summary>
+    public int? DataLength { get; init; }
+
     /// <summary>The version to check, −1 for any.</summary>
     public int Version { get; init; } = -1;
 

@@ -14,7 +14,7 @@ public sealed partial class SimClient
     /// <summary>For clients that number their writes: the start of the separate range of xids for all other requests.</summary>
     private const int FirstOther = 1_000_000;
 
-    private readonly World _world;
+    private readonly IClientWorld _world;
     private readonly SimRandom _random;
     private readonly Workload _workload;
     private readonly IClientListener _listener;
@@ -34,7 +34,7 @@ public sealed partial class SimClient
     private long _lastSent;
 
     /// <summary>Creates a client that is not connected.</summary>
-    public SimClient(int number, World world, SimRandom random, IClientListener listener)
+    public SimClient(int number, IClientWorld world, SimRandom random, IClientListener listener)
     {
         Number = number;
         _world = world;
@@ -89,6 +89,9 @@ public sealed partial class SimClient
     /// <summary>The server that it is connected to.</summary>
     public ServerId? Server => _connection?.Server.Id;
 
+    /// <summary>The process of that server.</summary>
+    public VirtualServer? Process => _connection?.Server;
+
     /// <summary>The number of its connection.</summary>
     public ConnectionId? Connection => _connection?.Id;
 
@@ -136,7 +139,7 @@ public sealed partial class SimClient
     /// <summary>Disconnects without closing the session, and reconnects after a while, possibly too late.</summary>
     public void GoAway(long time)
     {
-        if (Phase != ClientPhase.Working)
+        if (Phase != ClientPhase.Working && !Finished)
         {
             return;
         }

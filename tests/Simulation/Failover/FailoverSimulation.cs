@@ -84,6 +84,17 @@ public sealed class FailoverSimulation
         simulation.Settle();
     }
 
+    /// <summary>Replaces the leader, and kills its successor in the first milliseconds after its election.</summary>
+    public static void RunTwice(long seed, Action<string>? listener = null)
+    {
+        var profile = ProfileOf(seed) with { JoinDelay = seed % 7 * millisecond / 2 };
+        var simulation = new FailoverSimulation(seed, profile, listener);
+        for (var i = 0; i < rounds; i++)
+        {
+            simulation.KillNewLeader();
+        }
+    }
+
     private static SimulationProfile ProfileOf(long seed) => new()
     {
         Participants = seed % 3 == 0 ? 5 : 3,
@@ -134,6 +145,30 @@ public sealed class FailoverSimulation
         }
 
         return pending;
+    }
+
+    private void KillNewLeader()
+    {
+        Settle();
+        var (first, before) = (Leader, _world.Clients.ConvertAll(c => (Client: c, c.Server, c.Drops)));
+        var isKilled = _world.Profile.Participants > 3;
+        Action<SimServer> replace = isKilled ? Kill : Transfer;
+        replace(first);
+        SimServer? next = null;
+        for (var end = _loop.Now + EventLoop.Second; next is null && _loop.RunNext(end);)
+        {
+            next = _world.Servers.Find(s => s != first && s.Election?.State == ReplicaRole.Leading);
+        }
+
+        Run(_random.Between(0, 4 * millisecond));
+        Kill(next ??= first);
+        Settle();
+        var survivors = before.Where(b => b.Server != next.Id && !(isKilled && b.Server == first.Id));
+        if (survivors.FirstOrDefault(b => b.Client.Drops != b.Drops).Client is { } disturbed)
+        {
+            throw new PropertyViolatedException(
+                "clients of surviving servers stay connected", $"{disturbed.Name} was disconnected after {next.Name}");
+        }
     }
 
     private void ChangeLeaderRoughly()

@@ -69,13 +69,13 @@ public sealed class LibrarySimulation : IServerListener
         return simulation._checker.Successes;
     }
 
-    void IServerListener.Started(SimServer server) => _servers.Started(server);
+    void IServerListener.Started(CheckedServer server) => _servers.Started(server);
 
-    void IServerListener.Stopped(SimServer server) => _servers.Stopped(server);
+    void IServerListener.Stopped(CheckedServer server) => _servers.Stopped(server);
 
-    void IServerListener.DiskChanged(SimServer server) => _servers.DiskChanged(server);
+    void IServerListener.DiskChanged(CheckedServer server) => _servers.DiskChanged(server);
 
-    void IServerListener.Stepped(SimServer server, IReadOnlyList<Effect> effects)
+    void IServerListener.Stepped(CheckedServer server, IReadOnlyList<Effect> effects)
     {
         _servers.Stepped(server, effects);
         foreach (var read in effects.OfType<ReplicaEffect.ReadHistory>())

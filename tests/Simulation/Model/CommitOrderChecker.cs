@@ -2,6 +2,7 @@ using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Checking;
@@ -26,6 +27,12 @@ public sealed class CommitOrderChecker(
     private readonly HashSet<long> _closing = [];
     private readonly Dictionary<long, int> _lastXid = [];
     private readonly Dictionary<long, int> _lastNumbered = [];
+
+    /// <summary>Set if further clients and the servers write too. Their requests are not registered.</summary>
+    public CombinedRun? Combined { get; init; }
+
+    /// <summary>Returns the shortest real time in ms in which a server's clock can pass a timeout.</summary>
+    public long Shortest(int timeout) => (timeout * (990_000L - (Combined?.ClockDrift ?? 0)) / 1_000_000) - 20;
 
     /// <summary>The number of sessions closed because they expired.</summary>
     public int Expired { get; private set; }
@@ -52,7 +59,7 @@ public sealed class CommitOrderChecker(
     /// </summary>
     public void Proposed(ServerId leader, Txn txn)
     {
-        var reader = new TxnReader(txn.Payload.Span);
+        var reader = new TxnReader(Membership.ChangeOf(txn));
         var header = reader.Header;
         if (header.Type == OpCode.CreateSession && reader.MoveNext(out var operation))
         {
@@ -63,10 +70,11 @@ public sealed class CommitOrderChecker(
         if (header.Type == OpCode.CloseSession && registry.Find(header.SessionId, header.Cxid) is null
             && model.Sessions.TryGetValue(header.SessionId, out var session))
         {
-            var sign = _lastSign.GetValueOrDefault((txn.Zxid.Epoch, header.SessionId), _established[txn.Zxid.Epoch]);
+            var established = _established.GetValueOrDefault(txn.Zxid.Epoch);
+            var sign = _lastSign.GetValueOrDefault((txn.Zxid.Epoch, header.SessionId), established);
             var silence = (loop.Now - sign) / 1000;
             var timeout = Math.Min(_minTimeout.GetValueOrDefault(header.SessionId, session.Timeout), session.Timeout);
-            if (silence < timeout * 99L / 100 - 20)
+            if (silence < Shortest(timeout))
             {
                 throw new PropertyViolatedException(
                     "sessions expire only after their timeout",
@@ -84,8 +92,21 @@ public sealed class CommitOrderChecker(
     /// <summary>Checks a committed transaction.</summary>
     public void Committed(Txn txn)
     {
-        var reader = new TxnReader(txn.Payload.Span);
+        if (txn.Payload.IsEmpty)
+        {
+            model.Inherit(Combined!.Inherited!);
+            return;
+        }
+
+        var reader = new TxnReader(Membership.ChangeOf(txn));
         var header = reader.Header;
+        if (Combined is not null && !registry.Knows(header.SessionId)
+            && header.Type is not (OpCode.CreateSession or OpCode.CloseSession))
+        {
+            JudgeUnregistered(txn.Zxid, ref reader);
+            return;
+        }
+
         if (header.Type is OpCode.CommitRecord or OpCode.CommitForget or OpCode.CommitBarrier)
         {
             Judge(txn.Zxid, ref reader);
@@ -130,6 +151,45 @@ public sealed class CommitOrderChecker(
         transactions.Changes(txn.Zxid, closed);
         transactions.Changes(txn.Zxid, operations.Where(o => o.Type is not (OpCode.Check or OpCode.Error)).Select(o => o.Path));
         Carry(txn.Zxid, header, operations, closed);
+    }
+
+    /// <summary>Without the request, each change must still be possible, and give the counters of the model.</summary>
+    private void JudgeUnregistered(Zxid zxid, ref TxnReader reader)
+    {
+        model.Skip(zxid);
+        while (reader.MoveNext(out var operation))
+        {
+            var path = Encoding.UTF8.GetString(operation.Path);
+            if (path.Length == 0 || StateFact.IsOwn(path) || operation.Type == OpCode.Check)
+            {
+                continue;
+            }
+
+            var owner = operation.Kind == NodeKind.Ephemeral ? operation.Lifetime : 0;
+            var type = operation.Type switch
+            {
+                OpCode.Create2 or OpCode.CreateContainer => OpCode.Create,
+                OpCode.DeleteContainer => OpCode.Delete,
+                var other => other,
+            };
+            var result = model.Execute(zxid, reader.Header.Time, owner, new ClientRequest
+            {
+                Type = type,
+                Path = path,
+                Value = Frames.Value(operation.Data),
+                DataLength = operation.Data.Length,
+                Flags = owner == 0 ? 0 : 1,
+                Version = type == OpCode.SetData ? operation.Version - 1 : -1,
+            });
+            if (result.Error != ErrorCode.Ok
+                || (type == OpCode.Create && result.ParentCreates[0] != operation.ParentCVersion)
+                || (owner != 0 && model.Sessions.GetValueOrDefault(owner) is not { Closed: null }))
+            {
+                throw new PropertyViolatedException(
+                    "the leader prepares the effect that the state requires",
+                    $"{zxid} has {type} {path}, whose counter or owner differs in the model: {result.Error}");
+            }
+        }
     }
 
     private void Carry(Zxid zxid, TxnHeader header, List<TxnFact> operations, List<string> closed)
@@ -231,7 +291,7 @@ public sealed class CommitOrderChecker(
     private void Close(Zxid zxid, TxnHeader header, ClientRequest? request, List<string> closed)
     {
         Expired += request is null ? 1 : 0;
-        if (request is null)
+        if (request is null && Combined?.IsSplit() != true)
         {
             SessionExpired?.Invoke(header.SessionId);
         }
@@ -298,7 +358,11 @@ public sealed class CommitOrderChecker(
 
     private void TimeOut(Zxid zxid, ClientRequest request, List<TxnFact> operations, int blamed)
     {
-        transactions.TimeOut(zxid);
+        if (Combined is null)
+        {
+            transactions.TimeOut(zxid);
+        }
+
         model.Skip(zxid);
         var parts = request.Type == OpCode.Multi ? request.Parts.Count : 1;
         var reported = Enumerable.Range(0, parts).Select(i => new PartResult(

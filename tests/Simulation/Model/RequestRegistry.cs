@@ -7,6 +7,7 @@ public sealed class RequestRegistry
 {
     private readonly Dictionary<(long Session, int Xid), ClientRequest> _requests = [];
     private readonly List<ClientRequest> _all = [];
+    private readonly HashSet<long> _sessions = [];
 
     /// <summary>All requests, in the order in which they were sent.</summary>
     public IReadOnlyList<ClientRequest> All => _all;
@@ -16,7 +17,11 @@ public sealed class RequestRegistry
     {
         _requests.Add((request.Session, request.Xid), request);
         _all.Add(request);
+        _sessions.Add(request.Session);
     }
+
+    /// <summary>Whether the requests of a session are registered.</summary>
+    public bool Knows(long session) => _sessions.Contains(session);
 
     /// <summary>Finds a request.</summary>
     public ClientRequest? Find(long session, int xid) => _requests.GetValueOrDefault((session, xid));

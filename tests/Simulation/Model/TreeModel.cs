@@ -1,7 +1,9 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Clients;
+using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Model;
 
@@ -11,7 +13,7 @@ namespace GrainKeeper.Simulation.Model;
 /// </summary>
 public sealed class TreeModel
 {
-    private readonly SortedDictionary<string, ModelNode> _nodes = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, ModelNode> _nodes = new(StringComparer.Ordinal);
     private readonly Dictionary<string, List<(Zxid Zxid, ModelNode? Node)>> _past = new(StringComparer.Ordinal);
     private readonly Dictionary<string, List<NodeChange>> _dataChanges = new(StringComparer.Ordinal);
     private readonly Dictionary<string, List<NodeChange>> _childChanges = new(StringComparer.Ordinal);
@@ -82,7 +84,38 @@ public sealed class TreeModel
     public NodeChange? FirstChildChange(string path, Zxid after) => First(_childChanges, path, after);
 
     /// <summary>Returns the paths that a session owns, in order.</summary>
-    public IReadOnlyList<string> OwnedBy(long session) => [.. _nodes.Where(n => n.Value.Owner == session).Select(n => n.Key)];
+    public IReadOnlyList<string> OwnedBy(long session) =>
+        [.. _nodes.Where(n => n.Value.Owner == session).Select(n => n.Key).Order(StringComparer.Ordinal)];
+
+    /// <summary>Takes the nodes and sessions of a state that another simulation has checked.</summary>
+    public void Inherit(ReplicaState state)
+    {
+        Put("/", _nodes["/"] with { Creates = state.Tree.Root.InternalCVersion });
+        foreach (var (path, stat, value) in CheckedReplica.FactsOfTree(state).Where(f => f.Name[0] == '/'))
+        {
+            Put(Parent(path), Child(_nodes[Parent(path)], path, add: true));
+            Put(path, new ModelNode
+            {
+                Value = value,
+                DataLength = stat.DataLength,
+                Czxid = stat.Czxid,
+                Mzxid = stat.Mzxid,
+                Pzxid = stat.Pzxid,
+                Ctime = stat.Ctime,
+                Mtime = stat.Mtime,
+                Version = stat.Version,
+                Creates = (stat.Cversion + stat.NumChildren) / 2,
+                Owner = stat.EphemeralOwner,
+            });
+        }
+
+        foreach (var (session, timeout) in state.Sessions.ToArray())
+        {
+            OpenSession(state.LastApplied, session, timeout);
+        }
+
+        Commit(state.LastApplied, []);
+    }
 
     /// <summary>Adds a session.</summary>
     public void OpenSession(Zxid zxid, long session, int timeout)
@@ -221,7 +254,7 @@ public sealed class TreeModel
                 var set = node! with
                 {
                     Value = part.Value,
-                    DataLength = Frames.Data(part.Value).Length,
+                    DataLength = part.DataLength ?? Frames.Data(part.Value).Length,
                     Mzxid = zxid.Value,
                     Mtime = time,
                     Version = node!.Version + 1,
@@ -277,7 +310,7 @@ public sealed class TreeModel
         var node = new ModelNode
         {
             Value = part.Value,
-            DataLength = Frames.Data(part.Value).Length,
+            DataLength = part.DataLength ?? Frames.Data(part.Value).Length,
             Czxid = zxid.Value,
             Mzxid = zxid.Value,
             Pzxid = zxid.Value,

@@ -7,15 +7,13 @@ namespace GrainKeeper.Simulation.Network;
 /// The links between servers. Normally each is FIFO, and a loss is reported with a delay to the sender (and often to the receiver). During <see cref="HasMessageFaults"/>,
 /// messages are also lost silently, duplicated and reordered, which only the numbers of <see cref="Core.Zab.ZabEnvelope"/> reveal.
 /// </summary>
-public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfile profile, Trace trace) : VirtualNetwork(loop)
+public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfile profile, Trace trace)
+    : UnreliableNetwork(loop)
 {
     private readonly List<SimServer> _servers = [];
 
     /// <summary>Whether messages are lost silently, duplicated and reordered.</summary>
     public bool HasMessageFaults { get; set; }
-
-    /// <summary>The number of lost messages.</summary>
-    public long Lost { get; private set; }
 
     /// <summary>Called when a connection breaks; null if ZAB's messages do not use connections.</summary>
     public Action<SimServer, SimServer>? Broken { get; set; }
@@ -37,31 +35,7 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
         var wire = profile.UseCodecs ? MessageCodecs.RoundTrip(message) : message;
         var chaos = HasMessageFaults && random.Chance(profile.Chaos);
         var delay = Delay() + (from.IsWitness || to.IsWitness ? profile.WitnessDelay : 0);
-        if (!chaos)
-        {
-            Deliver(inOrder: true);
-            return;
-        }
-
-        switch (random.Below(4))
-        {
-            case 0:
-                Lost++;
-                break;
-            case 1:
-                Deliver(random.Between(0, 300 * EventLoop.Millisecond));
-                break;
-            case 2:
-                Deliver();
-                Deliver(random.Between(0, 5 * EventLoop.Second), anyIncarnation: true);
-                break;
-            default:
-                Deliver(random.Between(0, 5 * EventLoop.Second), anyIncarnation: true);
-                break;
-        }
-
-        void Deliver(long late = 0, bool inOrder = false, bool anyIncarnation = false) =>
-            Carry(from, to, delay + late, () => to.Receive(from.Id, wire), () => Lost++, inOrder, anyIncarnation);
+        Deliver(from, to, wire, delay, chaos ? random : null);
     }
 
     /// <summary>Breaks the connection of two servers; it is restored after <paramref name="down"/> microseconds.</summary>

@@ -45,11 +45,6 @@ public sealed class PairChecker(PairSimulation world)
     public void Stepped(PairServer server)
     {
         var (status, history) = (server.Status!, server.Home.History);
-        if (status.StateDifference is { } difference)
-        {
-            throw new PropertyViolatedException("equal states have equal hashes", $"{server.Name}: {difference}");
-        }
-
         if (_leaders.GetValueOrDefault(server) is { } before && before.State == server.State && before.State.Restores > before.Restores)
         {
             // This leader has restored its state, which happens only when it copies the whole tree. The time of the copy is recorded here, because the server

@@ -81,6 +81,12 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         world.PromotedAt = world.Loop.Now + EventLoop.Millisecond;
         _restored = (copiedAt, world.PromotedAt, [.. copy.Trees.Select(t => t.Last)]);
         world.Used |= Features.RestoredDisk;
+        world.RunUntil(world.PromotedAt + EventLoop.Millisecond);
+        foreach (var replica in source.Replicas)
+        {
+            replica.Home.Checks.Broadcast.DeclareLoss(replica.Image.Last);
+        }
+
         source.Release();
         foreach (var server in ensemble.Servers.Where(s => s != source).Take(ensemble.List.Count / 2))
         {
@@ -148,17 +154,17 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         }
 
         victim.Crash();
-        victim.Empty();
-        victim.Image.Restore(foreign);
+        victim.Insert(foreign);
         world.Trace.Write(victim.Name, $"gets the disk of another ensemble");
         world.Used |= Features.ForeignDisk;
         victim.Start();
         Begin(3 * Second, () =>
         {
-            if (victim.Image.HistoryId != foreign.HistoryId || !victim.Image.Log.SequenceEqual(foreign.Log))
+            var image = victim.Disk.Image;
+            if (image.HistoryId != foreign.HistoryId || !image.Log.SequenceEqual(foreign.Log))
             {
                 throw new PropertyViolatedException(
-                    "a server keeps data of another origin", $"{victim.Name} now ends with {victim.Image.Last}");
+                    "a server keeps data of another origin", $"{victim.Name} now ends with {image.Last}");
             }
 
             world.Restart(victim, 0);

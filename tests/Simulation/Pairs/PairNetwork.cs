@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Simulation.Network;
 
 namespace GrainKeeper.Simulation.Pairs;
 
@@ -8,7 +9,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// The network of a pair: the links within each ensemble, and the long-distance link (the line) between the two ensembles. The line
 /// delays and repeats some answers, and loses some requests until the faults end.
 /// </summary>
-public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation world) : VirtualNetwork(loop)
+public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation world) : UnreliableNetwork(loop)
 {
     private readonly Dictionary<long, (PairServer From, long Ticket, PairServer To, Zxid? Acknowledged)> _questions = [];
     private readonly Dictionary<PairEnsemble, long> _stalledUntil = [];
@@ -18,13 +19,17 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
     /// <summary>Whether the line between the ensembles is interrupted.</summary>
     public bool IsPartitioned { get; set; }
 
+    /// <summary>Virtual time until which messages within an ensemble are lost, duplicated and reordered.</summary>
+    public long MessageFaultsUntil { get; set; }
+
     /// <summary>Sends a message within an ensemble.</summary>
     public void Send(PairServer from, PairServer to, PeerMessage message)
     {
         if (to.Running && Passes(from, to))
         {
             var delay = from == _delayed.Server || to == _delayed.Server ? Math.Max(0, _delayed.Until - Loop.Now) : 0;
-            Carry(from, to, delay + random.Between(200, 2_000), () => to.Receive(from.Id, message));
+            var hasFault = Loop.Now < MessageFaultsUntil && world.MayFail && random.Chance(0.1);
+            Deliver(from, to, message, delay + random.Between(200, 2_000), hasFault ? random : null);
         }
         else
         {

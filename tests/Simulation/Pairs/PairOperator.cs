@@ -359,6 +359,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             server.Restore(backup);
         }
 
+        standby.Other.Checks.Broadcast.DeclareLoss(backup);
         Destroyed = (active.Name, had);
         world.Used |= Features.RestoredDisk;
         Loop.After(Second, () => StartAll(active));

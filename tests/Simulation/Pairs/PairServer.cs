@@ -13,6 +13,7 @@ using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Clients;
+using GrainKeeper.Simulation.Disk;
 using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Pairs;
@@ -52,11 +53,16 @@ public sealed class PairEnsemble
             SnapshotEvery = snapshotEvery,
             SnapshotSliceBytes = 1_000,
             StandbyRangeBytes = 1_500,
-            Zab = new ZabOptions { RecentTxns = 20, InitTimeout = 5_000, ThriftyDelay = 0 },
+            Zab = ShippedOptions.Zab with { RecentTxns = 20, InitTimeout = 5_000 },
         };
         Servers = [.. Machines.Select(m => new PairServer(m.Id, this, world, root?.Servers[m.Id.Value - 1]))];
         FullServers = [.. Servers.Where(s => !s.IsWitness)];
+        Checks = new(world.Loop, Configuration, world.Trace, bare: false, world.Runs[root is null ? 0 : 1]);
+        Checks.Broadcast.Disks = Servers;
     }
+
+    /// <summary>Checks its steps, its states and its replies.</summary>
+    public InvariantCheckers Checks { get; }
 
     /// <summary>Its name.</summary>
     public string Name { get; }
@@ -132,6 +138,16 @@ public sealed class PairEnsemble
         Zxid.Zero,
         [.. Current.UnionBy([Machines[server.Value - 1] with { Role = MemberRole.Observer }], s => s.Id)]).ToQuorum();
 
+    /// <summary>Compares the state of a server with the model, and with other servers' at the same zxid.</summary>
+    public void CompareState(PairServer? server)
+    {
+        if (server is { Status: { Phase: ZabPhase.Broadcast } status, State.Tree.IsExact: true }
+            && Checks.Broadcast.IsCommitted(status.LastApplied))
+        {
+            Checks.States.Check(server.Id, status.LastApplied, CheckedReplica.FactsOfTree(server.State));
+        }
+    }
+
     private static bool Follows(PairServer server, ReplicaStatus leader) =>
         server is { IsAwake: true, Status: { Phase: ZabPhase.Broadcast } own }
         && own.Leader == leader.Self && own.CurrentEpoch == leader.CurrentEpoch;
@@ -152,25 +168,22 @@ public sealed record ServerData(
 /// A server's replica of one tree in a pair of ensembles. It sends requests to the other ensemble through <see cref="PairNetwork"/>. The replicas of the same
 /// server start, stop and are suspended together.
 /// </summary>
-public sealed class PairServer : VirtualServer
+public sealed class PairServer : CheckedServer
 {
     private const int MaxStandstill = 8_000;
 
     private static readonly RootStandbyState _initial = new(null, 0, long.MaxValue);
+    private static readonly SimulationProfile _diskSpeed = new() { Participants = 3, MinFlush = 500 };
 
     private readonly PairEnsemble _ensemble;
     private readonly PairSimulation _world;
-    private readonly VirtualDisk _disk;
-    private readonly ServerClock _clock;
-    private List<ReadOnlyMemory<byte>> _snapshot = [];
+    private DiskImage? _removed;
     private Zxid? _keptLog;
-    private Zxid? _snapshotZxid;
     private RootStandbyState _rootState = _initial;
     private readonly PairServer? _root;
     private long _suspendedSince = long.MaxValue;
     private long _suspendedUntil;
     private bool _startsOther;
-    private ReplicaStatus? _status;
     private Membership? _membership;
     private TreesMonitor? _trees;
     private QuorumConfiguration _configured;
@@ -179,9 +192,12 @@ public sealed class PairServer : VirtualServer
 
     /// <summary>Creates a server that is not running.</summary>
     public PairServer(ServerId id, PairEnsemble ensemble, PairSimulation world, PairServer? root)
-        : this(id, ensemble, world, new VirtualDisk(world.Loop, world.Random.Fork()), root?._clock ?? new ServerClock(world.Loop, (world.Random.Between(0L, 1_000L) * 7) + 2, world.Random.Between(-world.ClockDrift, world.ClockDrift)))
+        : base(
+            id, world.Loop, root?.Clock ?? MakeClock(world), new SimDisk(world.Loop, world.Random.Fork(), _diskSpeed),
+            world.Random.Fork())
     {
-        _root = root;
+        (_ensemble, _world, _root, _configured) = (ensemble, world, root, ensemble.FileOf(id));
+        (Roles, Acceptor) = (new TreeRoleHost(this, world), new AcceptorHost(this, world));
         if (root is not null)
         {
             root.OtherTree = this;
@@ -196,13 +212,6 @@ public sealed class PairServer : VirtualServer
         }
     }
 
-    private PairServer(ServerId id, PairEnsemble ensemble, PairSimulation world, VirtualDisk disk, ServerClock clock)
-        : base(id, world.Loop, clock, disk, world.Random.Fork())
-    {
-        (_ensemble, _world, _disk, _clock, _configured) = (ensemble, world, disk, clock, ensemble.FileOf(id));
-        (Roles, Acceptor) = (new TreeRoleHost(this, world), new AcceptorHost(this, world));
-    }
-
     /// <inheritdoc/>
     public override bool IsWitness => _ensemble.Configuration.IsWitness(Id);
 
@@ -215,11 +224,8 @@ public sealed class PairServer : VirtualServer
     /// <summary>Whether it waits 10 s for a silent peer, as with ZooKeeper's usual syncLimit, after a start.</summary>
     public bool HasLongSyncLimit { get; set; }
 
-    /// <summary>Its clocks.</summary>
-    public VirtualClock Clock => _clock;
-
-    /// <summary>The durable data of its tree.</summary>
-    public DiskImage Image => _disk.Image;
+    /// <summary>The durable data of its tree. While it has a foreign disk: the data of the removed one.</summary>
+    public override DiskImage Image => _removed ?? Disk.Image;
 
     /// <summary>For the root tree: the server's replicas of all trees.</summary>
     public IReadOnlyList<PairServer> Replicas => OtherTree is null ? [this] : [this, OtherTree];
@@ -228,7 +234,7 @@ public sealed class PairServer : VirtualServer
     public QuorumConfiguration Quorum => _membership?.Quorum ?? _configured;
 
     /// <summary>The configuration that its replica uses; null while it is down.</summary>
-    public QuorumConfiguration? ReplicaQuorum => (Replica as Adapter)?.Quorum;
+    public override QuorumConfiguration? ReplicaQuorum => (Replica as Adapter)?.Quorum;
 
     /// <summary>For the root tree: the other trees that it lists.</summary>
     public IReadOnlyList<ListedTree> ListedTrees { get; private set; } = [];
@@ -264,9 +270,6 @@ public sealed class PairServer : VirtualServer
     /// <summary>For the root tree: the server's replica of the other tree.</summary>
     public PairServer? OtherTree { get; private set; }
 
-    /// <summary>The status of its replica after the last step; null while it is down.</summary>
-    public ReplicaStatus? Status => Replica is null ? null : _status ??= Replica.Status;
-
     /// <summary>Whether it has taken a step since it was last suspended.</summary>
     public bool IsAwake { get; private set; }
 
@@ -277,7 +280,7 @@ public sealed class PairServer : VirtualServer
     /// The loss bound in its status, in ms of virtual time: the server has every write that the active ensemble acknowledged before this
     /// time. Null if the bound is unknown.
     /// </summary>
-    public long? CompleteUntil => Status?.Standby?.CompleteAt is { } at ? _clock.VirtualTimeOf(at) / EventLoop.Millisecond : null;
+    public long? CompleteUntil => Status?.Standby?.CompleteAt is { } at ? Clock.VirtualTimeOf(at) / EventLoop.Millisecond : null;
 
     /// <summary>The time, in ms of virtual time, before which its trees may be inconsistent with each other.</summary>
     public long? InconsistentUntil => TimeOf(Status?.Standby?.InconsistentUntil);
@@ -293,6 +296,9 @@ public sealed class PairServer : VirtualServer
 
     /// <summary>The state of its replica; null while it is down.</summary>
     public ReplicaState? State => (Replica as ReplicaCoreAdapter)?.State;
+
+    /// <inheritdoc/>
+    protected override IServerListener? Listener => _removed is null ? _ensemble.Checks : null;
 
     /// <inheritdoc/>
     protected override IEnumerable<VirtualServer> Ensemble => _ensemble.Servers;
@@ -311,8 +317,15 @@ public sealed class PairServer : VirtualServer
     public void Empty()
     {
         _world.Trace.Write(Name, $"gets an empty disk");
+        if (_removed is not null)
+        {
+            Disk.Image.Restore(_removed);
+            _removed = null;
+        }
+
         foreach (var replica in Replicas)
         {
+            replica.Home.Checks.Broadcast.DiskReplaced(Id);
             replica.Image.Replace();
             replica.Image.EmptyReason = replica == this ? EmptyReason.Unknown : EmptyReason.JoinedLater;
             if (IsWitness)
@@ -324,6 +337,14 @@ public sealed class PairServer : VirtualServer
 
         (Acceptor.Log, Acceptor.Horizon, _membership, _lacksTreeList) = ([], AcceptorHorizon.Unknown, null, true);
         _configured = _ensemble.FileOf(Id);
+    }
+
+    /// <summary>For the root tree: gives a server that is down foreign data, until <see cref="Empty"/>.</summary>
+    public void Insert(DiskImage foreign)
+    {
+        Empty();
+        _removed = Image.Lost;
+        Disk.Image.Restore(foreign);
     }
 
     /// <summary>Ends the process, and keeps it down until <see cref="Release"/>.</summary>
@@ -361,25 +382,25 @@ public sealed class PairServer : VirtualServer
     /// <summary>Sets the deviation of its machine's wall clock, in ms.</summary>
     public void SetClock(long skew)
     {
-        _clock.WallSkew = skew;
-        _ensemble.MaxClockDifference = Math.Max(_ensemble.MaxClockDifference, _ensemble.Servers.Max(s => Math.Abs(s._clock.WallSkew - skew)));
+        Clock.WallSkew = skew;
+        _ensemble.MaxClockDifference = Math.Max(_ensemble.MaxClockDifference, _ensemble.Servers.Max(s => Math.Abs(s.Clock.WallSkew - skew)));
         Post(new ReplicaInput.Tick());
         OtherTree?.Post(new ReplicaInput.Tick());
     }
 
     /// <summary>Returns the oldest transaction to which <see cref="Restore"/> can go back, and the last one.</summary>
-    public (Zxid Oldest, Zxid Last) BackupRange => (_disk.Image.Snapshots.Count > 0 ? _disk.Image.Snapshots[0].Zxid : _disk.Image.LogStart, _disk.Image.Last);
+    public (Zxid Oldest, Zxid Last) BackupRange => (Disk.Image.Snapshots.Count > 0 ? Disk.Image.Snapshots[0].Zxid : Disk.Image.LogStart, Disk.Image.Last);
 
     /// <summary>Replaces the data of a stopped server by an older backup.</summary>
     /// <param name="last">The last transaction in the backup.</param>
     public void Restore(Zxid last)
     {
         _world.Trace.Write(Name, $"gets a backup that ends with {last}");
-        _disk.Image.Truncate(last);
+        Disk.Image.Truncate(last);
     }
 
     /// <summary>Describes its state, for the trace of a failure.</summary>
-    public string Describe() => Replica is { } replica ? $"{replica.Status.Role} {replica.Status.Phase}, due in {replica.NextDeadline - _clock.Now.Monotonic} ms, {replica.Status.Standby}" : "down";
+    public string Describe() => Replica is { } replica ? $"{replica.Status.Role} {replica.Status.Phase}, due in {replica.NextDeadline - Clock.Now.Monotonic} ms, {replica.Status.Standby}" : "down";
 
     /// <summary>Whether the replica's last change of role has excluded it.</summary>
     public bool IsExcluded { get; private set; }
@@ -447,25 +468,31 @@ public sealed class PairServer : VirtualServer
     /// <inheritdoc/>
     protected override IReplica MakeReplica()
     {
-        (_snapshotZxid, _keptLog, _status) = (null, null, null);
-        var history = DiskImageRecovery.Begin(_disk.Image, recent: 10);
+        _keptLog = null;
+        var history = DiskImageRecovery.Begin(Disk.Image, recent: 10);
         var state = new ReplicaState { IsWitness = IsWitness };
-        DiskImageRecovery.Load(_disk.Image, state.BeginRestore, state.Replay);
+        DiskImageRecovery.Load(Disk.Image, state.BeginRestore, state.Replay);
         var zab = _ensemble.Options.Zab with { IsWitness = IsWitness };
-        zab = HasLongSyncLimit ? zab with { SyncTimeout = 10_000 } : zab;
+        zab = HasLongSyncLimit ? zab with { SyncTimeout = 10_000, LearnsSilence = false } : zab;
         var options = _ensemble.Options with { Zab = zab };
         options = options.WithNewHistoryId((_ensemble.Name[0] << 8) + (_root is null ? 0 : 16) + Id.Value, Core);
-        var newId = options.Zab.NewHistoryId.WithOriginal(_root is null);
-        options = options with { Zab = options.Zab with { NewHistoryId = newId } };
-        return new Adapter(new ReplicaCore(Id, Process.Quorum, options, history, state, (long)Core << 20, Core), state);
+
+        // Session ids follow from this number. Real servers of two ensembles differ by the time of their starts.
+        var firstChannel = ((2L * Core) + _world.IndexOf(Process.Home)) << 20;
+        return new Adapter(new ReplicaCore(Id, Process.Quorum, options, history, state, firstChannel, Core), state);
     }
 
     /// <inheritdoc/>
-    protected override void Unloading() => Roles.Resign();
+    protected override void Unloading()
+    {
+        Roles.Resign();
+        base.Unloading();
+    }
 
     /// <inheritdoc/>
     protected override void Loaded()
     {
+        base.Loaded();
         if (_root is not null && (_root._rootState.Record is not null || _root._rootState.Lineage != default))
         {
             Post(new ReplicaInput.RootStandbyChanged(_root._rootState));
@@ -481,7 +508,8 @@ public sealed class PairServer : VirtualServer
     /// <inheritdoc/>
     protected override void Stepped(IReadOnlyList<Effect> effects)
     {
-        (IsAwake, _status) = (true, null);
+        IsAwake = true;
+        base.Stepped(effects);
         _lacksTreeList &= Status!.Phase != ZabPhase.Broadcast;
         if (_startsOther && !_lacksTreeList)
         {
@@ -559,7 +587,7 @@ public sealed class PairServer : VirtualServer
                 break;
             case ReplicaEffect.SaveAlone save:
                 _world.Trace.Write(Name, $"saves what it has alone after {save.After}");
-                _disk.WhenIdle(() => Save(save));
+                Disk.WhenIdle(() => Save(save));
                 break;
             case ReplicaEffect.Reconfigured reconfigured:
                 Learn(reconfigured.Membership);
@@ -581,31 +609,20 @@ public sealed class PairServer : VirtualServer
         Roles.OnLogEvent(transactionLogEvent);
 
     /// <inheritdoc/>
-    protected override void WriteSnapshot(ReplicaEffect.SnapshotChunk chunk)
+    protected override void Store(SnapshotFile file) =>
+        Disk.Image.AddSnapshot(file, _keptLog < file.Zxid ? int.MaxValue : 2);
+
+    /// <inheritdoc/>
+    protected override void DiskFailed()
     {
-        var core = Core;
-        if (_snapshotZxid != chunk.Zxid)
-        {
-            _snapshot = [];
-            _snapshotZxid = chunk.Zxid;
-        }
-
-        _snapshot.Add(chunk.Data.ToArray());
-        var file = chunk.Last ? new SnapshotFile(chunk.Zxid, _snapshot.ToArray()) : null;
-        _snapshotZxid = chunk.Last ? null : chunk.Zxid;
-        _world.Loop.After(_disk.Latency(), () => Deliver(() =>
-        {
-            if (core == Core)
-            {
-                if (file is not null)
-                {
-                    _disk.Image.AddSnapshot(file, _keptLog < file.Zxid ? int.MaxValue : 2);
-                }
-
-                StepReplica(new ReplicaInput.ContinueSnapshot());
-            }
-        }));
+        Disk.Fails = false;
+        _world.Restart(Process, _world.Random.Between(50 * EventLoop.Millisecond, EventLoop.Second));
     }
+
+    private static ServerClock MakeClock(PairSimulation world) => new(
+        world.Loop,
+        (world.Random.Between(0L, 1_000L) * 7) + 2,
+        world.Random.Between(-world.ClockDrift, world.ClockDrift));
 
     private void Learn(Membership membership)
     {
@@ -644,8 +661,8 @@ public sealed class PairServer : VirtualServer
             throw new PropertyViolatedException("histories differ only after promotions", $"{Name} has transactions up to {save.UpTo} that the other ensemble never had");
         }
 
-        var start = save.After < _disk.Image.LogStart ? _disk.Image.LogStart : save.After;
-        foreach (var operation in AloneOperation.Of(state.Tree, save.After, start).Concat(_disk.Image.Read(start, save.UpTo, int.MaxValue)!.SelectMany(AloneOperation.Of)))
+        var start = save.After < Disk.Image.LogStart ? Disk.Image.LogStart : save.After;
+        foreach (var operation in AloneOperation.Of(state.Tree, save.After, start).Concat(Disk.Image.Read(start, save.UpTo, int.MaxValue)!.SelectMany(AloneOperation.Of)))
         {
             if (operation.Operation is "create" or "state")
             {
@@ -656,7 +673,7 @@ public sealed class PairServer : VirtualServer
         Post(new ReplicaInput.AloneSaved(save.Ticket));
     }
 
-    private long? TimeOf(long? wall) => wall is > 0 ? (_world.Loop.Now / EventLoop.Millisecond) - (_clock.Now.Wall - wall) : null;
+    private long? TimeOf(long? wall) => wall is > 0 ? (_world.Loop.Now / EventLoop.Millisecond) - (Clock.Now.Wall - wall) : null;
 
     /// <summary>Notifies the replica when the server's other tree has the transaction records that the replica waits for, as a real server does.</summary>
     private void Await(ReplicaEffect.AwaitTransactions awaited, DependencyWait[] waits, int core)
@@ -668,7 +685,7 @@ public sealed class PairServer : VirtualServer
 
         var other = _root ?? OtherTree;
         var areConsistent = DependencyWait.AreConsistent([Status?.Standby, other?.Status?.Standby]);
-        if (other?.Replica is Adapter tree && awaited.Dependencies.Select((d, i) => waits[i].IsOver(tree.Has(d), areConsistent, tree.Status.Standby, tree.Status.LastApplied, _clock.Now.Monotonic)).All(o => o))
+        if (other?.Replica is Adapter tree && awaited.Dependencies.Select((d, i) => waits[i].IsOver(tree.Has(d), areConsistent, tree.Status.Standby, tree.Status.LastApplied, Clock.Now.Monotonic)).All(o => o))
         {
             Post(new ReplicaInput.TransactionsReached(awaited.Ticket, waits.Max(w => w.Result)));
         }

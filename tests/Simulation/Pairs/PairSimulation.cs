@@ -34,6 +34,7 @@ public sealed class PairSimulation
     private readonly List<PairClient> _clients = [];
     private readonly List<PairWatcher> _watchers = [];
     private readonly List<PairLocker> _lockers = [];
+    private readonly List<ModelClients> _modelled = [];
     private readonly HashSet<string> _saved = [];
     private readonly long _seed;
     private readonly PairOperator _operator;
@@ -59,7 +60,7 @@ public sealed class PairSimulation
         var disaster = _disasters[(ulong)(seed - 1) % (ulong)_disasters.Length];
         (_seed, _features) = (seed, FeatureChoice.Make(Random, required));
         disaster = disaster == PairDisaster.OlderBackup && !Has(Features.Trees) ? PairDisaster.None : disaster;
-        _faults = [.. Enumerable.Range(0, 10).Where(kind => kind == 9 || Random.Chance(0.8))];
+        _faults = [.. Enumerable.Range(0, 13).Where(kind => kind == 9 || Random.Chance(0.8))];
         Lease = disaster switch
         {
             PairDisaster.CutOff => 2_000,
@@ -67,6 +68,7 @@ public sealed class PairSimulation
             _ => Has(Features.Lease) ? 2_000 : 0,
         };
         ClockDrift = Random.Pick([0, 0, 50_000]);
+        Runs = [new(ClockDrift, () => Loop.Now <= SplitUntil), new(ClockDrift, () => Loop.Now <= SplitUntil)];
         var standbys = seed % 3 == 2 ? 1 : 3;
         var servers = Has(Features.Witness) ? Random.Pick([3, 5]) : 3;
         var spares = Has(Features.Reconfiguration) && !Has(Features.Witness) ? Random.Pick([0, 1, 1, 2]) : 0;
@@ -78,6 +80,8 @@ public sealed class PairSimulation
         foreach (var tree in Trees)
         {
             (tree[0].Other, tree[1].Other) = (tree[1], tree[0]);
+            var (first, second) = (tree[0].Checks.Broadcast, tree[1].Checks.Broadcast);
+            (first.Source, second.Source) = (second, first);
         }
 
         _operator = new PairOperator(this, Random.Fork(), Lease, disaster);
@@ -88,6 +92,12 @@ public sealed class PairSimulation
         Used = _features & (Features.Trees | Features.Witness | Features.Migration);
         Trace.Write("all", $"{_features}; lease {Lease}, {disaster}, {servers} and {standbys} servers");
     }
+
+    /// <summary>For each tree: what its checks must know about this run.</summary>
+    public IReadOnlyList<CombinedRun> Runs { get; }
+
+    /// <summary>The number of replies that were compared with the model of a tree.</summary>
+    public int CheckedReplies => _modelled.Sum(m => m.Replies);
 
     /// <summary>Replaces disks.</summary>
     public PairDisks Disks { get; }
@@ -349,6 +359,10 @@ public sealed class PairSimulation
             {
                 server.Image.Restore(disk);
             }
+
+            var state = Runs[0].Inherited = new ReplicaState();
+            DiskImageRecovery.Load(disks.MaxBy(d => (d.CurrentEpoch, d.Last))!, state.BeginRestore, state.Replay);
+            Ensembles[0].Checks.Broadcast.Inherit(state.LastApplied);
         }
 
         foreach (var server in Ensembles.SelectMany(e => e.Servers))
@@ -371,6 +385,8 @@ public sealed class PairSimulation
 
         for (var tree = 0; tree < Trees.Count; tree++)
         {
+            _modelled.Add(new ModelClients(tree, this, Random.Fork()));
+            _modelled[tree].Start();
             _watchers.Add(new PairWatcher(tree, this, Random.Fork()));
             _lockers.Add(new PairLocker(2 * tree, tree, this, Random.Fork()));
             _lockers.Add(new PairLocker((2 * tree) + 1, tree, this, Random.Fork()));
@@ -463,6 +479,9 @@ public sealed class PairSimulation
 
         if (MayFail)
         {
+            var compared = Random.Pick(Random.Pick(KnownTrees));
+            compared.CompareState(compared.Leader);
+            Random.Pick(_modelled).Disturb();
             var ensemble = Random.Pick(KnownTrees[0]);
             if (!Random.Chance(0.4) || !Disks.TryFail(ensemble))
             {
@@ -509,6 +528,14 @@ public sealed class PairSimulation
             case 5:
                 Random.Pick(ensemble.Servers).SetClock(Random.Between(-3_000L, 3_000L));
                 break;
+            case 10:
+                Network.MessageFaultsUntil = Loop.Now + Random.Between(0, 2 * EventLoop.Second);
+                break;
+            case 11 or 12:
+                var disk = Random.Pick(Random.Pick(ensemble.Servers).Replicas).Disk;
+                (disk.Fails, disk.Slowness) = (Random.Chance(0.5), 50);
+                Loop.After(EventLoop.Second / (disk.Fails ? 5 : 1), () => (disk.Fails, disk.Slowness) = (false, 1));
+                break;
             default:
                 Restart(Random.Pick(ensemble.Servers), Random.Between(50 * EventLoop.Millisecond, 5 * EventLoop.Second));
                 break;
@@ -541,6 +568,7 @@ public sealed class PairSimulation
     {
         Network.IsPartitioned = false;
         Network.Heal();
+        _modelled.ForEach(m => m.Finish());
         RunUntil(Loop.Now + (26 * EventLoop.Second));
         foreach (var server in KnownTrees[0].SelectMany(e => e.Servers))
         {
@@ -549,6 +577,7 @@ public sealed class PairSimulation
 
         var deadline = Loop.Now + HealingTime;
         RunUntil(Loop.Now + (15 * EventLoop.Second));
+        _modelled.ForEach(m => m.Leave());
         var before = _clients.ConvertAll(c => c.Acknowledged.Count);
         RunUntil(Loop.Now + (10 * EventLoop.Second));
         for (var i = 0; i < _clients.Count; i++)
@@ -593,13 +622,15 @@ public sealed class PairSimulation
             }
         }
 
-        return Transfers.FindUnfinished() ?? _programs?.FindUnfinished();
+        return Transfers.FindUnfinished() ?? _programs?.FindUnfinished()
+            ?? (_modelled.Exists(m => m.HasSession()) ? "an abandoned session has not expired" : null);
     }
 
     private void Judge()
     {
         for (var i = 0; i < Trees.Count; i++)
         {
+            KnownTrees[i].SelectMany(e => e.FullServers).ToList().ForEach(s => s.Home.CompareState(s));
             var states = KnownTrees[i].SelectMany(e => e.FullServers).Select(NodesOf).ToList();
             if (states.Exists(s => s.Count != states[0].Count || s.Except(states[0]).Any()))
             {

@@ -104,6 +104,9 @@ public sealed class PairStatistics
     /// <summary>Committed transactions that the servers have coordinated.</summary>
     public long Commits { get; private set; }
 
+    /// <summary>Replies that were compared with the model of a tree.</summary>
+    public long CheckedReplies { get; private set; }
+
     /// <summary>Planned switches.</summary>
     public long Switches { get; private set; }
 
@@ -127,6 +130,7 @@ public sealed class PairStatistics
         ThreePhaseChecked += run.Transfers.Delays.Checked;
         Substitutes += run.Transfers.Substitutes;
         Runs++;
+        CheckedReplies += run.CheckedReplies;
         Acknowledged += run.Acknowledged;
         Commits += run.Transfers.Committed;
         Switches += run.Operator.Switches;
@@ -138,6 +142,7 @@ public sealed class PairStatistics
 
     /// <inheritdoc/>
     public override string ToString() => $"{Runs} runs, {Acknowledged} writes, {Commits} commits, {Locks} locks, "
+        + $"{CheckedReplies} replies compared with the model, "
         + $"{ThreePhaseChecked} transactions within the assumption of 3PC, {Substitutes} with a substitute, "
         + $"{Switches} switches, {Disasters} disasters, {Bounds} known loss bounds, {Lost} writes lost within them";
 }

@@ -31,17 +31,24 @@ public sealed class CheckedReplica(ReplicaCore core, ReplicaState state) : Repli
             throw new PropertyViolatedException("equal states", $"server {Core.Status.Self} serves a tree at {State.Tree.LastApplied} that is fuzzy until {State.Tree.FuzzyUntil}");
         }
 
-        var facts = new List<StateFact>();
-        Collect(State.Tree.Root, facts);
-        foreach (var (session, timeout) in State.Sessions.ToArray())
-        {
-            facts.Add(StateFact.OfSession(session, timeout));
-        }
-
+        var facts = FactsOfTree(State);
         facts.AddRange(State.ReplyCache.ToSortedArray().Select(OfResults));
         facts.AddRange(State.TransactionRecordTable.ToArray().Select(c => c.Key.Role == TreeTransactionChecker.Tree
             ? StateFact.OfPart(c.Key.Id, c.Records().Select(r => r.GetType().Name), c.IsFinished)
             : StateFact.OfParty(c.Key, c.Records().Select(TransactionRecordChecker.NumberOf))));
+        return facts;
+    }
+
+    /// <summary>Returns the facts of a state's nodes and sessions.</summary>
+    public static List<StateFact> FactsOfTree(ReplicaState state)
+    {
+        var facts = new List<StateFact>();
+        Collect(state.Tree.Root, facts);
+        foreach (var (session, timeout) in state.Sessions.ToArray())
+        {
+            facts.Add(StateFact.OfSession(session, timeout));
+        }
+
         return facts;
     }
 

@@ -6,14 +6,14 @@ namespace GrainKeeper.Simulation.Servers;
 public interface IServerListener
 {
     /// <summary>A server has loaded its disk and created its cores.</summary>
-    void Started(SimServer server);
+    void Started(CheckedServer server);
 
     /// <summary>A server has lost its memory, because its process has ended or its core is being reloaded.</summary>
-    void Stopped(SimServer server);
+    void Stopped(CheckedServer server);
 
     /// <summary>A server's replica has taken a step. The effects of the step are not executed yet.</summary>
-    void Stepped(SimServer server, IReadOnlyList<Effect> effects);
+    void Stepped(CheckedServer server, IReadOnlyList<Effect> effects);
 
     /// <summary>The durable data of a server has changed.</summary>
-    void DiskChanged(SimServer server);
+    void DiskChanged(CheckedServer server);
 }

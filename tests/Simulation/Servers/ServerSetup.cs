@@ -34,7 +34,7 @@ public sealed class ServerSetup
             SnapshotEvery = profile.SnapshotEvery,
             SnapshotSliceBytes = profile.SnapshotSlice,
             MaxUntakenBytes = profile.SnapshotSlice,
-            Zab = new ZabOptions
+            Zab = ShippedOptions.Zab with
             {
                 RecentTxns = profile.RecentTxns,
                 MaxOutstanding = profile.MaxOutstanding,
@@ -44,6 +44,7 @@ public sealed class ServerSetup
                 MaxDiffBytes = profile.MaxDiffBytes,
                 SnapshotWindow = 2,
                 ThriftyDelay = profile.ThriftyDelay,
+                LearnsSilence = profile.LearnsSilence,
                 InitTimeout = 5_000,
             },
         };

@@ -4,21 +4,17 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Server;
-using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Disk;
 using GrainKeeper.Simulation.Transactions;
 
 namespace GrainKeeper.Simulation.Servers;
 
 /// <summary>A server that crashes, hangs and receives messages late, with a faulty disk and faulty clocks. A listener checks each of its steps.</summary>
-public sealed partial class SimServer : VirtualServer, ICheckedServer
+public sealed partial class SimServer : CheckedServer
 {
     private readonly World _world;
     private readonly ServerSetup _setup;
-    private readonly IServerListener _listener;
     private readonly SimRandom _random;
-    private List<ReadOnlyMemory<byte>> _snapshot = [];
-    private Zxid? _snapshotZxid;
     private long _pausedUntil;
     private long _wakesAt;
     private long _joinedUntil;
@@ -33,8 +29,7 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
     private SimServer(ServerId id, World world, ServerSetup setup, SimRandom random, IServerListener listener, SimDisk disk, ServerClock clock)
         : base(id, world.Loop, clock, disk, random)
     {
-        (_world, _setup, _random, _listener) = (world, setup, random, listener);
-        (Disk, Clock) = (disk, clock);
+        (_world, _setup, _random, Listener) = (world, setup, random, listener);
         if (IsWitness)
         {
             // A witness with an empty disk cannot know whether it has lost its data. So it votes only after a leader has synchronized it.
@@ -45,17 +40,8 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
     /// <inheritdoc/>
     public override string Name => $"s{Id}";
 
-    /// <summary>Its disk, which survives the process.</summary>
-    public SimDisk Disk { get; }
-
-    /// <inheritdoc/>
-    public DiskImage Image => Disk.Image;
-
     /// <summary>The host of atomic commit on this server; null if the server has none.</summary>
     public RecordWorkload? PartyHost { get; set; }
-
-    /// <summary>Its clocks.</summary>
-    public ServerClock Clock { get; }
 
     /// <inheritdoc/>
     public override bool IsWitness => _world.Profile.IsWitness(Id);
@@ -68,6 +54,9 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
 
     /// <inheritdoc/>
     protected override IEnumerable<VirtualServer> Ensemble => _world.Servers;
+
+    /// <inheritdoc/>
+    protected override IServerListener Listener { get; }
 
     /// <inheritdoc/>
     protected override long AnswerDelay => _world.Profile.MaxDelay;
@@ -136,8 +125,7 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
     /// <inheritdoc/>
     protected override void Loaded()
     {
-        Disk.Attach(() => _listener.DiskChanged(this), () => Deliver(DiskFailed));
-        _listener.Started(this);
+        base.Loaded();
         OpenStreams();
     }
 
@@ -146,8 +134,7 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
     {
         CloseStreams();
         PartyHost?.Stop();
-        _snapshotZxid = null;
-        _listener.Stopped(this);
+        base.Unloading();
     }
 
     /// <inheritdoc/>
@@ -173,9 +160,6 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
         base.StepReplica(input);
         Channels?.Flush();
     }
-
-    /// <inheritdoc/>
-    protected override void Stepped(IReadOnlyList<Effect> effects) => _listener.Stepped(this, effects);
 
     /// <inheritdoc/>
     protected override void Before(Effect effect)
@@ -228,40 +212,10 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
         PartyHost?.Receive(transactionLogEvent);
 
     /// <inheritdoc/>
-    protected override void WriteSnapshot(ReplicaEffect.SnapshotChunk chunk)
+    protected override void Store(SnapshotFile file)
     {
-        var core = Core;
-        if (_snapshotZxid != chunk.Zxid)
-        {
-            _snapshot = [];
-            _snapshotZxid = chunk.Zxid;
-        }
-
-        _snapshot.Add(chunk.Data.ToArray());
-        var file = chunk.Last ? new SnapshotFile(chunk.Zxid, _snapshot.ToArray()) : null;
-        _snapshotZxid = chunk.Last ? null : chunk.Zxid;
-        _world.Loop.After(Disk.Latency(), () => Deliver(() =>
-        {
-            if (core != Core)
-            {
-                return;
-            }
-
-            if (Disk.Fails)
-            {
-                DiskFailed();
-                return;
-            }
-
-            if (file is not null)
-            {
-                var useful = Disk.Image.AddSnapshot(file, _world.Profile.SnapshotsKept);
-                _world.Trace.Write(Name, $"snapshot at {file.Zxid} is {(useful ? "durable" : "of no use")}, log starts after {Disk.Image.LogStart}");
-                _listener.DiskChanged(this);
-            }
-
-            StepReplica(new ReplicaInput.ContinueSnapshot());
-        }));
+        var result = Image.AddSnapshot(file, _world.Profile.SnapshotsKept) ? "durable" : "of no use";
+        _world.Trace.Write(Name, $"snapshot at {file.Zxid} is {result}, log starts after {Image.LogStart}");
     }
 
     private static ServerClock MakeClock(World world, SimRandom random)
@@ -270,7 +224,8 @@ public sealed partial class SimServer : VirtualServer, ICheckedServer
         return new ServerClock(world.Loop, random.Between(0, 1_000_000), drift);
     }
 
-    private void DiskFailed()
+    /// <inheritdoc/>
+    protected override void DiskFailed()
     {
         // The server is restarted after each failed flush, as a supervisor would do. A paused server handles the failure only when it continues, which may be
         // long after the disk works again.
