@@ -76,6 +76,12 @@ internal sealed class LearnerRole : PeerRole
 
     public override ServerId? UnresponsiveLeader => _isLeaderUnresponsive ? _leader : null;
 
+    /// <summary>
+    /// Whether the connection to the leader broke just before the result of the election arrived, and the leader has
+    /// sent nothing since. If it has crashed, no further loss is reported, so it gets only one heartbeat to answer.
+    /// </summary>
+    public bool DoubtsLeader { get; set; }
+
     public override void Enter(Now now, List<Effect> effects)
     {
         _lastMessageAt = _progressAt = now.Monotonic;
@@ -99,6 +105,7 @@ internal sealed class LearnerRole : PeerRole
             return;
         }
 
+        DoubtsLeader = false;
         if (_refusal is not null)
         {
             if (envelope.Message is ZabMessage.Leaving)
@@ -216,6 +223,10 @@ internal sealed class LearnerRole : PeerRole
         if (_stage == Stage.Serving && now.Monotonic - _lastMessageAt > limit)
         {
             Peer.Leave($"the leader, server {_leader}, was silent for {now.Monotonic - _lastMessageAt} ms");
+        }
+        else if (DoubtsLeader)
+        {
+            Peer.Leave($"the connection to server {_leader} broke during its election, and it has not answered since");
         }
         else if (IsJoining && now.Monotonic - _lastMessageAt > LongestSilenceWhileJoining)
         {

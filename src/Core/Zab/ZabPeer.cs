@@ -29,6 +29,7 @@ namespace GrainKeeper.Core.Zab;
 public sealed class ZabPeer
 {
     private readonly Dictionary<ServerId, long> _channelsSeen = [];
+    private readonly Dictionary<ServerId, long> _lostAt = [];
     private readonly StallDetector _stall;
     private readonly DiskMonitor _disk;
     private PeerRole _role;
@@ -552,6 +553,7 @@ public sealed class ZabPeer
                 break;
             case ZabInput.PeerLost lost:
                 _channelsSeen.Remove(lost.Peer);
+                _lostAt[lost.Peer] = now.Monotonic;
                 _role.PeerLost(lost.Peer, now, effects);
                 break;
             case ZabInput.Persisted persisted:
@@ -600,7 +602,8 @@ public sealed class ZabPeer
 
         if (leader != Self)
         {
-            var learner = new LearnerRole(this, leader);
+            var wasLost = _lostAt.TryGetValue(leader, out var at) && now.Monotonic - at < Options.HeartbeatInterval;
+            var learner = new LearnerRole(this, leader) { DoubtsLeader = wasLost };
             Become(learner, ZabPhase.Discovery, $"server {leader} was elected", now, effects);
             foreach (var (from, first) in looking.Waiting)
             {
