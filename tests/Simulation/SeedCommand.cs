@@ -1,7 +1,6 @@
 using System.Diagnostics;
-using GrainKeeper.Simulation.Library;
-
 using GrainKeeper.Simulation.Failover;
+using GrainKeeper.Simulation.Library;
 using GrainKeeper.Simulation.Liveness;
 using GrainKeeper.Simulation.Migration;
 

@@ -735,7 +735,7 @@ public sealed class ReplicaCore : IZabApplication
         }
 
         _standby.Finish(_isServing, effects);
-        if ((_standby.IsPaired || _lineage.IsStoring) && _leader?.Flush(effects) != false)
+        if ((_standby.IsPaired || _standby.IsChanging || _lineage.IsStoring) && _leader?.Flush(effects) != false)
         {
             _peer.Flush(_now, effects);
         }

@@ -67,6 +67,18 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     /// <param name="Server">The voter.</param>
     public sealed record FindServer(long Pair, int Generation, ServerId Server) : StandbyQuestion(Pair, Generation);
 
+    /// <summary>
+    /// Informs a server that does not know the pair that its ensemble belongs to it. The receiver lacks the key of the
+    /// pair, so the hosts sign this request with the ensembles' common secret.
+    /// </summary>
+    /// <param name="Record">The record as the receiver had it, without keys.</param>
+    /// <param name="Time">The sender's wall-clock time in ms.</param>
+    public sealed record Claim(StandbyRecord Record, long Time) : StandbyQuestion(Record.Pair, Record.Generation)
+    {
+        /// <summary>The first byte of the encoded request.</summary>
+        public const byte Kind = 35;
+    }
+
     /// <summary>Encodes the request.</summary>
     public byte[] Encode()
     {
@@ -79,6 +91,7 @@ public abstract record StandbyQuestion(long Pair, int Generation)
             Position => 3,
             Servers => 32,
             FindServer => 33,
+            Claim => Claim.Kind,
             Permission { Epoch.Value: > 0 } => 34,
             _ => 4,
         });
@@ -97,6 +110,12 @@ public abstract record StandbyQuestion(long Pair, int Generation)
                 writer.Fixed64(copy.CopyId);
                 writer.Unsigned((uint)copy.Index);
                 writer.Fixed64(copy.Last.Value);
+                break;
+            case Claim claim:
+                var record = new ArrayBufferWriter<byte>();
+                StandbyRecord.Encode(record, claim.Record);
+                writer.Bytes(record.WrittenSpan);
+                writer.Fixed64(claim.Time);
                 break;
             case FindServer find:
                 writer.Signed(find.Server.Value);
@@ -140,6 +159,9 @@ public abstract record StandbyQuestion(long Pair, int Generation)
             {
                 Epoch = new Epoch(Number(ref reader, "epoch")),
             },
+            Claim.Kind => new Claim(
+                StandbyRecord.Decode(reader.Bytes("record")) ?? throw new FormatException("a claim has no record"),
+                reader.Fixed64("time")),
             _ => throw new FormatException($"request type {kind} of another ensemble is not known: run the same version in both ensembles"),
         };
         reader.ExpectEnd("a request of another ensemble");

@@ -5,6 +5,9 @@ namespace GrainKeeper.Grains.Standby;
 /// <summary>Connections to the other ensemble of a pair. The host provides them. Thread-safe.</summary>
 public interface IRemoteEnsemble
 {
+    /// <summary>The secret for <see cref="StandbyQuestion.Claim"/>. Empty if strangers could guess it.</summary>
+    ReadOnlyMemory<byte> Secret => default;
+
     /// <summary>Sends a signed request to a server of the other ensemble.</summary>
     /// <param name="ensemble">The other ensemble.</param>
     /// <param name="server">The server.</param>

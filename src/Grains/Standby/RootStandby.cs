@@ -111,7 +111,9 @@ internal sealed class RootStandby
         {
             if (_state.Record is { } record && Remote is not null && question.FindReceiver(record) is { } server)
             {
-                var signed = StandbyEnvelope.Seal(record.Key.Span, tree.PairIdentity, question.Question.Span);
+                var signed = question.Question.Span[0] == StandbyQuestion.Claim.Kind && !Remote.Secret.IsEmpty
+                    ? StandbyEnvelope.SealClaim(Remote.Secret.Span, record.Remote.ClusterId, question.Question.Span)
+                    : StandbyEnvelope.Seal(record.Key.Span, tree.PairIdentity, question.Question.Span);
                 var raw = await Remote.AskAsync(record.Remote, server, tree.Tree, signed).ConfigureAwait(false);
                 answer = StandbyEnvelope.OpenAnswer(record.Key.Span, signed, raw) ?? throw new IOException("the answer is not signed with the key of the pair");
             }

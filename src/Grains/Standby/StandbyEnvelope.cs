@@ -1,5 +1,6 @@
 using System.IO.Compression;
 using System.Security.Cryptography;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Grains.Standby;
 
@@ -37,6 +38,17 @@ internal static class StandbyEnvelope
         // The cast is required. Without it, null would be converted to a null array, and from there to empty memory.
         return isSigned ? sealedQuestion[(NonceLength + MacLength)..] : (ReadOnlyMemory<byte>?)null;
     }
+
+    /// <summary>Signs a claim for the ensemble with a cluster id.</summary>
+    public static byte[] SealClaim(ReadOnlySpan<byte> secret, string clusterId, ReadOnlySpan<byte> claim) =>
+        Seal(secret, $"claim {clusterId}", claim);
+
+    /// <summary>Verifies a claim. Returns null for any other request, and without a secret.</summary>
+    public static ReadOnlyMemory<byte>? OpenClaim(ReadOnlySpan<byte> secret, string clusterId, byte[] signed) =>
+        !secret.IsEmpty
+        && Open(secret, $"claim {clusterId}", signed) is { Span: [StandbyQuestion.Claim.Kind, ..] } claim
+            ? claim
+            : (ReadOnlyMemory<byte>?)null;
 
     /// <summary>Signs the response to a request.</summary>
     public static byte[] SealAnswer(ReadOnlySpan<byte> key, ReadOnlySpan<byte> sealedQuestion, ReadOnlySpan<byte> answer)

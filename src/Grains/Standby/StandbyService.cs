@@ -80,6 +80,14 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     {
         var host = _trees.Find(tree);
         var replica = host?.Replica ?? throw new InvalidOperationException($"tree '{tree}' does not run here");
+        if (_trees.Standby is { IsPaired: false, Remote: { } remote }
+            && StandbyEnvelope.OpenClaim(remote.Secret.Span, _options.ClusterId, signed) is { } claim)
+        {
+            // The sender needs no answer, and could not verify one.
+            await replica.Standby.AskAsync(claim);
+            return [];
+        }
+
         if (_trees.Standby.State.Record is not { } record || StandbyEnvelope.Open(record.Key.Span, host.Context.PairIdentity, signed) is not { } question)
         {
             return (_trees.Standby.State.Record is { } paired ? await new DeletedTreeCheck(_trees.Standby).TryAnswerAsync(paired, signed) : null)

@@ -47,7 +47,12 @@ public static class GrainKeeperServer
         }
 
         silo.ServeClientsAtGateway(configuration);
-        silo.Services.AddSingleton<IRemoteEnsemble>(_ => new RemoteEnsemble(configuration.Clients.Tls));
+        silo.Services.AddSingleton<IRemoteEnsemble>(_ => new RemoteEnsemble(configuration.Clients.Tls)
+        {
+            Secret = configuration.Secret.Span.SequenceEqual(EnsembleSecret.Derive(configuration.ClusterId))
+                ? default
+                : configuration.Secret,
+        });
         silo.Services.AddHostedService(s =>
             new ServerListMonitor(configuration, ensemble, s.GetRequiredService<ILogger<ServerListMonitor>>()));
         var options = OptionsOf(configuration);

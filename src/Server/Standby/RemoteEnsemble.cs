@@ -31,6 +31,9 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
     private int _next;
 
     /// <inheritdoc/>
+    public ReadOnlyMemory<byte> Secret { get; init; }
+
+    /// <inheritdoc/>
     public async Task<ReadOnlyMemory<byte>> AskAsync(StandbyEnsemble ensemble, StandbyServer server, string tree, ReadOnlyMemory<byte> question)
     {
         var key = (server.Address, (int)((uint)Interlocked.Increment(ref _next) % ConnectionsPerServer));

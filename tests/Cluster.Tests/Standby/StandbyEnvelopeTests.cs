@@ -19,6 +19,19 @@ public sealed class StandbyEnvelopeTests
     }
 
     [Fact]
+    public void Secret_authorizes_only_a_claim_for_the_own_cluster()
+    {
+        byte[] claim = [Core.Standby.StandbyQuestion.Claim.Kind, 1];
+        var signed = StandbyEnvelope.SealClaim(Key, "us", claim);
+
+        Assert.Equal(claim, StandbyEnvelope.OpenClaim(Key, "us", signed)?.ToArray());
+        Assert.Null(StandbyEnvelope.OpenClaim(Key, "eu", signed));
+        Assert.Null(StandbyEnvelope.OpenClaim("another secret"u8, "us", signed));
+        Assert.Null(StandbyEnvelope.OpenClaim([], "us", StandbyEnvelope.SealClaim([], "us", claim)));
+        Assert.Null(StandbyEnvelope.OpenClaim(Key, "us", StandbyEnvelope.SealClaim(Key, "us", Request)));
+    }
+
+    [Fact]
     public void Changed_or_truncated_request_is_rejected()
     {
         var signed = StandbyEnvelope.Seal(Key, "root", Request);

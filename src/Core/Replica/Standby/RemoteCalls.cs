@@ -55,11 +55,12 @@ internal sealed class RemoteCalls(long first)
     }
 
     /// <summary>Delivers a response to its callback. An empty response means that the server is unreachable.</summary>
-    public void OnAnswered(long ticket, ReadOnlyMemory<byte> answer)
+    /// <returns>The response, if it was awaited.</returns>
+    public StandbyAnswer? OnAnswered(long ticket, ReadOnlyMemory<byte> answer)
     {
         if (!_pending.Remove(ticket, out var call))
         {
-            return;
+            return null;
         }
 
         StandbyAnswer? decoded = null;
@@ -73,6 +74,7 @@ internal sealed class RemoteCalls(long first)
         }
 
         call.Answered(decoded);
+        return decoded;
     }
 
     /// <summary>Fails the requests that have timed out.</summary>

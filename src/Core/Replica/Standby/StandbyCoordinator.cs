@@ -42,6 +42,7 @@ internal sealed class StandbyCoordinator
     private readonly PairRoleMachine _roles;
     private readonly TreeLineage _lineage;
     private readonly DetachedReconfiguration _reconfiguration;
+    private readonly PairClaims _claims;
     private Now _now;
     private List<Effect> _effects = [];
     private StandbyRecord? _knownRecord;
@@ -80,6 +81,7 @@ internal sealed class StandbyCoordinator
         _lineage = lineage;
         _roles = new PairRoleMachine(this, state, peer, host, _commands, _lineage, new LeaseRelease(this, _calls));
         _reconfiguration = new DetachedReconfiguration(options, state, peer, host, _commands);
+        _claims = new PairClaims(this, peer, lineage, _calls, options.Secret);
         ServerLists = new PairServerLists(this, state, peer, _calls);
         _knownRecord = state.Standby;
     }
@@ -255,7 +257,8 @@ internal sealed class StandbyCoordinator
     /// <param name="isServing">Whether the replica is serving now. A tree that is closed for a switch keeps its clients until the switch is decided.</param>
     public bool MayServe(bool isServing)
     {
-        if (!isServing && ((_permission.AwaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain))
+        if (!isServing && ((_permission.AwaitsLeader && IsPaired) || _stepDownReason is not null || IsUncertain
+            || _claims.Due is not null))
         {
             return false;
         }
@@ -411,7 +414,11 @@ internal sealed class StandbyCoordinator
                 break;
             case ReplicaInput.RemoteAnswered answered:
                 DropUnusedCopier();
-                _calls.OnAnswered(answered.Ticket, answered.Answer);
+                if (_calls.OnAnswered(answered.Ticket, answered.Answer) == StandbyAnswer.NotInPair)
+                {
+                    _claims.Send();
+                }
+
                 break;
             case ReplicaInput.TransactionsReached reached:
                 _copier?.OnTransactionsReached(reached.Ticket, reached.Result);
@@ -444,7 +451,12 @@ internal sealed class StandbyCoordinator
             return;
         }
 
-        if (Record is not { } record || record.Pair != question.Pair)
+        if (question is StandbyQuestion.Claim claim)
+        {
+            _claims.Receive(claim);
+            Refuse(ticket, "the claim has been received");
+        }
+        else if (Record is not { } record || record.Pair != question.Pair)
         {
             _effects.Add(new ReplicaEffect.AnswerRemote(ticket, StandbyAnswer.NotInPair.Encode()));
         }
@@ -592,6 +604,11 @@ internal sealed class StandbyCoordinator
     /// <param name="effects">Receives the effects.</param>
     public void Finish(bool isServing, List<Effect> effects)
     {
+        if (_claims.Due is { } claimed && CanPropose && !_commands.HasProposals)
+        {
+            ProposeRecord(claimed, 0);
+        }
+
         _wasPaired |= IsPaired || _lineage.Lineage != default;
         if (!_wasPaired && _reported is null && _commands.IsIdle && (_isRoot || _state.Standby is null))
         {

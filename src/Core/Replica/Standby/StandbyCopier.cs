@@ -268,7 +268,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         {
             IsAbandoned = true;
             Problem = $"{_record!.Remote.Name} does not know this pair: "
-                + "if it has left, run 'gk standby detach --closed'";
+                + "if it has left, run 'gk standby detach --closed'. If it has lost its data, stop it and promote";
         }
         else if (answer is StandbyAnswer.Refused refused)
         {

@@ -1,0 +1,89 @@
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Replica;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>Tests an ensemble that does not know the pair to which its partner still counts it.</summary>
+public class RebuiltEnsembleTests
+{
+    private static readonly byte[] Key = [.. "the secret key of the first pair"u8];
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Rebuilt_ensemble_closes_its_connections_keeps_its_data_and_stays_closed(bool wasActive)
+    {
+        var rebuilt = new TestEnsemble(3);
+        var client = new TestClient(rebuilt.Follower).Connect();
+        client.Create("/written");
+
+        rebuilt[3].Run(Claim(fromStandby: wasActive));
+
+        Assert.NotNull(client.CloseReason);
+        rebuilt.Servers.ForEach(rebuilt.Kill);
+        rebuilt.Servers.ForEach(s => s.Restart());
+        rebuilt[3].Run(new ReplicaInput.Tick());
+        Assert.All(rebuilt.Servers, s => Assert.Equal((PairRole.Detached, false), StateOf(s)));
+        Assert.True(rebuilt[3].State.Tree.TryFind("/written"u8, out _));
+    }
+
+    [Fact]
+    public void Ensemble_that_is_claimed_before_its_founding_never_serves_until_the_operator_detaches_it()
+    {
+        var server = new TestEnsemble(1, elect: false)[1];
+
+        server.Run(Claim());
+
+        Assert.Empty(server.TransactionLogEvents);
+        server.Command(new StandbyCommand.LeavePair(7, PairRole.Detached, PairRole.Alone));
+        server.Run(Claim());
+        Assert.Equal((null, true), StateOf(server));
+    }
+
+    [Fact]
+    public void Old_claim_is_ignored()
+    {
+        var ensemble = new TestEnsemble(1, elect: false);
+        ensemble.Jump(2 * 3_600_000);
+
+        ensemble[1].Run(Claim());
+
+        Assert.Equal((null, true), StateOf(ensemble[1]));
+    }
+
+    [Fact]
+    public void Ensemble_that_may_have_left_its_pair_with_0_3_0_continues_to_serve()
+    {
+        var server = new TestEnsemble(1, elect: false)[1];
+        foreach (var version in new[] { TestOptions.Version030, TestOptions.Shipped })
+        {
+            server.Options = server.Ensemble.Options with { Zab = version };
+            server.Restart();
+            server.Run(new ReplicaInput.Tick());
+            new TestClient(server).Connect();
+        }
+
+        server.Run(Claim());
+
+        Assert.Equal((null, true), StateOf(server));
+    }
+
+    private static (PairRole?, bool) StateOf(TestServer server) =>
+        (server.Core.Status.Standby?.Role, server.Core.Status.Serving);
+
+    /// <summary>Returns what a partner sends after the answer that its pair is unknown.</summary>
+    private static ReplicaInput.RemoteAsked Claim(bool fromStandby = false)
+    {
+        var partner = new TestEnsemble(1).Leader;
+        var record = partner.CreateRecord() with { IsSecond = fromStandby, Key = Key };
+        partner.Command(new StandbyCommand.SetRecord(record));
+        partner.Ensemble.Advance(2_000);
+        partner.Answer(partner.LastAsked<StandbyQuestion>(), StandbyAnswer.NotInPair);
+        var ticket = partner.LastAsked<StandbyQuestion.Claim>();
+        var claim = partner.StandbyEffects.OfType<ReplicaEffect.AskRemote>().Single(a => a.Ticket == ticket).Question;
+        Assert.Equal(-1, claim.Span.IndexOf(Key));
+        return new(1, claim);
+    }
+}
