@@ -16,10 +16,12 @@ internal static class CheckedCopy
         && header == HeaderOf(text) ? text : null;
 
     /// <summary>Returns the text of the file itself; null if it is missing.</summary>
-    public static string? ReadOriginal(IFileSystem files, string directory, string name) =>
-        Path.Combine(directory, name) is var path && files.FileExists(path)
-            ? AtomicFile.Read(files, path, 0, MaxLength)
-            : null;
+    public static string? ReadOriginal(IFileSystem files, string directory, string name)
+    {
+        var path = Path.Combine(directory, name);
+        files.DropFromCache(path);
+        return files.FileExists(path) ? AtomicFile.Read(files, path, 0, MaxLength) : null;
+    }
 
     /// <summary>Replaces the copy durably.</summary>
     public static void Write(IFileSystem files, string directory, string name, string text) =>

@@ -136,7 +136,8 @@ public static class DamagedReplicaQuarantine
     /// Whether a file name proves that a replica has used the directory. The caller excludes <c>lock</c> and epoch files with their initial value.
     /// </summary>
     internal static bool IsOwnFile(string name) =>
-        name is FileNames.Identity or FileNames.Lost or FileNames.AcceptedEpoch or FileNames.CurrentEpoch || IsHistory(name) || SetAsideRecords.Contains(name);
+        name is FileNames.Identity or FileNames.Lost or FileNames.AcceptedEpoch or FileNames.CurrentEpoch
+        || IsHistory(name) || SetAsideRecords.Contains(name);
 
     /// <summary>Called at startup. Returns whether the history is lost. Removes what an interrupted synchronization with a leader has left.</summary>
     internal static bool IsHistoryLost(IFileSystem files, string directory)

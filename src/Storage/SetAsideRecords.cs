@@ -43,7 +43,7 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
            select new RecordSet(set.Key, [.. set], set.Contains(Alarm) || set.Contains(FileNames.Diverged)),
     ];
 
-    /// <summary>Makes room for a set, and returns its prefix.</summary>
+    /// <summary>Returns the prefix of a new set. At the limit, deletes an old one.</summary>
     /// <param name="last">The last zxid of the log.</param>
     /// <exception cref="StorageCorruptException">Too many sets have an alarm.</exception>
     public string Begin(Zxid last)

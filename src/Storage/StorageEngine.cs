@@ -283,12 +283,12 @@ internal sealed class StorageEngine : IDisposable
     /// <summary>Reviews the records that are set aside. Thread-safe.</summary>
     /// <param name="epoch">The epoch in which the replica is synchronized.</param>
     /// <param name="gaps">The losses of its history.</param>
-    /// <param name="isDiskShort">Whether the disk is nearly full.</param>
-    public void ReviewSets(Epoch epoch, IReadOnlyList<HistoryGap> gaps, bool isDiskShort) => WhileOpen(() =>
+    /// <param name="space">The bytes that sets without an alarm may keep.</param>
+    public void ReviewSets(Epoch epoch, IReadOnlyList<HistoryGap> gaps, long space) => WhileOpen(() =>
     {
         if (epoch == _acceptedEpoch)
         {
-            _aside.Review(_id, gaps, isDiskShort ? 0 : SetAsideRecords.MaxUnneededBytes);
+            _aside.Review(_id, gaps, space);
             CountSets();
         }
     });

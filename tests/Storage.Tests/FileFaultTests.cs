@@ -103,6 +103,23 @@ public sealed class FileFaultTests
         }
     }
 
+    [Theory]
+    [InlineData(FileFault.Removed)]
+    [InlineData(FileFault.Truncated)]
+    [InlineData(FileFault.Zeroed)]
+    public void Lost_end_that_a_snapshot_covers_stops_nothing(FileFault fault)
+    {
+        var files = new SimFileSystem();
+        Fill(files, 23).Dispose();
+        Damage(files, FileNames.LogSegment(Z(1, 21)), fault);
+        using (var storage = Open(files))
+        {
+            storage.Append(1, 24, 25);
+        }
+
+        AssertHistory(files, 25);
+    }
+
     [Fact]
     public void Crash_during_a_repair_loses_nothing_that_a_start_could_load()
     {

@@ -31,7 +31,7 @@ public sealed class SetAsideRecordsTests
 
             using var storage = Open(_files);
             GiveUp(storage, installs);
-            storage.Storage.ReviewSets(Next, [], isDiskShort: true);
+            storage.Storage.ReviewSets(Next, [], space: 0);
 
             Assert.Equal(Range(1, 4, 12).Select(t => t.Zxid), ReadAlarmed());
         }
@@ -44,9 +44,9 @@ public sealed class SetAsideRecordsTests
     {
         using var storage = Restart(committed: 3);
         GiveUp(storage, installs);
-        storage.Storage.ReviewSets(Next, [], isDiskShort: false);
+        storage.Storage.ReviewSets(Next, [], SetAsideRecords.MaxUnneededBytes);
         Assert.Equal((true, 0), (storage.Storage.HasSets, storage.Storage.Alarms));
-        storage.Storage.ReviewSets(Next, [], isDiskShort: true);
+        storage.Storage.ReviewSets(Next, [], space: 0);
         Assert.Empty(Records.List());
     }
 
@@ -69,7 +69,7 @@ public sealed class SetAsideRecordsTests
         }
 
         storage.Install(Z(2, 9), new FakeState());
-        storage.Storage.ReviewSets(Next, [new HistoryGap(Z(1, 3), Next)], isDiskShort: true);
+        storage.Storage.ReviewSets(Next, [new HistoryGap(Z(1, 3), Next)], space: 0);
 
         Assert.Equal(1, storage.Storage.Alarms);
         Assert.Equal(Range(1, 4, 12).Select(t => t.Zxid), ReadAlarmed());

@@ -13,16 +13,19 @@ public static class NumberFile
     public static void Write(string directory, string name, long number) =>
         Of(directory, name).Write(number.ToString(CultureInfo.InvariantCulture));
 
+    /// <summary>Whether the file and its copy agree, or are both missing.</summary>
+    internal static bool IsIntact(string directory, string name) =>
+        Of(directory, name) is var file && (file.Read() is not { } text || file.Holds(text));
+
     /// <summary>Restores the file from its copy, or the reverse. Returns its path if that was necessary.</summary>
     internal static string? Repair(string directory, string name)
     {
-        var file = Of(directory, name);
-        if (file.Read() is not { } text || file.Holds(text))
+        if (IsIntact(directory, name))
         {
             return null;
         }
 
-        Write(directory, name, Parse(text) ?? 0);
+        Write(directory, name, Read(directory, name));
         return Path.Combine(directory, name);
     }
 

@@ -30,11 +30,14 @@ internal sealed class FileVerification(
     /// <summary>A pause is this many times as long as the pass before it.</summary>
     private const int PauseFactor = 3;
 
-    /// <summary>The time in ms between two attempts to repair, and two reviews.</summary>
+    /// <summary>The time in ms between two attempts to repair.</summary>
     private const int RepairInterval = 2_000;
 
     /// <summary>The time in ms after which a snapshot that has replaced no damage is requested again.</summary>
     private const int SnapshotInterval = 60_000;
+
+    /// <summary>The time in ms between two reviews, once the epoch is that old.</summary>
+    private const int ReviewInterval = 60_000;
 
     /// <summary>The shortest wait between reads, in ms.</summary>
     private const int MinWait = 50;
@@ -104,7 +107,10 @@ internal sealed class FileVerification(
         if (tree.Replica?.Storage is { } storage)
         {
             storage.Verifier.Verify(Pace);
-            storage.Engine.WhileOpen(() => Report(IncarnationFile.Repair(tree.Context.Directory)));
+            if (!NumberFile.IsIntact(tree.Context.Directory, IncarnationFile.Name))
+            {
+                storage.Engine.WhileOpen(() => Report(IncarnationFile.Repair(tree.Context.Directory)));
+            }
         }
     }
 
@@ -146,6 +152,14 @@ internal sealed class FileVerification(
             return;
         }
 
+        var progress = _progress.GetValue(storage, static _ => new Progress());
+        var (now, isDiskShort) = (Environment.TickCount64, trees.Capacity.IsDiskShort);
+        if (now < progress.NextReview && progress.Epoch == replica.Latest?.Status.CurrentEpoch
+            && !(isDiskShort || storage.Engine.Alarms > 0 || storage.Verifier.NeedsRepair))
+        {
+            return;
+        }
+
         var asked = replica.InspectAsync(core =>
             core.Status is { Phase: ZabPhase.Broadcast } status && replica.Storage == storage
                 ? new History(status.CurrentEpoch, status.LastCommitted, core.Gaps)
@@ -155,17 +169,17 @@ internal sealed class FileVerification(
             return;
         }
 
-        // A leader stores a loss just after its epoch has begun, so a review waits for the next look.
-        var progress = _progress.GetValue(storage, static _ => new Progress());
-        if (progress.Epoch == history.Epoch)
+        // A leader stores a loss just after its epoch has begun. No set is deleted before that has arrived.
+        (progress.Epoch, progress.Since) = (history.Epoch, progress.Epoch == history.Epoch ? progress.Since : now);
+        var isSettled = now - progress.Since >= ReviewInterval;
+        var space = isDiskShort && now > progress.Since ? 0
+            : isSettled ? SetAsideRecords.MaxUnneededBytes
+            : long.MaxValue;
+        storage.Engine.ReviewSets(history.Epoch, history.Gaps, space);
+        progress.NextReview = isSettled ? now + ReviewInterval : 0;
+        if (storage.Verifier.Repair(history.Committed) && now >= progress.NextSnapshot)
         {
-            storage.Engine.ReviewSets(history.Epoch, history.Gaps, trees.Capacity.IsDiskShort);
-        }
-
-        progress.Epoch = history.Epoch;
-        if (storage.Verifier.Repair(history.Committed) && Environment.TickCount64 >= progress.NextSnapshot)
-        {
-            progress.NextSnapshot = Environment.TickCount64 + SnapshotInterval;
+            progress.NextSnapshot = now + SnapshotInterval;
             replica.BeginSnapshot();
         }
 
@@ -201,6 +215,10 @@ internal sealed class FileVerification(
     private sealed class Progress
     {
         public Epoch Epoch { get; set; }
+
+        public long Since { get; set; }
+
+        public long NextReview { get; set; }
 
         public long NextSnapshot { get; set; }
     }

@@ -35,6 +35,14 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
         var paths = files.List(directory).Where(n => FileNames.TryParseLogSegment(n, out _))
             .Select(n => Path.Combine(directory, n)).ToList();
         var first = snapshot is null ? -1 : paths.FindLastIndex(p => LogSegmentHeader.Read(files, p).After <= snapshot);
+        if (first >= 0 && first == paths.Count - 1 && durable != Zxid.Zero && durable <= snapshot
+            && FindLast(paths[first]) < snapshot)
+        {
+            // The snapshot has everything that was durable.
+            Skipped = paths;
+            return;
+        }
+
         Skipped = paths[..Math.Max(0, first)];
         paths[Skipped.Count..].ForEach(AddSegment);
         if (snapshot is { } zxid && first >= 0)
@@ -88,6 +96,18 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
 
     private static StorageCorruptException Corrupt(string path, long offset, string what) =>
         new(path, offset, what, StorageCorruptException.TakeFromLeader);
+
+    private Zxid? FindLast(string path)
+    {
+        using var scanner = SalvageScanner.Open(files, path);
+        var last = scanner?.Header.After;
+        while (scanner?.MoveNext() == true)
+        {
+            last = scanner.Record.Header.Zxid;
+        }
+
+        return last;
+    }
 
     /// <summary>Returns a segment that begins after a snapshot, if earlier records are damaged.</summary>
     private LogSegment SkipDamage(LogSegment segment, Zxid snapshot)
