@@ -31,6 +31,7 @@
   - { name: Start and upgrade, href: run.md }
   - { name: Monitoring, href: monitoring.md }
   - { name: Operations, href: operations.md }
+  - { name: Recovery, href: recovery.md }
   - { name: Overload, href: overload.md }
   - { name: Change servers, href: change-servers.md }
   - { name: Witness, href: witness.md }

@@ -1,3 +1,4 @@
+using System.Text;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
 using GrainKeeper.Contracts.Migration;
@@ -19,6 +20,7 @@ namespace GrainKeeper.Grains;
 [KeepAlive]
 [Reentrant]
 internal sealed class TreeAdministrationGrain(
+    RecoveryService recovery,
     LocalServer local, EnsembleAuthorization rights, WritePauser pauses, ConsistentCutFinder moments, TreeLeadershipTransfer moves, EnsembleDirectory ensemble, RebalanceCooldown rest, MigrationManager migrations, StandbyService standby)
     : Grain, ITreeAdministrationGrain
 {
@@ -82,6 +84,10 @@ internal sealed class TreeAdministrationGrain(
 
     /// <inheritdoc/>
     public Task<byte[]> AskStandby(byte[] question) => standby.AnswerAsync(_key.Tree, question);
+
+    /// <inheritdoc/>
+    public async Task<byte[]> Recover(byte[] order, byte[] signature, TransactionProof[] proofs) =>
+        Encoding.UTF8.GetBytes(await recovery.HandleAsync(_key.Tree, order, signature, proofs));
 
     private async Task<ConsistentCutResponse> FindCutAsync(string[] trees, TransactionProof[] transactionProof)
     {

@@ -2,7 +2,9 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
+using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Placement;
@@ -31,7 +33,12 @@ namespace GrainKeeper.Grains;
 [GrainDirectory(NullGrainDirectory.Name)]
 [KeepAlive]
 [Reentrant]
-internal sealed class ZNodeTreeGrain(LocalServer local, TreeHosts trees, GrainKeeperServerOptions options, ClientMemoryLimiter memory) : Grain, IZNodeTreeGrain
+internal sealed class ZNodeTreeGrain(
+    LocalServer local,
+    TreeHosts trees,
+    GrainKeeperServerOptions options,
+    ClientMemoryLimiter memory,
+    EnsembleDirectory ensemble) : Grain, IZNodeTreeGrain
 {
     private readonly VirtualConnections _connections = new(options.Replica.MaxFrame, options.MaxQueuedOutputBytes, memory);
     private ServerGrainKey _key;
@@ -81,10 +88,18 @@ internal sealed class ZNodeTreeGrain(LocalServer local, TreeHosts trees, GrainKe
     {
         var replica = Start();
         var election = trees.Find(_key.Tree)?.Election;
+        var summary = replica?.Summary ?? new(_key.Server, ReplicaCondition.Unknown);
+        summary = summary with
+        {
+            Configuration = summary.Configuration ?? ensemble.Quorum,
+            StartsTrees = _key.Tree == TreeName.Root && !trees.AreAllStarted,
+        };
         return Task.FromResult(ServerStatusBuilder.Of(_key.Tree, _key.Server, replica, replica?.Status, election) with
         {
             Trees = trees.Names,
             DamagedTrees = trees.Damaged,
+            IncompleteTrees = trees.Incomplete,
+            EncodedSummary = summary.Encode(),
             SecurityWarning = options.SecurityWarning,
             ServerListWarning = options.FindServerListWarning?.Invoke(),
             SetAsideWarning = trees.SetAsideWarning,

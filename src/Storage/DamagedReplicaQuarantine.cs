@@ -61,7 +61,15 @@ public static class DamagedReplicaQuarantine
     internal static void MarkDiverged(IFileSystem files, string directory) =>
         AtomicFile.Replace(files, directory, FileNames.Diverged, DivergedMark);
 
-    internal static void SetAside(IFileSystem files, StorageOptions options, Epoch promised, ILogger logger)
+    /// <summary>Sets the files aside at the operator's order. They may be the last copy, even on a witness.</summary>
+    internal static void GiveUp(IFileSystem files, StorageOptions options, Epoch promised, ILogger logger)
+    {
+        using var held = files.Lock(options.Directory);
+        SetAside(files, options, promised, logger, mayBeLastCopy: true);
+    }
+
+    internal static void SetAside(
+        IFileSystem files, StorageOptions options, Epoch promised, ILogger logger, bool mayBeLastCopy = false)
     {
         var directory = options.Directory;
         if (FindPromisedEpoch(files, options) is null)
@@ -73,7 +81,7 @@ public static class DamagedReplicaQuarantine
 
         if (!files.FileExists(Path.Combine(directory, FileNames.Lost)) || IsEmptied(files, directory))
         {
-            if (options.IsWitness)
+            if (options.IsWitness && !mayBeLastCopy)
             {
                 DeleteHistory(files, directory);
             }

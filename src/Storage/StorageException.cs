@@ -43,7 +43,8 @@ public sealed class StorageCorruptException(string file, long offset, string wha
 {
     /// <summary>The usual remedy: the other servers of the ensemble still have the data.</summary>
     public const string TakeFromLeader =
-        "Do not edit the file. Check the disk. With a quorum of the other servers running this replica copies the leader's data automatically; without one see accept-loss (docs/use/operations.md)";
+        "Do not edit the file. Check the disk. With a quorum of the other servers running this replica copies the "
+        + "leader's data automatically; without one see 'gk recover' and accept-loss (docs/use/recovery.md)";
 
     /// <summary>The file's path.</summary>
     public string File { get; } = file;

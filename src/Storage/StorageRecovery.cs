@@ -57,9 +57,10 @@ internal sealed class StorageRecovery
         if (DamagedReplicaQuarantine.IsEmptied(_files, directory))
         {
             throw new WrongDirectoryException(
-                $"the files in {directory} were deleted while the server ran. If all other voting servers run with intact data, this replica copies the leader's data automatically. " +
+                $"the files in {directory} were deleted while the server ran. " +
+                "If the other servers have a leader, this replica copies the leader's data automatically. " +
                 $"To put the files back, stop the server first, and delete '{FileNames.Lost}' when all are complete. " +
-                "If another server is permanently down or also damaged, see accept-loss (docs/use/operations.md)",
+                "Without a leader, run 'gk recover' (docs/use/recovery.md)",
                 isDamaged: true);
         }
 
@@ -81,7 +82,7 @@ internal sealed class StorageRecovery
                 0,
                 "the replica's data differed from that of the majority",
                 "With a quorum of the other servers running, this replica copies the leader's data automatically. "
-                + "If they are lost, delete this file to use the data nevertheless (docs/use/operations.md)");
+                + "If they are lost, run 'gk recover' (docs/use/recovery.md)");
         }
 
         var current = EpochFile.Read(_files, directory, FileNames.CurrentEpoch);

@@ -15,6 +15,8 @@ public sealed class CommandDocumentationTests
         ["backup"] = "backup.md#back-up-all-trees",
         ["copy-data"] = "backup.md#copy-a-servers-data",
         ["raise-epoch"] = "backup.md#fencing-tokens",
+        ["init"] = "recovery.md#founding",
+        ["recover"] = "recovery.md#gk-recover",
         ["export"] = "backup.md#export-and-import",
         ["status"] = "monitoring.md#gk-status",
         ["tx"] = "transactions.md",

@@ -161,8 +161,17 @@ public sealed class StandbyTests
         await Eventually.Is(
             async () =>
             {
-                (_, _, error) = await Gk.RunAsync([.. options, "status"]);
-                return error.Contains("only a standby answers", StringComparison.Ordinal);
+                (var code, _, error) = await Gk.RunAsync([.. options, "status"]);
+                return code == 0 && error.Contains("only a standby answers", StringComparison.Ordinal);
+            },
+            () => error);
+
+        options[1] = $"{us},127.0.0.1:{LoopbackPorts.TakeRange(1)}";
+        await Eventually.Is(
+            async () =>
+            {
+                (var code, _, error) = await Gk.RunAsync([.. options, "status"]);
+                return code == 1 && error.Contains("the active ensemble cannot be reached", StringComparison.Ordinal);
             },
             () => error);
     }

@@ -36,7 +36,7 @@ public sealed class CheckCommandTests
         var (code, output, errors) = Check(temporaryConfiguration);
         Assert.Equal(2, code);
         Assert.Contains($"tickTime = soon", output, StringComparison.Ordinal);
-        Assert.DoesNotContain("is good", output, StringComparison.Ordinal);
+        Assert.DoesNotContain("is valid", output, StringComparison.Ordinal);
         Assert.Equal(["clientPort", "tickTime"], errors.Split('\n').Where(l => l.StartsWith("error: ", StringComparison.Ordinal)).Select(l => l.Split(": ")[2].Split(' ')[0]).Order());
     }
 

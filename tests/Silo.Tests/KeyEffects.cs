@@ -81,6 +81,7 @@ internal static class KeyEffects
             ["existsRequiresRead"] = ("true", c => c.Replica.ExistsRequiresRead, true),
             ["gateway.orleansClients"] = ("false", c => c.Clients.AcceptsOrleansClients, false),
             ["digest.enabled"] = ("false", c => c.Replica.Zab.Digest, false),
+            ["explicitFounding"] = ("true", c => c.Replica.Zab.ExplicitFounding, true),
             ["enforceQuota"] = ("true", c => c.Replica.EnforceQuota, true),
             ["audit.enable"] = ("true", c => c.Replica.Audit, true),
             ["X509AuthenticationProvider.superUser"] = ("CN=admin,O=Beans", c => c.Replica.SuperCertificate, "CN=admin,O=Beans"),

@@ -37,6 +37,7 @@ public sealed class KubernetesTests
             var own = container.Env.ToDictionary(e => e.Name, e => e.ValueFrom.FieldRef.FieldPath == "status.podIP" ? $"10.0.0.{number}" : $"{number}");
             var server = temporaryConfiguration.Load(environment: shared.Concat(own).ToDictionary());
             Assert.Empty(server.Warnings);
+            Assert.True(server.Replica.Zab.ExplicitFounding);
             Assert.Equal((new ServerId(number), $"{Set.Metadata.Name}-{number}.{Set.Spec.ServiceName}"), (server.Self, server.SelfEntry.Host));
             Assert.Equal((Set.Spec.Replicas, $"10.0.0.{number}"), (server.Servers.Count, server.AdvertisedAddress?.ToString()));
             Assert.Equal(container.VolumeMounts.Single(m => m.Name == "data").MountPath, server.DataDirectory);

@@ -33,15 +33,15 @@ groups:
           summary: "The data of tree {{ $labels.tree }} is damaged on {{ $labels.instance }}"
           description: "damaged data is being copied from other servers"
           remedy: "check the disk. This is urgent only if the alarm persists"
-          manual: "docs/use/operations.md#damaged-data"
+          manual: "docs/use/recovery.md"
       - alert: GrainKeeperReplicasDiffer
         expr: grainkeeper_tree_differs == 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has found that replicas of tree {{ $labels.tree }} differ"
-          description: "servers have different data after the same transaction"
-          remedy: "replace the data of the server that its log names"
-          manual: "docs/use/operations.md#replicas-that-differ"
+          description: "servers have different data after the same transaction, or two histories"
+          remedy: "check the server that its log names; for two histories, run `gk recover`"
+          manual: "docs/use/recovery.md#replicas-that-differ"
       - alert: GrainKeeperSetAside
         expr: grainkeeper_tree_set_aside > 0
         labels: { severity: page }

@@ -70,6 +70,9 @@ internal sealed class GrainRpcClient(IClusterConnection clusterConnection, Serve
         public Task<MigrationStatus> Migrate(MigrationRequest request) => grain.Migrate(request);
 
         public Task<byte[]> ManageStandby(byte[] request) => grain.ManageStandby(request);
+
+        public Task<byte[]> Recover(byte[] order, byte[] signature, TransactionProof[] proofs) =>
+            grain.Recover(order, signature, proofs);
     }
 
     private sealed class GrainMonitorProxy(ITransactionMonitorGrain grain) : ITransactionMonitor

@@ -85,6 +85,9 @@ internal sealed class CommandContext
     /// <summary>Returns the name of the tree that a command uses.</summary>
     internal string Tree(ParseResult parsed) => Value(parsed, _tree)!;
 
+    /// <summary>Returns the tree that the command line names; null when it names none.</summary>
+    internal string? ExplicitTreeOf(ParseResult parsed) => IsGiven(parsed, _tree) ? Tree(parsed) : null;
+
     /// <summary>Returns a function that selects the root tree; null when the command line already selects it.</summary>
     internal Func<GrainKeeperClientOptions, GrainKeeperClientOptions>? InRootTree(ParseResult parsed) =>
         Tree(parsed) == TreeName.Root ? null : options => options with { Tree = TreeName.Root };
@@ -122,17 +125,20 @@ internal sealed class CommandContext
     /// If the command line names both ensembles of a pair, limits <see cref="ClientOptions"/> to the active one. A
     /// command calls this before it sends requests without a session.
     /// </summary>
-    /// <returns>Whether several servers are named, and only those of a standby answer.</returns>
-    internal async Task<bool> SelectActiveAsync(ParseResult parsed, CancellationToken token)
+    /// <returns>Null unless only servers of a standby answer.</returns>
+    internal async Task<OnlyStandby?> SelectActiveAsync(
+        ParseResult parsed, CancellationToken token, bool asksSingleServer = false)
     {
         var options = ClientOptions(parsed);
-        var (active, isOnlyStandby) = await ActiveEnsemble.FindAsync(options, token);
+        var (active, standby) = options.Servers.Servers.Count > 1 || asksSingleServer
+            ? await ActiveEnsemble.FindAsync(options, token)
+            : default;
         if (active is not null && active.Servers.Count < options.Servers.Servers.Count)
         {
             _activeServers.AddOrUpdate(parsed, active);
         }
 
-        return isOnlyStandby;
+        return standby;
     }
 
     /// <summary>Returns the options of a client.</summary>

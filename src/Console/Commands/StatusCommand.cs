@@ -1,6 +1,7 @@
 using System.CommandLine;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Console.Live;
+using GrainKeeper.Console.Standby;
 using GrainKeeper.Core.Zab;
 using Spectre.Console;
 
@@ -17,12 +18,7 @@ internal static class StatusCommand
         var command = new Command("status", "Show every server: role, epoch, zxid, lag, leader, sessions, trees. Exits with 1 unless every tree shown has a leader that serves") { all, json, output };
         command.SetAction(async (parsed, token) =>
         {
-            if (await context.SelectActiveAsync(parsed, token))
-            {
-                await context.Terminal.Error.WriteLineAsync(
-                    "gk: warning: only a standby answers, and it accepts no writes: see 'gk standby status'");
-            }
-
+            var standby = await context.SelectActiveAsync(parsed, token, asksSingleServer: true);
             var report = await EnsembleStatusPoller.ReadAsync(context, parsed, parsed.GetValue(all), token);
             if (parsed.GetValue(json) || OutputFormat.IsJson(parsed, output))
             {
@@ -35,7 +31,9 @@ internal static class StatusCommand
             }
 
             await WarnAsync(context.Terminal, report);
-            return report.AllTreesServe ? ExitCode.Ok : ExitCode.Failed;
+            var isWritable = standby is null || await CheckStandbyAsync(context, parsed, standby, token);
+            var isUnited = await CheckHistoriesAsync(context.Terminal, report);
+            return report.AllTreesServe && isWritable && isUnited ? ExitCode.Ok : ExitCode.Failed;
         });
         return command;
     }
@@ -49,16 +47,51 @@ internal static class StatusCommand
             terminal.Render(StatusText.Servers(rows.Where(r => r.Tree == tree.Key), terminal.Width));
         }
 
-        var damaged = rows.SelectMany(r => r.DamagedTrees.Select(t => (r.Server, Tree: t))).Distinct().ToLookup(d => d.Tree, d => d.Server);
         terminal.Render(new Markup($"trees: {string.Join(", ", report.Trees.Select(Name))}\n"));
         foreach (var obstacle in rows.Select(r => r.KeeperFeaturesObstacle).OfType<string>().Distinct(StringComparer.Ordinal))
         {
             terminal.Render(new Markup(Markup.Escape($"ClickHouse gets only ZooKeeper's operations, not the extensions of ClickHouse Keeper: {obstacle}") + "\n"));
         }
 
-        string Name(string tree) => damaged.Contains(tree)
-            ? $"[red]{Markup.Escape(tree)} (damaged on server {string.Join(", ", damaged[tree].Order())})[/]"
-            : Markup.Escape(tree);
+        string Name(string tree)
+        {
+            var notes = report.Servers
+                .GroupBy(s => s.Status?.DamagedTrees.Contains(tree) == true ? "damaged"
+                    : s.Status?.IncompleteTrees.Contains(tree) == true ? "incomplete"
+                    : null)
+                .Where(g => g.Key is not null)
+                .Select(g => $"{g.Key} on server {string.Join(", ", g.Select(s => s.Server.Id).Distinct().Order())}")
+                .Order(StringComparer.Ordinal)
+                .ToList();
+            return notes.Count > 0
+                ? $"[red]{Markup.Escape(tree)} ({string.Join("; ", notes)})[/]"
+                : Markup.Escape(tree);
+        }
+    }
+
+    /// <returns>Whether the active ensemble is known to run, and is merely not named on the command line.</returns>
+    private static async Task<bool> CheckStandbyAsync(
+        CommandContext context, ParseResult parsed, OnlyStandby standby, CancellationToken token)
+    {
+        var runs = await standby.IsActiveRunningAsync(context.ClientOptions(parsed), token);
+        await context.Terminal.Error.WriteLineAsync(
+            $"gk: {(runs ? "warning:" : "the active ensemble cannot be reached:")} only a standby answers, and it "
+            + "accepts no writes: see 'gk standby status'");
+        return runs;
+    }
+
+    /// <returns>Whether each tree has only one history.</returns>
+    private static async Task<bool> CheckHistoriesAsync(Terminal terminal, EnsembleReport report)
+    {
+        var split = report.Servers.Where(s => s.Status is not null).GroupBy(s => s.Tree, s => s.Status!.Summary)
+            .Where(tree => RecoveryPlan.For([.. tree]) is { HasSeveralHistories: true })
+            .ToList();
+        foreach (var tree in split)
+        {
+            await terminal.Error.WriteLineAsync($"gk: tree {tree.Key} has two histories: run 'gk recover'");
+        }
+
+        return split.Count == 0;
     }
 
     private static async Task WarnAsync(Terminal terminal, EnsembleReport report)
@@ -82,7 +115,7 @@ internal static class StatusCommand
 
         foreach (var server in report.Servers.Where(s => s.Status?.Damage is not null))
         {
-            if (HistoryOrigin.IsConflict(server.Status!.Damage))
+            if (server.Status!.Summary.Condition == ReplicaCondition.Foreign)
             {
                 await context.Terminal.Error.WriteLineAsync(
                     $"gk: server {server.Server.Id} cannot join tree {server.Tree}: {server.Status.Damage}");
@@ -100,7 +133,9 @@ internal static class StatusCommand
 
         if (!report.AllTreesServe && report.Servers.All(s => s.Status?.LeadershipObstacle is null))
         {
-            await context.Terminal.Error.WriteLineAsync("gk: not every tree has a leader that serves: start more servers until a majority runs, or wait for the election to end");
+            await context.Terminal.Error.WriteLineAsync(
+                "gk: not every tree has a leader that serves: start more servers until a majority runs, or wait for "
+                + "the election to end. If too many have lost their data, run 'gk recover'");
         }
     }
 }

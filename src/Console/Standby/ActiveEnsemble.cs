@@ -27,17 +27,12 @@ internal static class ActiveEnsemble
     /// <summary>Asks all servers of a connect string.</summary>
     /// <returns>
     /// The servers of the active ensemble that answer, or null if the list need not change; and whether only servers of
-    /// a standby answer. A single server is not asked.
+    /// a standby answer.
     /// </returns>
-    internal static async Task<(ConnectString? Servers, bool IsOnlyStandby)> FindAsync(
+    internal static async Task<(ConnectString? Servers, OnlyStandby? Standby)> FindAsync(
         GrainKeeperClientOptions options, CancellationToken token)
     {
         var servers = options.Servers.Servers;
-        if (servers.Count == 1)
-        {
-            return default;
-        }
-
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
         limit.CancelAfter(options.ConnectTimeout < _timeout ? options.ConnectTimeout : _timeout);
         var reports = await Task.WhenAll(servers.Select(async server =>
@@ -52,8 +47,9 @@ internal static class ActiveEnsemble
         }));
         token.ThrowIfCancellationRequested();
         var best = reports.Min(RankOf);
-        return best >= Rank.Standby || reports.All(r => r is null or { Pair: 0 }) ? (null, best == Rank.Standby)
-            : (options.Servers with { Servers = [.. servers.Where((_, i) => RankOf(reports[i]) == best)] }, false);
+        var standby = best == Rank.Standby ? new OnlyStandby([.. servers.Where((_, i) => reports[i] is null)]) : null;
+        return best >= Rank.Standby || reports.All(r => r is null or { Pair: 0 }) ? (null, standby)
+            : (options.Servers with { Servers = [.. servers.Where((_, i) => RankOf(reports[i]) == best)] }, null);
     }
 
     private static Rank RankOf(StandbyReport? report) => report switch
@@ -63,4 +59,22 @@ internal static class ActiveEnsemble
         { IsActive: false } or { Role: PairRole.Standby } => Rank.Standby,
         _ => Rank.Waiting,
     };
+}
+
+/// <summary>Of the servers in a connect string, only those of a standby answer.</summary>
+/// <param name="Silent">The named servers that do not answer.</param>
+internal sealed record OnlyStandby(ServerEndpoint[] Silent)
+{
+    private const int MaxContactAge = 5_000;
+
+    /// <summary>Whether the standby reaches the active ensemble, and the silent servers can be its own.</summary>
+    internal async Task<bool> IsActiveRunningAsync(GrainKeeperClientOptions options, CancellationToken token)
+    {
+        await using var client = new StandbyClient(options, []);
+        var own = await client.GetReportsAsync(token);
+        var down = own.Where(s => s.Report is null).Select(s => s.Server).ToList();
+        return Silent.Length <= down.Count
+            && Silent.All(named => down.Exists(s => named.Port == s.GatewayPort || named.Port == s.ClientPort))
+            && own.Any(s => s.Report?.ContactAge is >= 0 and < MaxContactAge);
+    }
 }

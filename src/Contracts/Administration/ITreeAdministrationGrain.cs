@@ -48,6 +48,14 @@ public interface ITreeAdministrationGrain : IGrainWithStringKey
     /// <summary>Answers a request from the other ensemble of an active/standby pair. The request is signed with the key that both ensembles share.</summary>
     [AlwaysInterleave, Alias("AskStandby")]
     Task<byte[]> AskStandby(byte[] question);
+
+    /// <summary>Passes an order of <c>gk recover</c> or <c>gk init</c> to this server's replica.</summary>
+    /// <param name="order">The encoded order.</param>
+    /// <param name="signature">Its signature with the ensemble's secret, which replaces the proofs; or empty.</param>
+    /// <param name="proofs">The caller's proofs of identity.</param>
+    /// <returns>The reason for a refusal in UTF-8; otherwise empty.</returns>
+    [AlwaysInterleave, Alias("Recover")]
+    Task<byte[]> Recover(byte[] order, byte[] signature, TransactionProof[] proofs);
 }
 
 /// <summary>A request to transfer a tree's leadership.</summary>

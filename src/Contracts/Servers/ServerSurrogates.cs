@@ -87,6 +87,8 @@ internal struct ServerStatusSurrogate
     [Id(27)] public string? SecurityWarning;
     [Id(28)] public string? ServerListWarning;
     [Id(29)] public string? SetAsideWarning;
+    [Id(30)] public string[]? IncompleteTrees;
+    [Id(31)] public byte[]? Summary;
 }
 
 [RegisterConverter]
@@ -124,6 +126,8 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         SecurityWarning = surrogate.SecurityWarning,
         ServerListWarning = surrogate.ServerListWarning,
         SetAsideWarning = surrogate.SetAsideWarning,
+        IncompleteTrees = surrogate.IncompleteTrees ?? [],
+        EncodedSummary = surrogate.Summary,
     };
 
     public ServerStatusSurrogate ConvertToSurrogate(in ServerStatus value) => new()
@@ -158,5 +162,7 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         SecurityWarning = value.SecurityWarning,
         ServerListWarning = value.ServerListWarning,
         SetAsideWarning = value.SetAsideWarning,
+        IncompleteTrees = value.IncompleteTrees,
+        Summary = value.EncodedSummary,
     };
 }

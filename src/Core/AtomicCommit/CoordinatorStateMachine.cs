@@ -283,7 +283,8 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         TimelineKind.Noted,
         "in doubt: a promotion or restore may have lost the decision");
 
-    private protected void Ignore(TransactionMessage message) => Note($"ignored as {State}: {message.Describe()}");
+    private protected void Ignore(TransactionMessage message) =>
+        Note($"ignored as {State}: {message.DescribeForOthers()}");
 
     /// <summary>Sends a message to the participants that have not acknowledged.</summary>
     private protected void SendToUnacknowledged(TransactionMessage message)

@@ -368,7 +368,8 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
 
     private protected void ForceDecision(Decision decision, string reason) => Force(new TransactionRecord.Decided(decision, Descriptor, reason));
 
-    private protected void Ignore(TransactionMessage message) => Note($"ignored as {State}: {message.Describe()}");
+    private protected void Ignore(TransactionMessage message) =>
+        Note($"ignored as {State}: {message.DescribeForOthers()}");
 
     private void OnPrepare(TransactionDescriptor terms, ReadOnlyMemory<byte> payload, int lockWait)
     {

@@ -19,6 +19,14 @@ public sealed record TimelineEntry(
     /// <summary>The description of the message or record, or the note. It contains no operations.</summary>
     public string Detail => Message?.Describe() ?? Record?.Describe() ?? Note ?? Kind.ToString();
 
+    /// <summary>Replaces <see cref="Detail"/> for users who may not see its reason; null if it has none.</summary>
+    public string? DetailForOthers =>
+        Message is TransactionMessage.Voted { Vote.Kind: VoteKind.No } ? Message.DescribeForOthers()
+        : Record is TransactionRecord.Decided { Reason.Length: > 0 } ? Record.DescribeForOthers()
+        : NoteForOthers;
+
+    internal string? NoteForOthers { get; init; }
+
     /// <summary>Returns <see cref="What"/> from its parts.</summary>
     public static string Format(TimelineKind kind, string? peer, string detail) => kind switch
     {

@@ -118,6 +118,9 @@ public abstract record TransactionMessage
         Nack m => $"Nack (promised {m.Promised})",
         _ => GetType().Name,
     };
+
+    /// <summary>The same without the reason of a No vote, which contains names of nodes, keys and values.</summary>
+    internal string DescribeForOthers() => this is Voted m ? $"Vote {m.Vote.Kind}" : Describe();
 }
 
 /// <summary>A message with its sender and receiver.</summary>

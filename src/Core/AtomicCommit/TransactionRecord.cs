@@ -64,6 +64,9 @@ public abstract record TransactionRecord
         PreCommitted => "pre-committed",
         _ => "end",
     };
+
+    /// <summary>The same without the reason of an abort, which contains names of nodes, keys and values.</summary>
+    internal string DescribeForOthers() => (this is Decided r ? r with { Reason = string.Empty } : this).Describe();
 }
 
 /// <summary>A record with its owner, so that several roles can share a log.</summary>

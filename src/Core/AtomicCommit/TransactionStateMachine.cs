@@ -216,7 +216,11 @@ public abstract class TransactionStateMachine
                 OnMessage(received.From, received.Message);
                 break;
             case TransactionInput.ResourcePrepared answer:
-                Trace(new TimelineEntry(Now.Wall, Self, TimelineKind.ResourceAnswered, Note: $"resource votes {answer.Vote}"));
+                Trace(new TimelineEntry(Now.Wall, Self, TimelineKind.ResourceAnswered)
+                {
+                    Note = $"resource votes {answer.Vote}",
+                    NoteForOthers = answer.Vote.Kind == VoteKind.No ? "resource votes No" : null,
+                });
                 OnResourcePrepared(answer);
                 break;
             case TransactionInput.ResourceFinished:
@@ -254,7 +258,8 @@ public abstract class TransactionStateMachine
         if (_forcing is { } record && token == _token)
         {
             OnLogUnknown();
-            var reason = $"it is unknown whether '{record.Describe()}' is in the log: the log must be read again";
+            var reason =
+                $"it is unknown whether '{record.DescribeForOthers()}' is in the log: the log must be read again";
             Emit(new TransactionEffect.Restart(reason), TimelineKind.Noted, reason);
             _isStopped = true;
         }

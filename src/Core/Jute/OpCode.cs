@@ -206,6 +206,9 @@ public enum OpCode
 
     /// <summary>Send a request from one ensemble of an active/standby pair to a replica of a tree in the other ensemble.</summary>
     AskStandby = 10_135,
+
+    /// <summary>Send an order of <c>gk recover</c> or <c>gk init</c> to one replica.</summary>
+    Recover = 10_140,
 }
 
 /// <summary>Classifies operation codes.</summary>

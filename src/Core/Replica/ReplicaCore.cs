@@ -120,7 +120,10 @@ public sealed class ReplicaCore : IZabApplication
         // ZabPeer receives this object before it is fully constructed. That is safe, because ZabPeer's constructor only reads properties that depend on _state.
         var committed = state.CommittedMembership?.Quorum is { } known && known.Version > configuration.Version ? known : configuration;
         var zab = options.Zab with { AdoptsConfigurations = !_listsTrees };
-        _peer = new ZabPeer(self, committed, zab, history, this, firstChannel);
+        _peer = new ZabPeer(self, committed, zab, history, this, firstChannel)
+        {
+            IsCopy = () => !_listsTrees && _standby!.Role == PairRole.Standby,
+        };
         _lineage = new TreeLineage(state, _peer, _listsTrees, () => _standby!.Epochs, ProposeOwn);
         _standby = new StandbyCoordinator(options, state, _peer, _lineage, _host, firstChannel << SessionBits)
         {
@@ -185,6 +188,12 @@ public sealed class ReplicaCore : IZabApplication
         Standby = _standby.Status,
     };
 
+    /// <inheritdoc cref="ZabPeer.Summary"/>
+    public ReplicaSummary Summary => _peer.Summary;
+
+    /// <inheritdoc cref="ZabPeer.NeedsSurvey"/>
+    public bool NeedsSurvey(ServerId peer) => _peer.NeedsSurvey(peer);
+
     private bool HasBackgroundWork =>
         _state.Tree.HasBackgroundWork || _connections.Watches.HasRemoved || _clients.IsSorting;
 
@@ -234,7 +243,7 @@ public sealed class ReplicaCore : IZabApplication
         _isServing,
         _options.Zab.IsWitness,
         _isShuttingDown,
-        _peer.HasDiverged);
+        _peer.IsExcluded);
 
     /// <summary>For tests that simulate a faulty server.</summary>
     internal ZabPeer Peer => _peer;

@@ -17,6 +17,7 @@ public sealed class QuorumPeer
     private ZabPhase _phase = ZabPhase.Election;
     private ServerId? _successor;
     private ServerId? _unresponsive;
+    private ServerId? _foreign;
     private int _failedLeaderships;
     private bool _hasAbstained;
     private bool _hasElected;
@@ -55,7 +56,7 @@ public sealed class QuorumPeer
                     // The election knows only one list. Servers that another one needs could abstain in turn forever.
                     failedToLead &= !(change.IsNeeded && _hasAbstained);
                     _hasAbstained |= failedToLead;
-                    _unresponsive = change.UnresponsiveLeader;
+                    (_unresponsive, _foreign) = (change.UnresponsiveLeader, change.ForeignLeader);
                     StartElection(new ElectionInput.StartLooking(change.LastLogged, change.CurrentEpoch, FailedToLead: failedToLead), isHistoryLost, effects);
                 }
                 else if (_phase == ZabPhase.Broadcast)
@@ -108,8 +109,20 @@ public sealed class QuorumPeer
 
     private void StartElection(ElectionInput.StartLooking question, bool isHistoryLost, List<Effect> effects)
     {
-        question = question with { Successor = _successor, UnresponsiveLeader = _unresponsive };
-        (_successor, _unresponsive) = (null, null);
+        question = question with
+        {
+            Successor = _successor,
+            UnresponsiveLeader = _unresponsive,
+            ForeignLeader = _foreign,
+        };
+        (_successor, _unresponsive, _foreign) = (null, null, null);
+        if (isHistoryLost && _hasElected)
+        {
+            // The operator's order, which has let this server vote, has ended.
+            _hasElected = false;
+            Withdraw(effects);
+        }
+
         Volatile.Write(ref _ticket, _ticket + 1);
         if (isHistoryLost)
         {

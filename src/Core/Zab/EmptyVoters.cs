@@ -7,10 +7,11 @@ namespace GrainKeeper.Core.Zab;
 /// new, or has lost transactions that it acknowledged and epochs that it promised.
 /// </summary>
 /// <remarks>
-/// A quorum of promises ends discovery in three cases. No server has a trace of a history, so the ensemble is new. Or
-/// the servers with data include a member of every quorum, so they have everything that was committed. Or all voters
-/// have promised, so no better history exists. An empty voter that joins later is synchronized only after a quorum
-/// without it has confirmed the leader, because it may have promised a later epoch to another leader.
+/// A quorum of promises ends discovery if the servers with data include a member of every quorum, so they have
+/// everything that was committed; or at the operator's order, when all connected voters have promised. Without
+/// <see cref="ZabOptions.ExplicitFounding"/>, it also does if no server has a trace of a history, or if all voters have
+/// promised; but never while another connected server has more data. An empty voter that joins later is synchronized
+/// only after a quorum without it has confirmed the leader, because it may have promised a later epoch to another one.
 /// </remarks>
 internal sealed class EmptyVoters
 {
@@ -33,17 +34,19 @@ internal sealed class EmptyVoters
     public bool IsFirstEpoch => !_epochExists;
 
     /// <summary>Whether the promises so far leave open that another voter has more committed transactions.</summary>
-    public bool NeedsMorePromises =>
-        _historyExists
-        && _empty.Count > 0
-        && !HaveAllCommits([.. _choice.Promised.Except(_empty)])
-        && Missing.Any();
+    public bool NeedsMorePromises => _peer.IsOrderedToLead
+        ? MayLackCommits && Missing.Any(_peer.Survey.IsConnected)
+        : (MayLackCommits && (NeedsOrder || (_historyExists && Missing.Any()))) || FindPeerWithMore() is not null;
 
     /// <summary>Whether a quorum may have committed transactions that none of the promising servers has.</summary>
     public bool MayHaveLostHistory =>
         _historyExists
         && _empty.Count + _lossAccepted.Count > 0
         && !_peer.History.Configurations.MeetsEveryQuorum([.. _choice.Promised.Except(_empty).Except(_lossAccepted)]);
+
+    private bool MayLackCommits => _empty.Count > 0 && !HaveAllCommits([.. _choice.Promised.Except(_empty)]);
+
+    private bool NeedsOrder => _peer.Options.ExplicitFounding && !_peer.IsCopy();
 
     private IEnumerable<ServerId> Missing =>
         _peer.History.Configurations.Voters.Except(_choice.Promised).Where(v => v != _emptyWitness);
@@ -84,14 +87,43 @@ internal sealed class EmptyVoters
         }
 
         ServerId[] missing = [.. Missing];
-        var reason = _choice.Obstacle
-            ?? $"server {string.Join(", ", _empty)} has no data and may have lost writes that only server "
-            + $"{string.Join(", ", missing)} has: start all voting servers. If one is lost permanently, "
-            + "see accept-loss (docs/use/operations.md)";
+        var reason = _choice.Obstacle ?? DescribeWait(missing);
         _peer.LeadershipObstacle = reason;
         _peer.AwaitsVoters = true;
         var witness = missing is [var only] && _peer.Configuration.IsWitness(only) ? only : (ServerId?)null;
         effects.Add(new ZabEffect.VotersAwaited(reason, witness, _peer.AcceptedEpoch));
+    }
+
+    /// <summary>Returns a connected server outside the quorum that has, or may have, more data than this one.</summary>
+    private ReplicaSummary? FindPeerWithMore()
+    {
+        var founds = _peer.CurrentEpoch == Epoch.None && _peer.LastLogged == Zxid.Zero;
+        var counted = _choice.Promised.Where(_peer.History.Configurations.IsParticipant);
+        return _lossAccepted.Count > 0 || !(founds || MayLackCommits) ? null : _peer.Survey.Connected
+            .Where(other => !counted.Contains(other.Server))
+            .FirstOrDefault(other => other.LastZxid > _peer.LastLogged || (founds && MayLackCommits
+                && (other.Condition == ReplicaCondition.Unknown || other.ProvesHistory(_peer.Configuration))));
+    }
+
+    private string DescribeWait(ServerId[] missing)
+    {
+        const string Recover = "'gk recover' (docs/use/recovery.md)";
+        var empty = string.Join(", ", _empty);
+        return FindPeerWithMore() switch
+        {
+            _ when _peer.IsOrderedToLead =>
+                $"server {string.Join(", ", missing.Where(_peer.Survey.IsConnected))} runs, but does not vote: "
+                + "check its log, or stop it",
+            { Condition: ReplicaCondition.Unknown } other => $"server {other.Server} has not reported its data yet",
+            { } other => $"server {other.Server} has data that the voting servers lack: run {Recover}",
+            _ when !_historyExists =>
+                $"server {empty} has no data: run 'gk init' if the ensemble is new; otherwise mount the volumes, and "
+                + "start all servers",
+            _ when missing.Length == 0 =>
+                $"server {empty} has no data and may have lost writes: mount its volume, or run {Recover}",
+            _ => $"server {empty} has no data and may have lost writes that only server {string.Join(", ", missing)} "
+                + $"has: start all voting servers. If one is lost permanently, run {Recover}",
+        };
     }
 
     /// <summary>

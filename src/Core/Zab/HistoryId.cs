@@ -45,23 +45,14 @@ public readonly record struct HistoryId
 /// <param name="EmptyReason">Valid only while the server has not entered an epoch.</param>
 public readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, EmptyReason EmptyReason)
 {
-    /// <summary>The first words of the problem that a server with data of another origin reports.</summary>
-    internal const string Conflict = "its data has another origin";
+    /// <summary>Begins the problem of a foreign replica. Version 0.4.0 recognizes it by these words.</summary>
+    public const string Conflict = "its data has another origin";
 
-    /// <summary>The first words of the problem that a server reports if its state has diverged.</summary>
-    internal const string Mismatch = "its data differs from that of the majority";
+    /// <summary>The same for a replica that has diverged.</summary>
+    public const string Mismatch = "its data differs from that of the majority";
 
     /// <summary>Only for transactions without an identity: a value of <see cref="OriginEvidence"/>, if any.</summary>
     public HistoryId Evidence { get; init; }
-
-    /// <summary>
-    /// Whether the problem in a server's status is data of another origin or diverged data, which no leader repairs.
-    /// </summary>
-    public static bool IsConflict(string? problem) =>
-        problem is not null && (problem.StartsWith(Conflict, StringComparison.Ordinal) || IsMismatch(problem));
-
-    /// <summary>Whether the problem in a server's status is diverged data.</summary>
-    public static bool IsMismatch(string problem) => problem.StartsWith(Mismatch, StringComparison.Ordinal);
 
     /// <summary>Whether the server has transactions of another history than the given one.</summary>
     public bool ConflictsWith(HistoryId other) => HasTransactions && other != HistoryId.None && Id != other

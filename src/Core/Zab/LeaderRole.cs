@@ -106,6 +106,16 @@ internal sealed class LeaderRole : PeerRole
         }
     }
 
+    /// <summary>Ends discovery if it has waited for a report of a peer, or for the operator.</summary>
+    public void ContinueDiscovery(Now now, List<Effect> effects)
+    {
+        TryEndDiscovery(now, effects);
+        if (Peer.Phase != ZabPhase.Discovery)
+        {
+            _learnerHealth.NoteProgress(now);
+        }
+    }
+
     public override void MessageReceived(ServerId from, ZabEnvelope envelope, Now now, List<Effect> effects)
     {
         if (!Learners.TryGet(from, out var link) || link.Channel.Number != envelope.Channel)

@@ -82,13 +82,16 @@ internal sealed class LearnerRole : PeerRole
     /// </summary>
     public bool DoubtsLeader { get; set; }
 
+    /// <inheritdoc cref="ZabEffect.RoleChanged.ForeignLeader"/>
+    public ServerId? ForeignLeader { get; private set; }
+
     public override void Enter(Now now, List<Effect> effects)
     {
         _lastMessageAt = _progressAt = now.Monotonic;
         _nextTick = now.Monotonic + Options.HeartbeatInterval;
         var info = new ZabMessage.FollowerInfo(
             History.AcceptedEpoch, _label == ReplicaRole.Observing, Peer.Configuration.Version, Options.IsWitness);
-        Send(Options.ChecksOrigin ? info with { Origin = History.ReportedOrigin } : info, effects);
+        Send(Options.ChecksOrigin ? info with { Origin = Peer.ReportedOrigin } : info, effects);
     }
 
     public override void Exit(string reason, List<Effect> effects)
@@ -386,16 +389,13 @@ internal sealed class LearnerRole : PeerRole
             History.Identify(m.Id, effects, m.IsProven);
             _identityToken = m is { Id.IsOriginal: true, IsEstablished: false } ? History.LastToken : long.MaxValue;
         }
-        else if (m.IsEstablished)
-        {
-            Peer.Exclude(_leader, m.Id);
-        }
-        else
+        else if (!m.IsEstablished || !Peer.TryYieldTo(_leader, m.Id))
         {
             // Either history may still get a quorum. Leaving only at the next tick limits the rate of attempts.
             _refusal = $"server {_leader} has data of another origin (history {m.Id}, here {History.Id}): "
-                + "start all voting servers";
+                + "start all voting servers, or run 'gk recover'";
             Peer.LeadershipObstacle = _refusal;
+            ForeignLeader = m.IsEstablished ? _leader : null;
         }
     }
 

@@ -45,7 +45,7 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
             _foreign.Add(learner);
             if (own == History.Id && !isEstablished && !History.Configurations.IsQuorumWithout(_foreign))
             {
-                peer.Exclude(learner, origin.Id);
+                StepDown(learner, origin.Id);
             }
 
             return false;
@@ -129,6 +129,19 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
             _id = peer.Options.NewHistoryId.WithOriginal(false);
             History.Identify(_id, effects);
             _creationToken = History.LastToken;
+        }
+    }
+
+    /// <summary>
+    /// Ends a leadership that cannot get a quorum. This server is excluded only if the others have one. Data without an
+    /// identity that belongs to a pair may still be recognized by their leader.
+    /// </summary>
+    private void StepDown(ServerId learner, HistoryId ofLearner)
+    {
+        var mayBeProven = History.Id == HistoryId.None && History.Evidence.OfPair != HistoryId.None;
+        if (mayBeProven || !History.Configurations.IsQuorum(_foreign) || !peer.TryYieldTo(learner, ofLearner))
+        {
+            peer.Leave($"server {learner} has data of another origin (history {ofLearner})", failedToLead: true);
         }
     }
 

@@ -128,7 +128,7 @@ internal sealed class StateComparison(ZabPeer peer, LearnerTable learners)
             var groups = _hashes.GroupBy(h => h.Value, h => h.Key).Select(g => string.Join(", ", g));
             Undecided = $"the data of server {string.Join(" differs from that of server ", groups)}, and no quorum "
                 + "agrees, so all continue to serve. Start the missing servers, or decide which data to keep "
-                + "(docs/use/operations.md)";
+                + "(docs/use/recovery.md)";
         }
         else if (_isConclusive)
         {

@@ -245,6 +245,7 @@ internal sealed class WitnessHistory(ZabPeer peer, EpochNegotiation choice)
     private void Abandon(string obstacle)
     {
         peer.LeadershipObstacle = obstacle;
+        peer.IsBehindWitness = true;
         if (IsDispensable)
         {
             choice.Obstacle = obstacle;

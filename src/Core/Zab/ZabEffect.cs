@@ -118,7 +118,10 @@ public abstract record ZabEffect : Effect
         /// Whether this server's history has another origin, or its state has diverged. The server takes no further
         /// part in the tree, and <see cref="Reason"/> has the remedy.
         /// </summary>
-        public bool IsExcluded { get; init; }
+        public bool IsExcluded => Condition is ReplicaCondition.Foreign or ReplicaCondition.Diverged;
+
+        /// <summary>The condition of this server's data.</summary>
+        public ReplicaCondition Condition { get; init; }
 
         /// <summary>
         /// Whether this looking server's disk hangs. It takes no part in elections until a further change reports that
@@ -128,5 +131,8 @@ public abstract record ZabEffect : Effect
 
         /// <summary>The elected server that this server has tried to follow without an answer, or null.</summary>
         public ServerId? UnresponsiveLeader { get; init; }
+
+        /// <summary>The serving leader that has refused this server because it has another history, or null.</summary>
+        public ServerId? ForeignLeader { get; init; }
     }
 }

@@ -77,6 +77,21 @@ public abstract record ZabInput
     /// <param name="Epoch">The epoch of the request.</param>
     public sealed record WitnessIsEmpty(ServerId Witness, Epoch Epoch) : ZabInput;
 
+    /// <summary>
+    /// Reports what a peer has of the tree. The host reports <see cref="ReplicaCondition.Unknown"/> when the peer
+    /// connects, and then asks it repeatedly while <see cref="ZabPeer.NeedsSurvey"/> is true.
+    /// </summary>
+    /// <param name="Peer">The peer.</param>
+    /// <param name="Summary">Its report; null if it has disconnected.</param>
+    public sealed record PeerSurveyed(ServerId Peer, ReplicaSummary? Summary) : ZabInput;
+
+    /// <summary>
+    /// The operator lets a server lead with the voters that run, even if they need a copy. The order is not stored. It
+    /// ends when the tree serves, or after the init timeout, so it never covers a later loss.
+    /// </summary>
+    /// <param name="Leader">The <see cref="RecoveryPlan.Leader"/>.</param>
+    public sealed record RecoveryOrdered(ServerId Leader) : ZabInput;
+
     /// <summary><see cref="ZabPeer.NextDeadline"/> has passed.</summary>
     public sealed record Tick : ZabInput;
 }

@@ -70,6 +70,11 @@ public sealed record ZabOptions
     /// </summary>
     public HistoryId NewHistoryId { get; init; }
 
+    /// <summary>
+    /// Whether empty servers found a history, or accept a loss, only at the operator's order. Default false.
+    /// </summary>
+    public bool ExplicitFounding { get; init; }
+
     /// <summary>Whether the state is hashed and compared with other servers (digest.enabled). Default true.</summary>
     public bool Digest { get; init; } = true;
 

@@ -36,9 +36,9 @@ public sealed class ZabPeer
     private string? _leaving;
     private bool _failedToLead;
     private bool _restarting;
-    private bool _isExcluded;
     private bool _isWithdrawn;
-    private string? _mismatch;
+    private (ReplicaCondition Condition, string Reason)? _exclusion;
+    private (ServerId Leader, long Until)? _order;
     private CopiedState? _copiedState;
     private long _channels;
     private long _requests;
@@ -72,6 +72,7 @@ public sealed class ZabPeer
         _stall = new StallDetector(options);
         _disk = new DiskMonitor(History, options);
         StalledQuorum = new StalledQuorumCheck(this);
+        Survey = new PeerSurvey(this);
         _channels = firstChannel;
         _role = new LookingRole(this);
         _acceptedBefore = AcceptedEpoch;
@@ -100,7 +101,27 @@ public sealed class ZabPeer
     public HistoryId HistoryId => History.Id;
 
     /// <summary>Whether this server has lost transactions that it acknowledged. Then it takes no part in elections, and waits for <see cref="ZabInput.EstablishedLeaderFound"/>.</summary>
-    public bool IsHistoryLost => History.IsLost;
+    /// <remarks>During <see cref="ZabInput.RecoveryOrdered"/> it votes like an empty server.</remarks>
+    public bool IsHistoryLost => Condition == ReplicaCondition.HistoryLost && _order is null;
+
+    /// <summary>The condition of this server's data.</summary>
+    public ReplicaCondition Condition => _exclusion?.Condition
+        ?? (History.IsLost ? ReplicaCondition.HistoryLost
+            : CurrentEpoch == Epoch.None ? ReplicaCondition.Empty
+            : ReplicaCondition.Complete);
+
+    /// <summary>What this server has of the tree.</summary>
+    public ReplicaSummary Summary => new(Self, Condition)
+    {
+        History = HistoryId,
+        AcceptedEpoch = AcceptedEpoch,
+        CurrentEpoch = CurrentEpoch,
+        LastZxid = LastLogged,
+        IsLoaded = true,
+        Serves = Phase == ZabPhase.Broadcast,
+        IsBehindWitness = IsBehindWitness,
+        Configuration = Configuration,
+    };
 
     /// <summary>
     /// The last zxid that was passed to the log. Election votes contain this zxid, although it may not be durable yet. That is safe, because
@@ -144,14 +165,18 @@ public sealed class ZabPeer
     /// <summary>A message that explains why a quorum is not enough for this server to lead, or null.</summary>
     public string? LeadershipObstacle { get; internal set; }
 
-    /// <summary>Whether this server was excluded because its state differs from that of a quorum.</summary>
-    public bool HasDiverged => _mismatch is not null;
+    /// <summary>Whether this server takes no part in the tree, because its data has diverged or is foreign.</summary>
+    public bool IsExcluded => _exclusion is not null;
 
     /// <summary>
-    /// The difference between states that this server knows, with the remedy, or null. Either this server has diverged,
-    /// or it leads servers that differ without a quorum for any state.
+    /// The difference between states that this server knows, with the remedy, or null. This server is excluded, has met
+    /// another history, or leads servers that differ without a quorum for any state.
     /// </summary>
-    public string? StateDifference => _mismatch ?? (_role as LeaderRole)?.Comparison.Undecided;
+    public string? StateDifference =>
+        _exclusion?.Reason ?? Survey.Conflict ?? (_role as LeaderRole)?.Comparison.Undecided;
+
+    /// <summary>Whether the host must ask a peer again for <see cref="ZabInput.PeerSurveyed"/>.</summary>
+    public bool NeedsSurvey(ServerId peer) => !Survey.IsSettled(peer);
 
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
     public long? NextDeadline => _restarting ? null
@@ -193,6 +218,24 @@ public sealed class ZabPeer
 
     internal StalledQuorumCheck StalledQuorum { get; }
 
+    internal PeerSurvey Survey { get; }
+
+    /// <summary>Whether the operator has ordered that the tree continues with this server's data.</summary>
+    internal bool IsOrderedToLead => _order?.Leader == Self;
+
+    /// <summary>Whether the tree only copies that of another ensemble, so that an empty start loses nothing.</summary>
+    internal Func<bool> IsCopy { get; init; } = static () => false;
+
+    /// <inheritdoc cref="ReplicaSummary.IsBehindWitness"/>
+    internal bool IsBehindWitness { get; set; }
+
+    /// <summary>The origin for a leader, which may not reach a peer with data that this empty server reaches.</summary>
+    internal HistoryOrigin ReportedOrigin =>
+        Condition == ReplicaCondition.Empty && History.Origin.EmptyReason == EmptyReason.Unknown
+            && Survey.Connected.Any(other => other.ProvesHistory(Configuration))
+            ? History.ReportedOrigin with { EmptyReason = EmptyReason.JoinedLater }
+            : History.ReportedOrigin;
+
     /// <summary>The highest acceptedEpoch that a learner has reported. The next epoch that this server proposes must exceed it, so that all these learners can follow.</summary>
     internal Epoch HighestAcceptedSeen { get; private set; }
 
@@ -230,6 +273,11 @@ public sealed class ZabPeer
         }
 
         _stall.Observe(_role.NextTick, now.Monotonic);
+        if (now.Monotonic > _order?.Until)
+        {
+            SetOrder(null, now, effects);
+        }
+
         Handle(input, now, effects);
         _disk.Observe(now);
         if (_disk.HasStopped)
@@ -264,7 +312,7 @@ public sealed class ZabPeer
             }
         }
 
-        if (Role == ReplicaRole.Looking && !_restarting && !_isExcluded && _isWithdrawn != DiskHangsSince.HasValue)
+        if (Role == ReplicaRole.Looking && !_restarting && !IsExcluded && _isWithdrawn != DiskHangsSince.HasValue)
         {
             Become(_role, Phase, _isWithdrawn ? "its disk works again" : "its disk hangs", now, effects);
         }
@@ -421,6 +469,7 @@ public sealed class ZabPeer
         RoleTransitions.Verify(Role, Phase, role.Role, phase);
         var entered = !ReferenceEquals(role, _role);
         var unresponsive = entered ? _role.UnresponsiveLeader : null;
+        var foreign = entered ? (_role as LearnerRole)?.ForeignLeader : null;
         if (entered)
         {
             AbandonCopiedState(effects);
@@ -440,14 +489,17 @@ public sealed class ZabPeer
         _isWithdrawn = Role == ReplicaRole.Looking && DiskHangsSince.HasValue;
         AbandonedTransfers = phase == ZabPhase.Broadcast ? 0 : AbandonedTransfers;
         LeadershipObstacle = phase == ZabPhase.Broadcast ? null : LeadershipObstacle;
+        IsBehindWitness &= phase != ZabPhase.Broadcast;
+        _order = phase == ZabPhase.Broadcast ? null : _order;
         Application.RoleChanged(Role, Phase, Leader, now, effects);
         effects.Add(new ZabEffect.RoleChanged(Role, Phase, Leader, CurrentEpoch, LastLogged, reason, _failedToLead)
         {
             AwaitedVoters = AwaitsVoters && Role == ReplicaRole.Looking,
             IsNeeded = hasLed && !History.Configurations.IsQuorumWithout([Self]),
-            IsExcluded = _isExcluded,
+            Condition = Condition,
             DiskHangs = _isWithdrawn,
             UnresponsiveLeader = unresponsive,
+            ForeignLeader = foreign,
         });
         _failedToLead = false;
         AwaitsVoters = false;
@@ -462,22 +514,21 @@ public sealed class ZabPeer
     /// <param name="failedToLead">See <see cref="ZabEffect.RoleChanged.FailedToLead"/>.</param>
     internal void Leave(string reason, bool failedToLead = false) => (_leaving, _failedToLead) = (_leaving ?? reason, _failedToLead || failedToLead);
 
-    /// <summary>Ends the present role and takes no other, because the ensemble has another history.</summary>
-    internal void Exclude(ServerId other, HistoryId ofOther)
+    /// <summary>Reports a server whose history is another one, and has a quorum.</summary>
+    /// <returns>Whether this server is excluded now.</returns>
+    internal bool TryYieldTo(ServerId other, HistoryId ofOther)
     {
-        _isExcluded = true;
-        _leaving = $"{HistoryOrigin.Conflict} (history {History.Id}) than that of server {other} "
-            + $"(history {ofOther}), so it keeps its files and copies nothing. Stop the servers, move the unwanted "
-            + "data away, and start the server with the wanted data first (docs/use/operations.md)";
+        Survey.NoteQuorumOf(other, ofOther);
+        CompareHistories();
+        return IsExcluded;
     }
 
     /// <summary>Ends the present role and takes no other, because this server's state is wrong.</summary>
     internal void Exclude(ZabMessage.HashMismatch found)
     {
-        _isExcluded = true;
-        _leaving = _mismatch = $"{HistoryOrigin.Mismatch} (hash {found.Hash:x16} instead of {found.OfQuorum:x16} "
-            + $"after {found.At}), so it serves no clients and does not vote. Stop this server, move its data away, "
-            + "and start it (docs/use/operations.md)";
+        _leaving = $"{HistoryOrigin.Mismatch} (hash {found.Hash:x16} instead of {found.OfQuorum:x16} "
+            + $"after {found.At}), so it needs a copy. Check its memory and disk (docs/use/recovery.md)";
+        _exclusion = (ReplicaCondition.Diverged, _leaving);
     }
 
     /// <summary>Ends this core. The host builds another one from the data on the disk.</summary>
@@ -530,9 +581,25 @@ public sealed class ZabPeer
     {
         switch (input)
         {
+            case ZabInput.PeerSurveyed surveyed:
+                Survey.Note(surveyed.Peer, surveyed.Summary);
+                Reconsider(now, effects);
+                break;
+            case ZabInput.RecoveryOrdered order:
+                if (Phase != ZabPhase.Broadcast)
+                {
+                    SetOrder((order.Leader, now.Monotonic + Options.InitTimeout), now, effects);
+                    Survey.ForgetEarlierReports();
+                    Reconsider(now, effects);
+                }
+
+                break;
+            case ZabInput.Elected elected when History.IsLost && _order is { } own && own.Leader != elected.Leader:
+                SetOrder(null, now, effects);
+                break;
             case ZabInput.Elected elected:
                 // If this server has lost its history, ignore the result: the election relied on that history.
-                if (!History.IsLost && !_isExcluded)
+                if (!IsHistoryLost && !IsExcluded)
                 {
                     HandleElected(elected.Leader, now, effects);
                 }
@@ -591,6 +658,44 @@ public sealed class ZabPeer
     }
 
     private sealed record CopiedState(Zxid Zxid, IStateWriter Writer);
+
+    private void SetOrder((ServerId Leader, long Until)? order, Now now, List<Effect> effects)
+    {
+        var wasLost = IsHistoryLost;
+        _order = order;
+        if (wasLost != IsHistoryLost && _role is LookingRole)
+        {
+            Become(_role, Phase, wasLost ? "a recovery is ordered" : "the operator's order has ended", now, effects);
+        }
+    }
+
+    private void Reconsider(Now now, List<Effect> effects)
+    {
+        CompareHistories();
+        if (!IsLeaving && Phase == ZabPhase.Discovery)
+        {
+            (_role as LeaderRole)?.ContinueDiscovery(now, effects);
+        }
+    }
+
+    /// <summary>Excludes this server while another history prevails.</summary>
+    private void CompareHistories()
+    {
+        var rival = Survey.FindPrevailing();
+        if (rival is not null && !IsExcluded)
+        {
+            _leaving = $"{HistoryOrigin.Conflict} (history {History.Id}) than that of server {rival.Server} "
+                + $"(history {rival.History}), so it keeps its files and copies nothing. Run 'gk recover' to choose "
+                + "one (docs/use/recovery.md)";
+            _exclusion = (ReplicaCondition.Foreign, _leaving);
+        }
+        else if (rival is null && Condition == ReplicaCondition.Foreign)
+        {
+            _exclusion = null;
+            Survey.ForgetEarlierReports();
+            Leave("no other history prevails");
+        }
+    }
 
     private void HandleElected(ServerId leader, Now now, List<Effect> effects)
     {

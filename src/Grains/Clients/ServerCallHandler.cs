@@ -76,6 +76,9 @@ public sealed class ServerCallHandler(IGrainFactory grains)
             case OpCode.Migrate:
                 answer.Record(await MigrateAsync(body), MigrationCallCodec.Write);
                 break;
+            case OpCode.Recover:
+                answer.Bytes(await RecoverAsync(body));
+                break;
             case OpCode.ManageStandby or OpCode.AskStandby:
                 answer.Bytes(await AskStandbyAsync(type, body));
                 break;
@@ -180,6 +183,13 @@ public sealed class ServerCallHandler(IGrainFactory grains)
     {
         var reader = new CallReader(body.Span);
         return grains.GetGrain<ITreeAdministrationGrain>(Key(ref reader)).Migrate(reader.Record(MigrationCallCodec.ReadRequest));
+    }
+
+    private Task<byte[]> RecoverAsync(ReadOnlyMemory<byte> body)
+    {
+        var reader = new CallReader(body.Span);
+        return grains.GetGrain<ITreeAdministrationGrain>(Key(ref reader))
+            .Recover(reader.Bytes(), reader.Bytes(), reader.Records(TransactionCallCodec.ReadProof));
     }
 
     private Task<byte[]> AskStandbyAsync(OpCode type, ReadOnlyMemory<byte> body)

@@ -74,6 +74,8 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>, LeaderBalancer>();
         services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>, DataCapacity.Reporter>();
         services.AddSingleton<EnsembleAuthorization>();
+        services.AddSingleton<RecoveryService>();
+        services.AddSingleton<TreeReadiness>();
         services.AddSingleton<StandbyService>();
         services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(s => s.GetRequiredService<StandbyService>());
         services.AddSingleton<WritePauser>();

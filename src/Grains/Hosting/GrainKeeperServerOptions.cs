@@ -38,6 +38,9 @@ public sealed record GrainKeeperServerOptions
     /// <summary>See <see cref="ServerStatus.SecurityWarning"/>.</summary>
     internal string? SecurityWarning { get; init; }
 
+    /// <summary>Whether the ensemble's secret is configured. Otherwise any client can derive it.</summary>
+    internal bool HasPrivateSecret { get; init; }
+
     /// <summary>Returns the present <see cref="ServerStatus.ServerListWarning"/>.</summary>
     internal Func<string?>? FindServerListWarning { get; init; }
 

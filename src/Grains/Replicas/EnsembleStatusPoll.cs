@@ -4,6 +4,7 @@ using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
 
 namespace GrainKeeper.Grains.Replicas;
@@ -11,23 +12,41 @@ namespace GrainKeeper.Grains.Replicas;
 /// <summary>The status of the other voters. A replica that has lost its history polls them to find the leader, because it must not take part in an election.</summary>
 /// <param name="Leader">The server that is the established leader; null if there is no such server.</param>
 /// <param name="Epoch">The leader's epoch.</param>
-/// <param name="Promised">No server has ever promised an epoch above this one. Null unless all other voters have answered, because a leader promises an epoch to itself before it asks other servers.</param>
-internal sealed record EnsembleStatusPoll(ServerId? Leader, Epoch Epoch, Epoch? Promised)
+/// <param name="Promised">The highest epoch that the answering servers have promised.</param>
+/// <param name="HaveAllAnswered">
+/// Whether all other voters have answered. Then no candidate counts a promise above <paramref name="Promised"/>,
+/// because it promises an epoch to itself before it asks other servers.
+/// </param>
+internal sealed record EnsembleStatusPoll(ServerId? Leader, Epoch Epoch, Epoch Promised, bool HaveAllAnswered)
 {
     private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
 
-    /// <summary>Asks all other voters.</summary>
+    /// <summary>Asks all other servers. An observer may have become a voter without this server's knowledge.</summary>
     public static async Task<EnsembleStatusPoll> RunAsync(TreeContext context, CancellationToken cancellationToken)
     {
         var quorum = context.Ensemble.Quorum;
-        var others = quorum.Participants.Where(p => p != context.Self && quorum.WeightOf(p) > 0).ToList();
+        var others = quorum.Members.Select(m => m.Id).Where(p => p != context.Self).ToList();
         var answers = await Task.WhenAll(others.Select(o => AskAsync(context, o, cancellationToken)));
         var sound = answers.OfType<ServerStatus>().Where(s => s is { Damage: null, Role: not ServerRole.Stopped }).ToList();
         var leader = sound.Where(s => s is { Role: ServerRole.Leading, Phase: ServerPhase.Broadcast }).MaxBy(s => s.CurrentEpoch);
         return new EnsembleStatusPoll(
             leader is null ? null : new ServerId(leader.Server),
             new Epoch(leader?.CurrentEpoch ?? 0),
-            sound.Count == others.Count && sound.Count > 0 ? new Epoch(sound.Max(s => s.AcceptedEpoch)) : null);
+            new Epoch(sound.Select(s => s.AcceptedEpoch).DefaultIfEmpty().Max()),
+            others.Zip(answers).All(a => a.Second is not null || quorum.WeightOf(a.First) == 0));
+    }
+
+    /// <summary>Asks a server what it has of the tree. Without an answer in time, its condition is unknown.</summary>
+    public static async Task<ReplicaSummary> SummarizeAsync(
+        TreeContext context, ServerId server, TimeSpan? limit = null)
+    {
+        var summary = (await AskAsync(context, server, CancellationToken.None, limit))?.Summary;
+
+        // The server may still run a deleted tree of the same name. Version 0.4.0 does not report the creation.
+        return summary is not null
+            && (context.IsRoot || summary.Configuration is null || summary.Created == context.Created)
+            ? summary
+            : new ReplicaSummary(server, ReplicaCondition.Unknown);
     }
 
     /// <summary>Returns the vote and the election round of a leader; null if the server does not lead or does not answer.</summary>
@@ -50,12 +69,14 @@ internal sealed record EnsembleStatusPoll(ServerId? Leader, Epoch Epoch, Epoch? 
     public static async Task<bool> HasLostHistoryAsync(TreeContext context, ServerId server) =>
         await AskAsync(context, server, CancellationToken.None) is { Damage: not null, CurrentEpoch: 0 };
 
-    private static async Task<ServerStatus?> AskAsync(TreeContext context, ServerId server, CancellationToken cancellationToken)
+    private static async Task<ServerStatus?> AskAsync(
+        TreeContext context, ServerId server, CancellationToken cancellationToken, TimeSpan? limit = null)
     {
         try
         {
             return context.Liveness.IsUp(server)
-                ? await context.Grains.GetGrain<IZNodeTreeGrain>(ServerGrainKey.Format(context.Tree, server)).GetStatus().WaitAsync(StatusTimeout, cancellationToken)
+                ? await context.Grains.GetGrain<IZNodeTreeGrain>(ServerGrainKey.Format(context.Tree, server))
+                    .GetStatus().WaitAsync(limit ?? StatusTimeout, cancellationToken)
                 : null;
         }
         catch (Exception e) when (e is not OperationCanceledException || !cancellationToken.IsCancellationRequested)

@@ -15,7 +15,7 @@ namespace GrainKeeper.Grains.Replicas;
 /// </summary>
 /// <param name="context">The tree.</param>
 /// <param name="election">Elects the leader.</param>
-/// <param name="loader">Reports whether the replica's data is damaged. The damage counts as repaired when the replica may vote again.</param>
+/// <param name="loader">Is notified of the replica's condition.</param>
 /// <param name="queue">Receives the answers of other servers.</param>
 /// <param name="step">Passes an input to the replica, for example an elected leader.</param>
 /// <param name="logger">The logger.</param>
@@ -40,9 +40,9 @@ internal sealed class LeadershipCoordinator(
     /// <summary>Passes an event to the <see cref="QuorumPeer"/>, and carries out the effects.</summary>
     public void HandleInput(QuorumPeerInput input)
     {
-        if (input is QuorumPeerInput.RoleChanged { Change: { IsExcluded: true } excluded })
+        if (input is QuorumPeerInput.RoleChanged { Change: var change })
         {
-            loader.OnExcluded(excluded.Reason);
+            loader.OnConditionChanged(change.Condition, change.Reason);
         }
 
         List<Effect> effects = [];
@@ -55,18 +55,12 @@ internal sealed class LeadershipCoordinator(
                     step(zabInput);
                     break;
                 case QuorumPeerEffect.ToElection(var electionInput, var ticket):
-                    if (electionInput is ElectionInput.StartLooking)
-                    {
-                        loader.OnRepaired();
-                    }
-
                     election.Post(electionInput, ticket);
                     break;
                 case QuorumPeerEffect.FindLeader(var ticket):
                     _ = AskAsync(ticket, () => FindLeaderAsync(ticket));
                     break;
                 case QuorumPeerEffect.RequestLeaderVote(var leader, var ticket):
-                    loader.OnRepaired();
                     logger.Log(
                         context.Options.Replica.Zab.IsWitness ? LogLevel.Information : LogLevel.Warning,
                         "Tree {Tree}: this server's replica has recovered its whole history from server {Leader}",

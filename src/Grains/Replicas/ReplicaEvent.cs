@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;
@@ -52,6 +53,12 @@ internal abstract record ReplicaEvent
 
     /// <summary>The root tree's replica on this server has reported a new state of the pair of active and standby ensembles.</summary>
     public sealed record RootStandbyChanged : ReplicaEvent;
+
+    /// <summary>A peer has reported what it has of the tree.</summary>
+    public sealed record PeerAnswered(PeerQuery Query, ReplicaSummary Summary) : ReplicaEvent;
+
+    /// <summary>The operator has sent an order.</summary>
+    public sealed record RecoveryOrdered(RecoveryOrder Order) : ReplicaEvent;
 
     /// <summary>The server shuts down.</summary>
     public sealed record ShutdownRequested(TaskCompletionSource Done) : ReplicaEvent;

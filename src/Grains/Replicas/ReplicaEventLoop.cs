@@ -69,6 +69,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     private ReplicaCore? _core;
     private ReplicaPeers? _peers;
     private ReplicaEffectExecutor? _effects;
+    private PeerSurveyor? _surveyor;
     private volatile int _generation;
     private volatile bool _serving;
 
@@ -114,6 +115,12 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     /// <summary>See <see cref="ReplicaLoader.Damage"/>.</summary>
     public string? Damage => _loader.Damage;
 
+    /// <inheritdoc cref="ReplicaLoader.Condition"/>
+    public ReplicaCondition Condition => _loader.Condition;
+
+    /// <summary>What this server has of the tree. On the activation's scheduler only.</summary>
+    public ReplicaSummary Summary => _loader.Summarize(ReadBetweenRounds(() => _core?.Summary));
+
     /// <summary>The loaded replica; null while loading.</summary>
     public LoadedReplica? Loaded => _loaded;
 
@@ -157,6 +164,8 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         var received = new StreamHandler(this, generation);
         _peers = new ReplicaPeers(_context.Transport, _context.Tree, _context.Created, received, new GrainCallTransport(_context, _loaded.Incarnation, received, _logger));
         _effects = new ReplicaEffectExecutor(_context, _core, _loaded.Storage, generation, Queue, Clients, TransactionLogClient, Standby, _leadership, Metrics, _treesListed, _logger);
+        _surveyor = new PeerSurveyor(_context, _core, Queue, Step);
+        _loader.OnConditionChanged(_core.Summary.Condition, "its history is lost and must be copied from a leader");
         _ensemble.Begin();
         _leadership.HandleInput(new QuorumPeerInput.Loaded(_loaded.Storage.Recovered.LastLogged, _loaded.Storage.Recovered.CurrentEpoch, _core.Status.IsHistoryLost));
         if (!_context.IsRoot && (_context.Standby.IsPaired || _context.Standby.State.Lineage != default))
@@ -252,6 +261,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _leadership.End();
         var (peers, loaded) = (_peers, _loaded);
         (_core, _effects, _peers, _loaded, _storageListener) = (null, null, null, null, null);
+        _surveyor = null;
         _inlineInputs.Clear();
         _stepEffects.Clear();
         _deferredEffects.Clear();
@@ -529,7 +539,9 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         }
     }
 
-    private ValueTask ReloadIfNeededAsync() => _effects!.RestartReason is { } reason ? ReloadAsync(reason) : ValueTask.CompletedTask;
+    private ValueTask ReloadIfNeededAsync() => _effects!.RestartReason is { } reason ? ReloadAsync(reason)
+        : _loader.MustReload ? ReloadAsync("its files must be set aside")
+        : ValueTask.CompletedTask;
 
     private async ValueTask ReloadAsync(string reason)
     {
@@ -559,6 +571,9 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
                     break;
                 case ReplicaEvent.InspectionRequested inspectionRequested:
                     inspectionRequested.Look(null);
+                    break;
+                case ReplicaEvent.RecoveryOrdered(var order):
+                    _loader.TryAccept(order, ofCore: null);
                     break;
                 case ReplicaEvent.ShutdownRequested shutdownRequested:
                     shutdownRequested.Done.TrySetResult();
@@ -618,7 +633,18 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             case ReplicaEvent.RootStandbyChanged:
                 Step(new ReplicaInput.RootStandbyChanged(_context.Standby.State));
                 break;
+            case ReplicaEvent.PeerAnswered(var query, var summary):
+                _surveyor!.OnAnswered(query, summary);
+                break;
+            case ReplicaEvent.RecoveryOrdered(var order):
+                if (_loader.TryAccept(order, _core!.Summary) && order.Step == RecoveryStep.Elect)
+                {
+                    Step(new ReplicaInput.Zab(new ZabInput.RecoveryOrdered(order.Leader)));
+                }
+
+                break;
             case ReplicaEvent.PeersChanged:
+                _surveyor!.OnPeersChanged();
                 Step(new ReplicaInput.ServerAddressesChanged(_context.Silos.All.ToDictionary(s => s.Key, s => s.Value.Endpoint.Address)));
                 Step(new ReplicaInput.OutdatedServersChanged(_context.Liveness.OutdatedPeers));
                 Step(new ReplicaInput.HoldSupportChanged(_context.Liveness.AllLogAttaches));

@@ -1,5 +1,6 @@
 using System.Net;
 using GrainKeeper.Contracts.Peers;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -76,6 +77,12 @@ internal sealed class ReplicaHost : IAsyncDisposable
     /// <summary>The problem with the replica's data; null if the data is intact.</summary>
     public string? Damage => _loop.Damage;
 
+    /// <inheritdoc cref="ReplicaLoader.Condition"/>
+    public ReplicaCondition Condition => _loop.Condition;
+
+    /// <inheritdoc cref="ReplicaEventLoop.Summary"/>
+    public ReplicaSummary Summary => _loop.Summary;
+
     /// <summary>The time in ms for which the present disk write has not finished; 0 without one.</summary>
     public long UnfinishedWriteTime => _loop.Loaded?.Storage.UnfinishedWriteTime ?? 0;
 
@@ -121,6 +128,9 @@ internal sealed class ReplicaHost : IAsyncDisposable
 
     /// <summary>Notifies the replica that the state of the pair of ensembles has changed on this server.</summary>
     public void RootStandbyChanged() => _loop.Post(new ReplicaEvent.RootStandbyChanged());
+
+    /// <summary>Carries out an order of the operator, unless the replica has changed since its report.</summary>
+    public void Recover(RecoveryOrder order) => _loop.Post(new ReplicaEvent.RecoveryOrdered(order));
 
     /// <summary>Starts a snapshot unless one is in progress.</summary>
     public void BeginSnapshot() => _loop.Post(new ReplicaInput.BeginSnapshot());

@@ -1,11 +1,13 @@
 using System.Security.Cryptography;
 using System.Text;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Replicas;
@@ -23,11 +25,23 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     /// <summary>The polling interval in milliseconds, for conditions that raise no event when they change.</summary>
     public const int RetryInterval = 500;
 
+    /// <summary>The number of init timeouts after which no candidate still counts a forgotten promise.</summary>
+    private const int TimeoutsOfPromise = 2;
+
     private ReplicaLoadTask? _begun = begun;
-    private volatile string? _damage;
+    private volatile State _state = new(new ReplicaSummary(context.Self, ReplicaCondition.Unknown), null);
+    private RecoveryOrder? _order;
+    private RecoveryOrder? _logged;
+    private long _stamp;
 
     /// <summary>The problem with the replica's data; null if the data is intact. From any thread.</summary>
-    public string? Damage => _damage;
+    public string? Damage => _state.Problem;
+
+    /// <summary>The condition of the replica's data. From any thread.</summary>
+    public ReplicaCondition Condition => _state.Files.Condition;
+
+    /// <summary>Whether the files of the loaded replica must be replaced, which needs a further load.</summary>
+    public bool MustReload { get; private set; }
 
     private bool HasOthers => context.Ensemble.Quorum is var quorum && quorum.Participants.Any(p => p != context.Self && quorum.WeightOf(p) > 0);
 
@@ -39,6 +53,10 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     {
         while (true)
         {
+            _stamp = BitConverter.ToInt64(RandomNumberGenerator.GetBytes(sizeof(long)));
+            Set(ReplicaCondition.Unknown, Damage);
+            MustReload = false;
+            await CarryOutOrderAsync();
             var loading = _begun ?? new ReplicaLoadTask(context);
             _begun = null;
             connect(loading.Listener);
@@ -46,25 +64,26 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             {
                 var loaded = await loading.Result;
                 context.HadData = true;
-                _damage = loaded.Storage.Recovered.IsLost ? _damage ?? "its history is lost and must be copied from a leader" : null;
                 return (loaded, loading.Listener);
             }
             catch (EmptyWitnessException error)
             {
-                _damage = error.Message;
+                Set(ReplicaCondition.HistoryLost, error.Message);
                 logger.LogInformation("Tree {Tree}: {Reason}", context.Tree, error.Message);
                 await WaitUntilMendedAsync(stopping);
             }
-            catch (StorageException error) when (error is StorageCorruptException or WrongDirectoryException { IsDamaged: true } && (HasOthers || !context.IsRoot))
+            catch (StorageException error)
+                when (error is StorageCorruptException or WrongDirectoryException { IsDamaged: true }
+                    && (HasOthers || !context.IsRoot || context.Options.Replica.Zab.ExplicitFounding))
             {
                 context.HadData |= error is not WrongDirectoryException { IsForeign: true };
-                _damage = error.Message;
+                _state = new State(await Task.Run(() => Inspect(error), stopping), error.Message);
                 logger.LogCritical(
                     "Tree {Tree}: this server's replica is damaged and unavailable; other trees are not affected. As soon as a quorum of the other servers serves the tree, the replica is rebuilt from their leader. {Damage}",
                     context.Tree, error.Message);
                 await WaitUntilMendedAsync(stopping);
             }
-            catch (DirectoryInUseException) when (_damage is not null)
+            catch (DirectoryInUseException) when (Damage is not null)
             {
                 // An administrator is repairing the data manually.
                 turnAway();
@@ -77,22 +96,24 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         }
     }
 
-    /// <summary>Called when the replica has its whole history again.</summary>
-    public void OnRepaired() => _damage = null;
-
-    /// <summary>Called when the replica's data turns out to be of another origin, or to have diverged.</summary>
-    public void OnExcluded(string reason)
+    /// <summary>Called when the core is created, and when its role changes.</summary>
+    public void OnConditionChanged(ReplicaCondition condition, string reason)
     {
-        _damage = reason;
-        logger.LogCritical("Tree {Tree}: this server cannot join the others: {Reason}", context.Tree, reason);
-        if (!HistoryOrigin.IsMismatch(reason))
+        if (condition is not (ReplicaCondition.Foreign or ReplicaCondition.Diverged))
         {
+            Set(condition, condition == ReplicaCondition.HistoryLost ? Damage ?? reason : null);
             return;
         }
 
+        Set(condition, reason);
+        logger.LogCritical("Tree {Tree}: this server cannot join the others: {Reason}", context.Tree, reason);
         try
         {
-            DamagedReplicaQuarantine.MarkDiverged(context.Directory);
+            if (condition == ReplicaCondition.Diverged)
+            {
+                DamagedReplicaQuarantine.MarkDiverged(context.Directory);
+                MustReload = true;
+            }
         }
         catch (Exception error) when (error is StorageException or IOException or UnauthorizedAccessException)
         {
@@ -103,6 +124,37 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         }
     }
 
+    /// <summary>Returns what this server has of the tree.</summary>
+    /// <param name="ofCore">The summary of the core; null while none runs.</param>
+    public ReplicaSummary Summarize(ReplicaSummary? ofCore)
+    {
+        var state = _state;
+        var summary = ofCore ?? (state.IsWaiting ? state.Files : new(context.Self, ReplicaCondition.Unknown));
+        return summary with { Created = context.Created, Stamp = _stamp ^ summary.CurrentEpoch.Value };
+    }
+
+    /// <summary>Accepts an order for the present state. The next load carries out a change of files.</summary>
+    public bool TryAccept(RecoveryOrder order, ReplicaSummary? ofCore)
+    {
+        if (order.Stamp != Summarize(ofCore).Stamp)
+        {
+            return false;
+        }
+
+        if (order != _logged)
+        {
+            logger.LogWarning(
+                "Tree {Tree}: the operator orders {Step}, to continue with the data of server {Leader}",
+                context.Tree,
+                order.Step,
+                order.Leader);
+        }
+
+        (_logged, _order) = (order, order.Step == RecoveryStep.Elect ? _order : order);
+        MustReload |= _order is not null;
+        return true;
+    }
+
     /// <summary>Releases the load that was passed to the constructor, if <see cref="LoadAsync"/> has not used it.</summary>
     public ValueTask DisposeAsync()
     {
@@ -111,17 +163,76 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         return begun?.DisposeAsync() ?? ValueTask.CompletedTask;
     }
 
+    private void Set(ReplicaCondition condition, string? problem) =>
+        _state = new State(new ReplicaSummary(context.Self, condition), problem);
+
+    private ReplicaSummary Inspect(StorageException error)
+    {
+        var options = LoadedReplica.StorageOf(context);
+        var condition = error is WrongDirectoryException { IsForeign: true } ? ReplicaCondition.Empty
+            : File.Exists(Path.Combine(options.Directory, FileNames.Diverged)) ? ReplicaCondition.Diverged
+            : ReplicaCondition.Damaged;
+        var readable = ReplicaSalvage.Inspect(options);
+        return new ReplicaSummary(context.Self, condition)
+        {
+            History = readable.Id,
+            AcceptedEpoch = DamagedReplicaQuarantine.FindPromisedEpoch(options)
+                ?? new Epoch(Math.Max(readable.CurrentEpoch.Value, readable.Extent.Epoch.Value)),
+            CurrentEpoch = readable.CurrentEpoch,
+            LastZxid = readable.Readable,
+            Extent = readable.Extent,
+        };
+    }
+
+    private async Task CarryOutOrderAsync()
+    {
+        if (_order is not { } order)
+        {
+            return;
+        }
+
+        _order = null;
+        var options = LoadedReplica.StorageOf(context);
+        try
+        {
+            if (order.Step == RecoveryStep.SetAside)
+            {
+                await Task.Run(
+                    () => DamagedReplicaQuarantine.GiveUp(DiskFileSystem.Instance, options, order.Promised, logger));
+            }
+            else
+            {
+                await Task.Run(() => ReplicaSalvage.Keep(options, logger));
+                await Task.Run(() => RestoredReplica.Mark(options.Directory));
+            }
+        }
+        catch (StorageException error)
+        {
+            logger.LogCritical("Tree {Tree}: the operator's order has failed: {Reason}", context.Tree, error.Message);
+        }
+    }
+
     private async Task WaitUntilMendedAsync(CancellationToken stopping)
     {
         var options = LoadedReplica.StorageOf(context);
         var directory = options.Directory;
         var found = Directory.GetLastWriteTimeUtc(directory);
+        var promisesEnd = Environment.TickCount64 + ((long)TimeoutsOfPromise * context.Options.Replica.Zab.InitTimeout);
         string? reported = null;
+        _state = _state with { IsWaiting = true };
         while (Directory.GetLastWriteTimeUtc(directory) == found || !Directory.Exists(directory))
         {
             turnAway();
+            if (_order is not null)
+            {
+                return;
+            }
+
+            var havePromisesEnded = Environment.TickCount64 > promisesEnd;
             var survey = await EnsembleStatusPoll.RunAsync(context, stopping);
-            if (survey.Leader is not null && (DamagedReplicaQuarantine.FindPromisedEpoch(options) ?? survey.Promised) is { } promised)
+            var bound = survey.HaveAllAnswered || havePromisesEnded ? survey.Promised : (Epoch?)null;
+            if (survey.Leader is not null
+                && (DamagedReplicaQuarantine.FindPromisedEpoch(options) ?? bound) is { } promised)
             {
                 try
                 {
@@ -143,6 +254,11 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             await Task.Delay(RetryInterval, stopping);
         }
     }
+
+    /// <param name="Files">The condition, and what is readable of files that cannot be loaded.</param>
+    /// <param name="Problem">The text for the operator.</param>
+    /// <param name="IsWaiting">Whether the load has failed, and waits for a leader or the operator.</param>
+    private sealed record State(ReplicaSummary Files, string? Problem, bool IsWaiting = false);
 }
 
 /// <summary>A replica that was loaded from disk.</summary>

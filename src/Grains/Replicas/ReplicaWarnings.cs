@@ -17,10 +17,10 @@ internal sealed class ReplicaWarnings(TreeContext context, ILogger logger)
     private long _nextDiskWarning;
     private string? _difference;
 
-    /// <summary>Logs a difference that no quorum decides. A server that has diverged logs its exclusion.</summary>
+    /// <summary>Logs each new difference between replicas.</summary>
     public void CheckReplicas(ReplicaStatus? status)
     {
-        var difference = status?.Role == ReplicaRole.Leading ? status.StateDifference : null;
+        var difference = status is null ? _difference : status.StateDifference;
         if (difference is not null && difference != _difference)
         {
             logger.LogError("Tree {Tree}: {Difference}", context.Tree, difference);

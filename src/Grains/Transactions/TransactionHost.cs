@@ -156,7 +156,8 @@ internal sealed class TransactionHost : IAsyncDisposable
         .ToArray());
 
     /// <summary>Returns the timeline of a transaction. Thread-safe.</summary>
-    public Task<TransactionLine[]> ShowAsync(TransactionId id) => InvokeAsync(() => Timeline.Of(id));
+    public Task<TransactionLine[]> ShowAsync(TransactionId id, bool withReasons = true) =>
+        InvokeAsync(() => Timeline.Of(id, withReasons));
 
     /// <summary>Runs a function in the executor, between two steps. After the host has stopped it still runs, without an incarnation. Thread-safe.</summary>
     public Task<T> InvokeAsync<T>(Func<T> work) => _executor.InvokeAsync(work);

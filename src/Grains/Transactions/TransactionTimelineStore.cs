@@ -19,24 +19,10 @@ internal sealed class TransactionTimelineStore(int server, string host, int limi
 {
     private const int MaxOfOne = 2_000;
     private const int MaxText = 4_096;
-    private const int Texts = 4;
+    private const int Texts = 5;
     private readonly Queue<TimelineBlocks.Block> _blocks = new();
     private TimelineBlocks.Block? _last;
     private int _lines;
-
-    /// <summary>Removes the reasons of a No vote from a line: they contain names of nodes, keys and values.</summary>
-    public static string WithoutReasons(string what)
-    {
-        foreach (var marker in (ReadOnlySpan<string>)["No (", "abort ("])
-        {
-            if (what.IndexOf(marker, StringComparison.Ordinal) is >= 0 and var at && !what.AsSpan(at + marker.Length).StartsWith("by hand)"))
-            {
-                return what[..(at + marker.Length - 2)];
-            }
-        }
-
-        return what;
-    }
 
     /// <summary>Adds a line.</summary>
     public void Add(TransactionId id, TimelineEntry entry)
@@ -47,7 +33,9 @@ internal sealed class TransactionTimelineStore(int server, string host, int limi
         }
 
         var (role, peer, detail) = (entry.Role.ToString(), entry.Peer?.ToString() ?? string.Empty, entry.Detail);
-        var characters = id.Home.Length + role.Length + peer.Length + Math.Min(detail.Length, MaxText);
+        var forOthers = entry.DetailForOthers ?? string.Empty;
+        var characters = id.Home.Length + role.Length + peer.Length + forOthers.Length
+            + Math.Min(detail.Length, MaxText);
         var needed = Header.Size + (Texts * sizeof(ushort)) + Encoding.UTF8.GetMaxByteCount(characters);
         if (_last is not { Data: { } data } block || data.Length - block.Length < needed || block.Lines > limit / 8)
         {
@@ -57,6 +45,7 @@ internal sealed class TransactionTimelineStore(int server, string host, int limi
         var rest = data.AsSpan(block.Length);
         MemoryMarshal.Write(rest, new Header(entry.At, id.Incarnation, id.Sequence, entry.Kind));
         rest = Write(Write(Write(Write(rest[Header.Size..], id.Home), role), peer), detail);
+        rest = Write(rest, forOthers);
         block.Length = data.Length - rest.Length;
         block.Lines++;
         _lines++;
@@ -78,7 +67,7 @@ internal sealed class TransactionTimelineStore(int server, string host, int limi
     }
 
     /// <summary>Returns the lines of a transaction, in order.</summary>
-    public TransactionLine[] Of(TransactionId id)
+    public TransactionLine[] Of(TransactionId id, bool withReasons)
     {
         var lines = new List<TransactionLine>();
         foreach (var block in _blocks)
@@ -88,7 +77,8 @@ internal sealed class TransactionTimelineStore(int server, string host, int limi
             {
                 var header = MemoryMarshal.Read<Header>(rest);
                 rest = Read(Read(Read(rest[Header.Size..], out var home), out var role), out var peer);
-                rest = Read(rest, out var detail);
+                rest = Read(Read(rest, out var detail), out var forOthers);
+                detail = withReasons || forOthers.IsEmpty ? detail : forOthers;
                 if (header.Sequence == id.Sequence && header.Incarnation == id.Incarnation && Text(home) == id.Home)
                 {
                     var what = lines.Count < MaxOfOne - 1
@@ -117,7 +107,7 @@ internal sealed class TransactionTimelineStore(int server, string host, int limi
 
     private static string Text(ReadOnlySpan<byte> bytes) => Encoding.UTF8.GetString(bytes);
 
-    /// <summary>The start of an event. The home, the role, the peer and the detail follow as texts.</summary>
+    /// <summary>The start of an event. The home, the role, the peer and both details follow as texts.</summary>
     [StructLayout(LayoutKind.Sequential, Pack = 1)]
     private readonly record struct Header(long At, long Incarnation, long Sequence, TimelineKind Kind)
     {

@@ -123,7 +123,7 @@ internal sealed class TransactionQueries(TransactionHosts servers, UnfinishedTra
             return [];
         }
 
-        var lines = (await Task.WhenAll(servers.Hosts.Select(h => h.ShowAsync(id)))).SelectMany(l => l).Concat(await logs.ShowAsync(id));
-        return withReasons ? [.. lines] : [.. lines.Select(l => l with { What = TransactionTimelineStore.WithoutReasons(l.What) })];
+        var hosted = await Task.WhenAll(servers.Hosts.Select(h => h.ShowAsync(id, withReasons)));
+        return [.. hosted.SelectMany(l => l), .. await logs.ShowAsync(id)];
     }
 }

@@ -1,11 +1,13 @@
 using System.Collections.Concurrent;
 using System.Net;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
@@ -25,6 +27,7 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
 
     private readonly ConcurrentDictionary<string, TreeHost> _trees = new(StringComparer.Ordinal);
     private volatile string[] _names = [];
+    private volatile bool _areAllStarted;
 
     /// <summary>The trees with unfinished transactions.</summary>
     public TreeUsage Use { get; } = new();
@@ -46,6 +49,20 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
 
     /// <summary>The names of the trees with a damaged replica on this server, sorted.</summary>
     public string[] Damaged => [.. _trees.Values.Where(t => t.Replica?.Damage is not null).Select(t => t.Context.Tree).Order(StringComparer.Ordinal)];
+
+    /// <inheritdoc cref="Contracts.Servers.ServerStatus.IncompleteTrees"/>
+    public string[] Incomplete =>
+    [
+        .. _names.Where(tree => Find(tree)?.Replica?.Leader is null && (GetCondition(tree) != ReplicaCondition.Complete
+            || GetLatestSample(tree)?.Status is { Phase: ZabPhase.Synchronization, Role: not ReplicaRole.Leading })),
+    ];
+
+    /// <summary>Whether the trees of a committed list have been added since the root tree was loaded.</summary>
+    public bool AreAllStarted
+    {
+        get => _areAllStarted;
+        set => _areAllStarted = value;
+    }
 
     /// <summary>Called for every replica that is started. Set it before the first tree is added.</summary>
     public Action<TreeHost, ReplicaHost>? ReplicaStarted { get; set; }
@@ -91,6 +108,9 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
 
     /// <inheritdoc/>
     public string? GetDamage(string tree) => Find(tree)?.Replica?.Damage;
+
+    /// <inheritdoc/>
+    public ReplicaCondition GetCondition(string tree) => Find(tree)?.Replica?.Condition ?? ReplicaCondition.Unknown;
 
     /// <inheritdoc/>
     public long GetUnfinishedWriteTime(string tree) => Find(tree)?.Replica?.UnfinishedWriteTime ?? 0;
@@ -177,6 +197,11 @@ public interface ITreeStatusSource
 
     /// <summary>Returns the damage to the data of the tree's replica; null if it is undamaged.</summary>
     string? GetDamage(string tree);
+
+    /// <summary>Returns the condition of the data of the tree's replica.</summary>
+    ReplicaCondition GetCondition(string tree) => GetDamage(tree) is not null ? ReplicaCondition.Damaged
+        : IsLoaded(tree) ? ReplicaCondition.Complete
+        : ReplicaCondition.Unknown;
 
     /// <summary>The time in ms for which a tree's present disk write has not finished; 0 without one.</summary>
     long GetUnfinishedWriteTime(string tree) => 0;

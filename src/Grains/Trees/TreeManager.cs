@@ -3,6 +3,7 @@ using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Reconfiguration;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
@@ -46,6 +47,9 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
     private Dictionary<string, Zxid> _wanted = [];
     private Zxid? _earlierEnd;
     private bool _hadLog;
+    private bool _wasRootEmptied;
+    private bool _isListCommitted;
+    private bool _isSuspended;
     private TreeListing? _listed;
     private Task _loop = Task.CompletedTask;
     private Task? _shutdown;
@@ -254,6 +258,8 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         lock (_gate)
         {
             _listed = listing;
+            _trees.AreAllStarted &= listing.IsCommitted;
+            _wasRootEmptied |= listing is { IsCommitted: false, Trees.Count: 0 } && listing.Recovered == Zxid.Zero;
         }
 
         _work.Set();
@@ -270,6 +276,9 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
                 {
                     listed = _listed;
                     _listed = null;
+
+                    // The root tree's earlier log may belong to another history.
+                    (_earlierEnd, _wasRootEmptied) = (_wasRootEmptied ? null : _earlierEnd, false);
                 }
 
                 if (listed is not null)
@@ -277,7 +286,17 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
                     await ReconcileAsync(listed);
                 }
 
-                StartWanted();
+                _isSuspended = _trees.GetCondition(TreeName.Root) == ReplicaCondition.Foreign
+                    || (_isSuspended && listed is not { IsCommitted: true });
+                if (_isSuspended)
+                {
+                    await SuspendAsync();
+                }
+                else
+                {
+                    StartWanted();
+                }
+
                 var started = await ActivateAsync();
                 await _work.WaitAsync(started ? SupervisionInterval : RetryDelay);
             }
@@ -316,7 +335,18 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
             await StopUnlistedAsync(wanted);
         }
 
-        _wanted = wanted;
+        (_wanted, _isListCommitted) = (wanted, listing.IsCommitted);
+    }
+
+    /// <summary>Stops the trees of a history that must not serve, and keeps their files.</summary>
+    private async Task SuspendAsync()
+    {
+        _trees.AreAllStarted = false;
+        foreach (var tree in _trees.All.Where(t => !t.Context.IsRoot).ToList())
+        {
+            _trees.Remove(tree);
+            await tree.StopAsync(0, CancellationToken.None);
+        }
     }
 
     /// <summary>Starts the listed trees that are not running yet. If the process is nearly out of file descriptors, new trees wait, because starting one could stop the server with all its trees.</summary>
@@ -348,6 +378,10 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         }
 
         _trees.Use.CanAddTree = shortage is null && _wanted.Count < _options.MaxTrees - 1;
+        lock (_gate)
+        {
+            _trees.AreAllStarted |= _isListCommitted && _listed is null;
+        }
     }
 
     // Called only with a committed list. An uncommitted deletion at the end of this server's log may be truncated, and the data would then be missing.

@@ -64,6 +64,8 @@ public static class ServerCallCodec
         writer.Text(status.SecurityWarning);
         writer.Text(status.ServerListWarning);
         writer.Text(status.SetAsideWarning);
+        writer.Texts(status.IncompleteTrees);
+        writer.Bytes(status.EncodedSummary);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -99,5 +101,7 @@ public static class ServerCallCodec
         SecurityWarning = reader.OptionalText(),
         ServerListWarning = reader.OptionalText(),
         SetAsideWarning = reader.OptionalText(),
+        IncompleteTrees = reader.Texts(),
+        EncodedSummary = reader.Bytes(),
     };
 }

@@ -1,3 +1,6 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+
 namespace GrainKeeper.Contracts.Servers;
 
 /// <summary>The status of one server in one tree.</summary>
@@ -99,4 +102,31 @@ public sealed record ServerStatus
 
     /// <summary>The trees in which this server has set aside writes that may have been acknowledged; or null.</summary>
     public string? SetAsideWarning { get; init; }
+
+    /// <summary>The trees that this server must still load or copy, sorted; the same in every tree.</summary>
+    public string[] IncompleteTrees { get; init; } = [];
+
+    /// <summary>The encoded <see cref="Summary"/>. Servers of 0.4.0 or earlier send none.</summary>
+    internal byte[]? EncodedSummary { get; init; }
+
+    /// <summary>What the server has of the tree. Only this property interprets the texts of earlier versions.</summary>
+    internal ReplicaSummary Summary => EncodedSummary is { Length: > 0 } bytes
+        ? ReplicaSummary.Decode(bytes)
+        : new(new ServerId(Server), TranslateCondition())
+        {
+            AcceptedEpoch = new Epoch(AcceptedEpoch),
+            CurrentEpoch = new Epoch(CurrentEpoch),
+            LastZxid = new Zxid(LastZxid),
+            IsLoaded = Role != ServerRole.Stopped,
+            Serves = Phase == ServerPhase.Broadcast,
+        };
+
+    private ReplicaCondition TranslateCondition() => Damage switch
+    {
+        null when Role == ServerRole.Stopped => ReplicaCondition.Unknown,
+        null => CurrentEpoch == 0 ? ReplicaCondition.Empty : ReplicaCondition.Complete,
+        _ when Damage.StartsWith(HistoryOrigin.Conflict, StringComparison.Ordinal) => ReplicaCondition.Foreign,
+        _ when Damage.StartsWith(HistoryOrigin.Mismatch, StringComparison.Ordinal) => ReplicaCondition.Diverged,
+        _ => ReplicaCondition.HistoryLost,
+    };
 }

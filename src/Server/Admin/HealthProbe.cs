@@ -22,6 +22,16 @@ internal sealed class HealthProbe(IServiceProvider services, ITreeStatusSource t
 
     private readonly ConcurrentDictionary<string, ReplicaProbe> _probes = new(StringComparer.Ordinal);
 
+    /// <summary>Returns the health of the root tree, unless this server still loads or copies another tree.</summary>
+    public async Task<HealthReport?> CheckServerAsync()
+    {
+        var root = await CheckAsync(Root);
+        return root?.Health is ServerHealth.Ready or ServerHealth.Standby
+            && services.GetService<TreeReadiness>() is { } others && await others.FindObstacleAsync() is { } obstacle
+            ? new HealthReport(ServerHealth.CatchingUp, obstacle, root.Role)
+            : root;
+    }
+
     /// <summary>Returns the health of the server's replica of a tree; null if the server does not have the tree.</summary>
     public async Task<HealthReport?> CheckAsync(string tree)
     {
@@ -38,7 +48,9 @@ internal sealed class HealthProbe(IServiceProvider services, ITreeStatusSource t
         var status = trees.IsLoaded(tree) ? await _probes.GetOrAdd(tree, name => new ReplicaProbe(name, replicas)).QueryAsync() : null;
         var isUp = services.GetRequiredService<IPeerLiveness>().IsUp;
         var (isLoaded, damage) = (trees.IsLoaded(tree), trees.GetDamage(tree));
-        var health = HealthEvaluator.Evaluate(tree, isLoaded, damage, status, ensemble.Quorum, isUp);
+        var health = trees.GetCondition(tree) == ReplicaCondition.Foreign
+            ? new HealthReport(ServerHealth.Broken, $"this server cannot join tree {tree}: {damage}")
+            : HealthEvaluator.Evaluate(tree, isLoaded, damage, status, ensemble.Quorum, isUp);
         return health.Health == ServerHealth.WithoutQuorum && !ensemble.Text.IsEmpty
             ? health with { Reason = $"{health.Reason}. The addresses are those of {EnsembleDirectory.FileName}" }
             : health;
@@ -74,11 +86,6 @@ internal static class HealthEvaluator
         if (status is { Serving: true })
         {
             return new HealthReport(ServerHealth.Ready, status.Role == ReplicaRole.Leading ? $"leads tree {tree}" : $"follows server {status.Leader} in tree {tree}", status.Role);
-        }
-
-        if (HistoryOrigin.IsConflict(damage))
-        {
-            return new HealthReport(ServerHealth.Broken, $"this server cannot join tree {tree}: {damage}");
         }
 
         if (damage is not null && status is null or { IsHistoryLost: true })
@@ -118,6 +125,14 @@ internal static class HealthEvaluator
                     ServerHealth.WithoutQuorum,
                     $"this server has no data of tree {tree}, so it cannot complete a majority: "
                         + $"start server {string.Join(", ", missing)}",
+                    status.Role);
+            }
+
+            if (status.CurrentEpoch == Epoch.None && quorum.Contains(leader))
+            {
+                return new HealthReport(
+                    ServerHealth.CatchingUp,
+                    $"this server needs a copy of tree {tree} from server {leader}: 'gk status' shows whether it leads",
                     status.Role);
             }
 

@@ -28,7 +28,7 @@ internal sealed class HealthRoutes(HealthProbe probe, IMachineMonitor machine) :
             return;
         }
 
-        var report = await probe.CheckAsync(tree.Length == 0 ? HealthProbe.Root : tree);
+        var report = await (tree.Length == 0 ? probe.CheckServerAsync() : probe.CheckAsync(tree));
         if (report is null)
         {
             await AdminResponse.TextAsync(context, StatusCodes.Status404NotFound, "this server does not have the tree");

@@ -24,10 +24,14 @@ public static class ServerHealthChecks
 /// <summary>Healthy while the server serves a tree, like <c>readyz</c>.</summary>
 internal sealed class ServerHealthCheck(HealthProbe probe, string tree) : IHealthCheck
 {
-    public async Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default) => await probe.CheckAsync(tree) switch
+    public async Task<HealthCheckResult> CheckHealthAsync(
+        HealthCheckContext context, CancellationToken cancellationToken = default) => await CheckAsync() switch
     {
         { Health: ServerHealth.Ready } ready => HealthCheckResult.Healthy(ready.Reason),
         { } other => new HealthCheckResult(context.Registration.FailureStatus, $"{other.Name}: {other.Reason}"),
         null => new HealthCheckResult(context.Registration.FailureStatus, "this server does not have the tree"),
     };
+
+    private Task<HealthReport?> CheckAsync() =>
+        tree == TreeName.Root ? probe.CheckServerAsync() : probe.CheckAsync(tree);
 }

@@ -33,8 +33,13 @@ internal static class StorageKeys
                 "commitLogCount", "transactions", nameof(ZabOptions.RecentTxns), "recent transactions in memory for followers that reconnect",
                 (o, v) => o with { RecentTxns = (int)v }) with { Below = 500, Above = NumberKey.Nearest },
             KeyFactories.Zab.Switch(
-                "digest.enabled", o => o.Digest, "[compare the replicas](operations.md#replicas-that-differ) by a hash",
+                "digest.enabled", o => o.Digest, "[compare the replicas](recovery.md#replicas-that-differ) by a hash",
                 (o, on) => o with { Digest = on }),
+            KeyFactories.Zab.Switch(
+                "explicitFounding",
+                o => o.ExplicitFounding,
+                "empty servers [wait for `gk init` or `gk recover`](recovery.md#founding). Set it on all servers",
+                (o, on) => o with { ExplicitFounding = on }),
             SnapshotsToRetain,
             PurgeInterval,
             KeyFactories.Storage.Number("log.segmentBytes", "bytes", nameof(StorageOptions.SegmentBytes), "size of a log file", (o, v) => o with { SegmentBytes = (int)v }),

@@ -93,6 +93,9 @@ public static class GrainKeeperServer
         ClientMemory = configuration.Clients.Memory,
         Transactions = configuration.Transactions,
         Sasl = MechanismOf(configuration.Clients.Sasl),
+        HasPrivateSecret = configuration.Secret.Length >= EnsembleSecret.MinBytes
+            && configuration.Secret.Span.SequenceEqual(configuration.Replica.Secret.Span)
+            && !configuration.Secret.Span.SequenceEqual(EnsembleSecret.Derive(configuration.ClusterId)),
         SecurityWarning = TlsKeys.FindPlaintextWarning(configuration)?.ToString(),
 
         // A standalone server publishes no member list, like ZooKeeper's standalone server.

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Hosting;
@@ -27,7 +28,8 @@ internal static class AcceptLossCommand
             Description = "Keeps an intact replica of a stopped server, and states that it is an older copy",
         };
         command.Add(restored);
-        command.SetAction(parse => Run(parse.GetValue(directory)!, parse.GetValue(yes), parse.GetValue(restored)));
+        command.SetAction(parse => Run(
+            TreePath.Resolve(parse.GetValue(directory)!), parse.GetValue(yes), parse.GetValue(restored)));
         return command;
     }
 
@@ -58,11 +60,37 @@ internal static class AcceptLossCommand
             Console.WriteLine($"The replica in {directory} is now empty, and votes. Its damaged files are kept there as damaged-*. If the server is running, it continues automatically; otherwise start it.");
             return ExitCodes.Stopped;
         }
+        catch (DirectoryInUseException e)
+        {
+            Console.Error.WriteLine(
+                $"error: {e.Message.ReplaceLineEndings(" ")}. On running servers, use 'gk recover'");
+            return ExitCodes.CannotStart;
+        }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             Console.Error.WriteLine("error: " + e.Message.ReplaceLineEndings(" "));
             return ExitCodes.CannotStart;
         }
+    }
+}
+
+/// <summary>Lets commands name <c>trees/NAME</c>, although the directory is <c>trees/NAME@CREATED</c>.</summary>
+internal static class TreePath
+{
+    /// <summary>Returns the path itself if it exists, or unless exactly one directory has that tree's name.</summary>
+    public static string Resolve(string path)
+    {
+        if (path.Length == 0 || Path.Exists(path))
+        {
+            return path;
+        }
+
+        var named = new DirectoryInfo(Path.TrimEndingDirectorySeparator(path));
+        var readable = new EnumerationOptions { IgnoreInaccessible = true };
+        return TreeName.IsValid(named.Name) && named.Parent is { Exists: true } trees
+            && trees.GetDirectories(named.Name + "@*", readable) is [var only]
+            ? only.FullName
+            : path;
     }
 }
 
@@ -132,7 +160,7 @@ internal static class DumpCommands
     {
         var path = new Argument<string>(argument) { Description = argumentDescription };
         var dump = new Command("dump", dumpDescription) { path };
-        dump.SetAction(parse => Run(parse.GetValue(path)!, write));
+        dump.SetAction(parse => Run(TreePath.Resolve(parse.GetValue(path)!), write));
         return new Command(name, description) { dump };
     }
 

@@ -58,7 +58,7 @@ internal sealed class SystemdStatusReporter(SystemdNotifySocket systemd, HealthP
     {
         try
         {
-            if (await probe.CheckAsync(HealthProbe.Root) is { } report)
+            if (await probe.CheckServerAsync() is { } report)
             {
                 systemd.Send(_notification.Format(report, await probe.DetectHangAsync()));
             }

@@ -70,7 +70,7 @@ public sealed class ReplacedDataTests
     }
 
     [Fact]
-    public async Task Server_with_wrong_data_copies_that_of_the_others_after_a_restart()
+    public async Task Server_with_wrong_data_copies_that_of_the_others()
     {
         await using var cluster = await Ensemble.StartAsync(3);
         await cluster.WaitForLeaderAsync();
@@ -81,10 +81,7 @@ public sealed class ReplacedDataTests
             core.Peer.Exclude(new ZabMessage.HashMismatch(default, 1, 2));
             return core;
         });
-        await WaitAsync(cluster, 1, s => HistoryOrigin.IsConflict(s.Damage));
-        await cluster.KillAsync(1);
-
-        await cluster.StartAsync(1);
+        await WaitAsync(cluster, 1, s => s.Reloads > 0);
         await cluster.WaitForLeaderAsync();
 
         var root = Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root");
@@ -110,10 +107,11 @@ public sealed class ReplacedDataTests
         File.Delete(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "history"));
         File.Delete(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "extent"));
         await cluster.StartAsync(1);
-        await WaitAsync(cluster, 1, s => HistoryOrigin.IsConflict(s.Damage) && s.Role == ServerRole.Looking);
+        await WaitAsync(
+            cluster, 1, s => s.Summary.Condition == ReplicaCondition.Foreign && s.Role == ServerRole.Looking);
         Assert.Equal(["new", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
 
-        // The remedy that the server states.
+        // The remedy without gk recover.
         await cluster.KillAsync(1);
         await EmptyAsync(cluster, 2);
         await EmptyAsync(cluster, 3);

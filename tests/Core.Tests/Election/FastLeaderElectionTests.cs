@@ -22,6 +22,24 @@ public sealed class FastLeaderElectionTests
         Assert.Null(probe.Elected);
     }
 
+    [Fact]
+    public void Leader_of_another_history_is_ignored_until_it_reconnects()
+    {
+        var probe = new ElectionProbe(3, Three);
+        probe.Step(new ElectionInput.StartLooking(Zxid.Zero, new Epoch(1)) { ForeignLeader = new ServerId(2) });
+        Assert.Equal(ReplicaRole.Looking, ReportLeader());
+        probe.Step(new ElectionInput.PeerConnected(new ServerId(2)));
+        Assert.Equal(ReplicaRole.Following, ReportLeader());
+
+        ReplicaRole ReportLeader()
+        {
+            var vote = new VoteNotification(VoteFor(2, 8, 1), 1, ReplicaRole.Leading);
+            probe.Step(new ElectionInput.MessageReceived(new ServerId(2), vote));
+            probe.Step(new ElectionInput.MessageReceived(new ServerId(1), vote with { State = ReplicaRole.Following }));
+            return probe.Election.State;
+        }
+    }
+
     [Theory]
     [InlineData(8, ReplicaRole.Leading)]
     [InlineData(7, ReplicaRole.Looking)]

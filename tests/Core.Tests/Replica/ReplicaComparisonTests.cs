@@ -27,7 +27,7 @@ public sealed class ReplicaComparisonTests
 
         Assert.NotNull(client.CloseReason);
         Assert.Equal([odd], Differing(ensemble));
-        Assert.True(ensemble[odd].Roles[^1] is { IsExcluded: true } last && HistoryOrigin.IsConflict(last.Reason));
+        Assert.Equal(ReplicaCondition.Diverged, ensemble[odd].Roles[^1].Condition);
         Assert.Contains("differs", new TestClient(ensemble[odd]).Connect(readOnly: true).CloseReason);
         var elected = new ReplicaInput.Zab(new ZabInput.Elected(new ServerId(odd == 3 ? 2 : 3)));
         ensemble.Servers.ForEach(s => s.Step(elected));

@@ -113,7 +113,7 @@ public sealed class QuorumPeerTests
     {
         Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));
         var looking = Now(ReplicaRole.Looking, ZabPhase.Election);
-        var excluded = looking with { Change = looking.Change with { IsExcluded = true } };
+        var excluded = looking with { Change = looking.Change with { Condition = ReplicaCondition.Foreign } };
         Assert.Equal([new QuorumPeerEffect.ToElection(new ElectionInput.Withdraw(), 2)], Step(excluded));
     }
 

@@ -307,7 +307,7 @@ public sealed class HistoryOriginTests
     private static void AssertExcluded(ZabNode node, int epoch, HistoryId? id = null)
     {
         var change = node.Effects.OfType<ZabEffect.RoleChanged>().Last();
-        Assert.True(change.IsExcluded && HistoryOrigin.IsConflict(change.Reason), change.Reason);
+        Assert.True(change.Condition == ReplicaCondition.Foreign, change.Reason);
         var disk = node.Disk.Image;
         Assert.Equal((id ?? Foreign, new Epoch(epoch), Z(epoch, 1)), (disk.HistoryId, disk.AcceptedEpoch, disk.Last));
     }

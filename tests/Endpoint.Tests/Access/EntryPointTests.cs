@@ -162,6 +162,10 @@ public sealed class EntryPointTests(RestrictedServer restricted) : IClassFixture
                 writer.Text("tree.root");
                 writer.Bool(false);
                 break;
+            case OpCode.Recover:
+                writer.Bytes([]);
+                writer.Bytes([]);
+                break;
             case OpCode.HandOver:
                 writer.OptionalLong(UnknownServer);
                 break;

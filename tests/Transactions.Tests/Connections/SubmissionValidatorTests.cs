@@ -166,14 +166,22 @@ public sealed class SubmissionValidatorTests
     public void Participant_allow_list_rejects_malformed_or_unauthenticated_identities(string entry) =>
         Assert.Contains(entry, Assert.Throws<ArgumentException>(() => ParticipantAccessList.Parse("mine", [entry])).Message, StringComparison.Ordinal);
 
-    [Theory]
-    [InlineData("→ coordinator: Vote No (tree.a: /secret is locked)", "→ coordinator: Vote No")]
-    [InlineData("resource votes No (NoNode (-101) at /secret)", "resource votes No")]
-    [InlineData("forces abort (/secret)", "forces abort")]
-    [InlineData("ignored as Aborted: Vote No (x)", "ignored as Aborted: Vote No")]
-    [InlineData("forces abort (by hand)", "forces abort (by hand)")]
-    [InlineData("forces prepared (redo 1 bytes, undo 1 bytes)", "forces prepared (redo 1 bytes, undo 1 bytes)")]
-    public void Timeline_for_other_users_omits_reasons_of_No_votes_and_aborts(string line, string expected) => Assert.Equal(expected, TransactionTimelineStore.WithoutReasons(line));
+    [Fact]
+    public void Timeline_for_other_users_omits_reasons_of_No_votes_and_aborts()
+    {
+        var (id, role) = (TransactionId.Parse("root:1:1"), TransactionRole.Coordinator);
+        var store = new TransactionTimelineStore(1, "root", 100, new TimelineBlocks(1 << 20, _ => { }));
+        var abort = new TransactionRecord.Decided(Decision.Abort, null, "by hand) /secret");
+        var vote = new TransactionMessage.Voted(TransactionVote.No("/secret"));
+        store.Add(id, new(0, role, TimelineKind.Sent, role, vote));
+        store.Add(id, new(0, role, TimelineKind.Forced, Record: abort));
+        store.Add(id, new(0, role, TimelineKind.Forced, Record: abort with { ByHand = true }));
+
+        Assert.All(store.Of(id, withReasons: true), l => Assert.Contains("/secret", l.What, StringComparison.Ordinal));
+        Assert.Equal(
+            ["→ coordinator: Vote No", "forces abort", "forces abort (by hand)"],
+            store.Of(id, withReasons: false).Select(l => l.What));
+    }
 
     private TransactionRequest Validate(TransactionSubmission submission) =>
         _reader.Validate(submission, _callers.Identify(submission.Proofs));

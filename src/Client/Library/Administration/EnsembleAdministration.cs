@@ -100,4 +100,6 @@ internal interface ITreeAdministration
     Task<MigrationStatus> Migrate(MigrationRequest request);
 
     Task<byte[]> ManageStandby(byte[] request);
+
+    Task<byte[]> Recover(byte[] order, byte[] signature, TransactionProof[] proofs);
 }

@@ -157,6 +157,17 @@ internal sealed class TcpAdministrationProxy(TcpRpcClient link, int server, stri
         },
         static (ref r) => r.Record(MigrationCallCodec.ReadStatus));
 
+    public Task<byte[]> Recover(byte[] order, byte[] signature, TransactionProof[] proofs) => link.InvokeAsync(
+        OpCode.Recover,
+        w =>
+        {
+            TcpRpcClient.WriteTarget(w, server, tree);
+            w.Bytes(order);
+            w.Bytes(signature);
+            w.Records(proofs, TransactionCallCodec.Write);
+        },
+        static (ref r) => r.Bytes());
+
     public Task<byte[]> ManageStandby(byte[] request) => link.InvokeAsync(
         OpCode.ManageStandby,
         w =>

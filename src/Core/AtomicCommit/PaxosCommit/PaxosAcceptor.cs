@@ -106,7 +106,7 @@ public sealed class PaxosAcceptor : TransactionStateMachine
                 OnPhase2A(from, m);
                 break;
             default:
-                Note($"ignored: {message.Describe()}");
+                Note($"ignored: {message.DescribeForOthers()}");
                 break;
         }
     }

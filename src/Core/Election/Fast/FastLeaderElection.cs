@@ -253,8 +253,9 @@ public sealed class FastLeaderElection : IElection
         {
             ReceiveFromLooking(from, notification, now, effects);
         }
-        else
+        else if (notification.Vote.Leader != _start.ForeignLeader)
         {
+            // Otherwise servers that try to follow a foreign leader would direct each other to it forever.
             ReceiveFromElected(from, notification, now, effects);
         }
     }
@@ -301,6 +302,7 @@ public sealed class FastLeaderElection : IElection
         if (state == ReplicaRole.Looking)
         {
             _looking.Add(from);
+            _start = _start.ForeignLeader == from ? _start with { ForeignLeader = null } : _start;
 
             // The sender's earlier notifications as follower or leader are out of date, and must not help to identify a leader.
             _outOfElection.Forget(from);
@@ -485,6 +487,7 @@ public sealed class FastLeaderElection : IElection
     {
         _down.Remove(peer);
         _rejected.Remove(peer);
+        _start = _start.ForeignLeader == peer ? _start with { ForeignLeader = null } : _start;
         if (peer != Self && _configuration.Contains(peer))
         {
             SendVote(peer, effects);

@@ -66,7 +66,7 @@ internal static class UnfinishedTransactionReport
         return new UnfinishedTransaction(
             role.Key,
             terms,
-            [.. records.Select(r => r.Describe())],
+            [.. records.Select(r => r.DescribeForOthers())],
             decided?.Decision,
             decided?.ByHand == true,
             role.Since != 0 ? role.Since : knownSince,

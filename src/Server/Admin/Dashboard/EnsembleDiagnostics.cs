@@ -36,12 +36,12 @@ internal static class EnsembleDiagnostics
         var summary = leader is null ? WithoutLeader(servers, quorum, leaderlessFor, findings) : WithLeader(leader, servers, quorum, findings);
         foreach (var server in servers.Where(s => s.Current?.Damage is not null))
         {
-            if (HistoryOrigin.IsConflict(server.Current!.Damage))
+            if (server.Current!.Summary.Condition == ReplicaCondition.Foreign)
             {
                 findings.Add(new Finding(
                     HealthLevel.Weakened,
                     $"Server {server.Id} cannot join the others: {server.Current.Damage}",
-                    "Decide which data to keep. Nothing is repaired automatically."));
+                    "Run 'gk recover' to choose the data to keep. Nothing is repaired automatically."));
                 continue;
             }
 

@@ -1,0 +1,2 @@
+{{- $image := required "name the servers' image: --set image=NAME:TAG" .Values.image -}}
+{{ regexReplaceAllLiteral "image: .*" (.Files.Get "grainkeeper.yaml") (printf "image: %q" $image) }}

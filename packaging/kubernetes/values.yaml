@@ -1,0 +1,2 @@
+# Replaces the image of grainkeeper.yaml.
+image: ""

@@ -1,0 +1,85 @@
+using System.CommandLine;
+using System.Text;
+using GrainKeeper.Client.Administration;
+using GrainKeeper.Console.Commands;
+using GrainKeeper.Core.Quorum;
+
+namespace GrainKeeper.Console.Recovery;
+
+/// <summary>The commands that give trees a leader when the servers must not decide that by themselves.</summary>
+internal static class RecoverCommands
+{
+    private const string SecretVariable = "GRAINKEEPER_SECRETFILE";
+    private const int MaxSecretBytes = 4096;
+
+    internal static IEnumerable<Command> All(CommandContext context) => [Init(context), Recover(context)];
+
+    private static Command Init(CommandContext context)
+    {
+        var secret = SecretOption();
+        var command = new Command("init", "Found a new ensemble whose servers have explicitFounding=true") { secret };
+        command.SetAction(async (parsed, token) =>
+        {
+            await using var client = await ConnectAsync(context, parsed, parsed.GetValue(secret), token);
+            return await Runner(context, parsed, client).FoundAsync(token);
+        });
+        return command;
+    }
+
+    private static Command Recover(CommandContext context)
+    {
+        var (secret, yes) = (SecretOption(), Confirmation.Option());
+        var from = new Option<int>("--from")
+        {
+            Description = "The server whose copies continue. Default: the best copy of each tree",
+            CustomParser = NumberParser.Between(0, ServerId.Max),
+        };
+        var dryRun = new Option<bool>("--dry-run") { Description = "Only show the copies and the plan" };
+        var command = new Command(
+            "recover", "Show what each server has, and continue all trees, or that of --tree, with their best copies")
+        {
+            from, dryRun, yes, secret,
+        };
+        command.SetAction(async (parsed, token) =>
+        {
+            await using var client = await ConnectAsync(context, parsed, parsed.GetValue(secret), token);
+            var request = new RecoveryRequest(
+                context.ExplicitTreeOf(parsed),
+                parsed.GetResult(from) is null ? null : new ServerId(parsed.GetValue(from)),
+                parsed.GetValue(dryRun),
+                parsed.GetValue(yes));
+            return await Runner(context, parsed, client).RecoverAsync(request, token);
+        });
+        return command;
+    }
+
+    private static RecoveryRunner Runner(CommandContext context, ParseResult parsed, RecoveryClient client) =>
+        new(client, context.Terminal, context.ExplicitTimeoutOf(parsed) ?? TimeSpan.FromMinutes(2));
+
+    private static Option<string?> SecretOption() => new("--secret-file")
+    {
+        Description = $"The servers' secretFile, instead of the administrator's identity. Default: ${SecretVariable}",
+    };
+
+    private static async Task<RecoveryClient> ConnectAsync(
+        CommandContext context, ParseResult parsed, string? secretFile, CancellationToken token)
+    {
+        var secret = (secretFile ?? Environment.GetEnvironmentVariable(SecretVariable)) is { Length: > 0 } path
+            ? await ReadSecretAsync(path, token)
+            : null;
+        await context.SelectActiveAsync(parsed, token);
+        return new(context.ClientOptions(parsed), context.Credentials(parsed).Select(c => (c.Scheme, c.Auth)), secret);
+    }
+
+    /// <summary>Reads the file as the servers do: without a byte order mark and final white space.</summary>
+    private static async Task<byte[]> ReadSecretAsync(string path, CancellationToken token)
+    {
+        await using var file = File.OpenRead(path);
+        var buffer = new byte[MaxSecretBytes + 1];
+        var length = await file.ReadAtLeastAsync(buffer, buffer.Length, throwOnEndOfStream: false, token);
+        var secret = buffer.AsSpan(0, length).TrimEnd("\r\n \t"u8);
+        return length > MaxSecretBytes
+            ? throw new UsageException($"{path} has more than {MaxSecretBytes} bytes: name the servers' secretFile")
+            : secret[(secret.StartsWith(Encoding.UTF8.Preamble) ? Encoding.UTF8.Preamble.Length : 0)..].ToArray();
+    }
+}

@@ -1,0 +1,96 @@
+using GrainKeeper.Console.Commands;
+using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Console.Recovery;
+
+/// <summary>Describes the copies of a tree, and the consequences of its plan.</summary>
+internal static class RecoveryText
+{
+    internal static void ShowCopies(Terminal terminal, TreeRecovery tree)
+    {
+        terminal.Line($"tree {tree.Tree}");
+        var lines = tree.Servers.Select(s => (s.Server, Text: Describe(s)))
+            .Concat(tree.Plan.Absent.Select(id => (Server: id.Value, Text: "does not answer")));
+        foreach (var (server, text) in lines.OrderBy(line => line.Server))
+        {
+            terminal.Line($"  server {server}: {text}");
+        }
+    }
+
+    internal static void Show(Terminal terminal, TreeRecovery tree)
+    {
+        ShowCopies(terminal, tree);
+        foreach (var line in Consequences(tree.Plan, tree.Tree == TreeName.Root))
+        {
+            terminal.Line($"  {line}");
+        }
+    }
+
+    /// <summary>Describes what a tree waits for.</summary>
+    internal static string Awaited(TreeRecovery tree) => $"tree {tree.Tree}: " + (tree.Plan.Obstacle
+        ?? tree.Servers.Where(s => !s.Summary.IsLoaded)
+            .Select(s => $"server {s.Server}: {s.Damage?.ReplaceLineEndings(" ") ?? "not loaded yet"}").FirstOrDefault()
+        ?? "the servers elect a leader, and copy its data ('gk status -a' has details)");
+
+    private static string Describe(ServerStatus status)
+    {
+        var replica = status.Summary;
+        var data = $"up to {replica.LastZxid}, {(status.IsWitness ? "witness" : $"{status.Nodes} nodes")}"
+            + (replica.History == HistoryId.None ? string.Empty : $", history {replica.History}")
+            + (replica.Serves ? ", serves" : string.Empty);
+        return replica.Condition switch
+        {
+            ReplicaCondition.Complete or ReplicaCondition.Foreign => $"complete {data}",
+            ReplicaCondition.Empty or ReplicaCondition.HistoryLost => "needs a copy (empty)",
+            ReplicaCondition.Diverged => $"needs a copy (differs from the majority; up to {replica.LastZxid})",
+            ReplicaCondition.Damaged => $"needs a copy (damaged; readable up to {replica.LastZxid}"
+                + (replica.Extent > replica.LastZxid ? $" of {replica.Extent})" : ")"),
+            _ => "not loaded",
+        };
+    }
+
+    private static IEnumerable<string> Consequences(RecoveryPlan plan, bool isRoot)
+    {
+        if (!plan.IsNeeded)
+        {
+            yield return "No recovery is needed.";
+            yield break;
+        }
+
+        var source = plan.Source;
+        yield return source.LastZxid == Zxid.Zero
+            ? "Continue with an EMPTY tree."
+            : $"Continue with the copy of server {source.Server}.";
+        var others = plan.SetAside.Where(plan.IsOfOtherHistory).Select(r => r.Server).ToList();
+        if (others.Count > 0)
+        {
+            yield return $"Lost: all writes of the history of server {string.Join(", ", others)}.";
+        }
+
+        if (plan.MayLoseWrites)
+        {
+            var end = plan.Replicas.Where(r => !plan.IsOfOtherHistory(r))
+                .Max(r => r.Extent > r.LastZxid ? r.Extent : r.LastZxid);
+            yield return $"Lost: any writes{(isRoot ? " and new trees" : string.Empty)} after {source.LastZxid}"
+                + (end > source.LastZxid ? $" (known to reach {end})" : string.Empty)
+                + $" that only server {string.Join(", ", plan.Lacking)} had.";
+        }
+        else if (others.Count == 0)
+        {
+            yield return "No acknowledged write is lost.";
+        }
+
+        foreach (var replica in plan.SetAside.Where(r => r.Condition != ReplicaCondition.HistoryLost))
+        {
+            yield return $"Server {replica.Server} sets its files aside.";
+        }
+
+        if (plan.MayLoseWrites && plan.Absent.Count > 0)
+        {
+            yield return $"If the disk of server {string.Join(", ", plan.Absent)} exists, start that server instead.";
+        }
+    }
+}

@@ -1,0 +1,120 @@
+using GrainKeeper.Core.Quorum;
+
+namespace GrainKeeper.Core.Zab;
+
+/// <summary>
+/// Knows what the connected servers have of the tree, and decides which of two histories must stop. Elections cannot
+/// show this: a server with damaged data, another role or another server list takes no part in them.
+/// </summary>
+/// <remarks>
+/// A server stops if the servers of other histories are a quorum of its list. With different lists, each history can
+/// have a quorum. A server then stops for a serving history with a newer list; then with more voters; then with later
+/// transactions. It continues only when those servers report that they have given up that history, not when they are
+/// merely unreachable.
+/// </remarks>
+internal sealed class PeerSurvey(ZabPeer peer)
+{
+    private readonly SortedDictionary<ServerId, ReplicaSummary> _connected = [];
+    private readonly SortedDictionary<ServerId, Rival> _rivals = [];
+
+    /// <summary>The last report of each connected server.</summary>
+    public IEnumerable<ReplicaSummary> Connected => _connected.Values;
+
+    /// <summary>Names the servers of another history, with the remedy; null if none is known.</summary>
+    public string? Conflict => _rivals.Count == 0 ? null
+        : $"two histories have met: server {string.Join(", ", _rivals.Keys)} has data of another origin than server "
+            + $"{peer.Self}. Run 'gk recover' to choose one (docs/use/recovery.md)";
+
+    private bool HasStopped => peer.Condition == ReplicaCondition.Foreign;
+
+    private bool Serves => peer.Phase == ZabPhase.Broadcast;
+
+    public bool IsConnected(ServerId server) => _connected.ContainsKey(server);
+
+    /// <summary>Whether both servers have the same history, as far as the peer's version can report it.</summary>
+    public bool IsSettled(ServerId server) => Serves && !_rivals.ContainsKey(server)
+        && _connected.GetValueOrDefault(server) is { Condition: ReplicaCondition.Complete } other
+        && (other.Configuration is null || (other.History == peer.HistoryId && other.History != HistoryId.None));
+
+    /// <summary>Records a report; null if the server has disconnected.</summary>
+    public void Note(ServerId server, ReplicaSummary? other)
+    {
+        if (other is null)
+        {
+            _connected.Remove(server);
+        }
+        else
+        {
+            _connected[server] = other;
+        }
+
+        _rivals.Remove(server, out var before);
+        if (Judge(other, HasStopped ? before : null) is { } rival)
+        {
+            _rivals[server] = rival;
+        }
+    }
+
+    /// <summary>Records that ZAB has met a server whose history is another one, and has a quorum.</summary>
+    public void NoteQuorumOf(ServerId server, HistoryId history) =>
+        _rivals[server] = new Rival(server, history, HasServed: true, _rivals.GetValueOrDefault(server)?.Summary);
+
+    /// <summary>Keeps only what the connected servers report now.</summary>
+    public void ForgetEarlierReports()
+    {
+        _rivals.Clear();
+        foreach (var rival in Connected.Select(other => Judge(other, null)).OfType<Rival>())
+        {
+            _rivals[rival.Server] = rival;
+        }
+    }
+
+    /// <summary>Returns a server for whose history this one must stop, or null.</summary>
+    public Rival? FindPrevailing()
+    {
+        var rivals = _rivals.Values.Where(r => r.History != peer.HistoryId).ToList();
+        return !Serves && peer.History.Configurations.IsQuorum([.. rivals.Select(r => r.Server)])
+            ? rivals[0]
+            : rivals.Find(r => r.HasServed && Outranks(r.Summary));
+    }
+
+    private Rival? Judge(ReplicaSummary? other, Rival? before)
+    {
+        if (other is null or { Condition: ReplicaCondition.Unknown })
+        {
+            return before;
+        }
+
+        if (other.Condition.NeedsCopy() || (other.LastZxid == Zxid.Zero && !other.Serves))
+        {
+            return null;
+        }
+
+        if (other.History == HistoryId.None || peer.HistoryId == HistoryId.None)
+        {
+            // Only ZAB has the evidence for data without an identity.
+            return before;
+        }
+
+        // A server without transactions adopts another identity when it follows.
+        var mayAdopt = peer.LastLogged == Zxid.Zero && !Serves && !HasStopped;
+        var hasServed = other.Serves || (before?.HasServed == true && other.Condition != ReplicaCondition.Foreign);
+        return other.History == peer.HistoryId || mayAdopt ? null : new(other.Server, other.History, hasServed, other);
+    }
+
+    private bool Outranks(ReplicaSummary? other)
+    {
+        var own = peer.Configuration;
+        if (other?.Configuration is not { } list || list.Members.SequenceEqual(own.Members))
+        {
+            // One list has only one quorum. If this server is in it, the report is out of date.
+            return !Serves;
+        }
+
+        return (list.Version, list.Participants.Count, other.LastZxid, other.History.Value)
+            .CompareTo((own.Version, own.Participants.Count, peer.LastLogged, peer.HistoryId.Value)) > 0;
+    }
+
+    /// <summary>A server with another history.</summary>
+    internal sealed record Rival(ServerId Server, HistoryId History, bool HasServed, ReplicaSummary? Summary);
+}

@@ -1,0 +1,164 @@
+using GrainKeeper.Core.Quorum;
+
+namespace GrainKeeper.Core.Zab;
+
+/// <summary>
+/// Decides how one tree gets a leader again: which copy continues, which files are set aside, and what may be lost.
+/// The caller sends <see cref="NextOrders"/>, and plans again from new reports until nothing remains. So an interrupted
+/// recovery can be repeated.
+/// </summary>
+public sealed class RecoveryPlan
+{
+    private readonly QuorumConfiguration _list;
+
+    private RecoveryPlan(IReadOnlyList<ReplicaSummary> replicas, ReplicaSummary source, QuorumConfiguration list)
+    {
+        (Replicas, Source, _list) = (replicas, source, list);
+        IsServed = replicas.Any(r => r.Serves && !IsOfOtherHistory(r));
+        ServerId[] complete = [.. replicas.Where(r => IsIntact(r) && !MustGiveWay(r)).Select(r => r.Server)];
+        NeedsConsent = !IsServed && !(source.Condition == ReplicaCondition.Complete && list.IsQuorum(complete));
+        SetAside = [.. replicas.Where(r => r != source
+            && (MustGiveWay(r) || (NeedsConsent && r.Condition.NeedsCopy() && !r.IsLoaded)))];
+        Lacking = [.. list.Participants.Except(complete)];
+        Absent = [.. list.Participants.Except(replicas.Select(r => r.Server))];
+    }
+
+    /// <summary>The reports of the running servers.</summary>
+    public IReadOnlyList<ReplicaSummary> Replicas { get; }
+
+    /// <summary>The copy with which the tree continues.</summary>
+    public ReplicaSummary Source { get; }
+
+    /// <summary>The server that wins the election. Of several with the source's data, it has the highest id.</summary>
+    public ServerId Leader => Replicas
+        .Where(r => r == Source || (Position(r) == Position(Source) && _list.CanLead(r.Server))).Max(r => r.Server);
+
+    /// <summary>The replicas that must set their files aside.</summary>
+    public IReadOnlyList<ReplicaSummary> SetAside { get; }
+
+    /// <summary>The voters that contribute no complete copy.</summary>
+    public IReadOnlyList<ServerId> Lacking { get; }
+
+    /// <summary>The voters that have not reported.</summary>
+    public IReadOnlyList<ServerId> Absent { get; }
+
+    /// <summary>Whether the history of <see cref="Source"/> has a leader.</summary>
+    public bool IsServed { get; }
+
+    /// <summary>Whether the complete copies are too few for a quorum.</summary>
+    public bool NeedsConsent { get; }
+
+    /// <summary>Whether the servers need orders. Otherwise they serve, or elect a leader by themselves.</summary>
+    public bool IsNeeded => NeedsConsent || SetAside.Count > 0;
+
+    /// <summary>Whether no running server has a trace of data.</summary>
+    public bool IsFounding => !Replicas.Any(r => r.ProvesHistory(_list));
+
+    /// <summary>Whether intact copies of several histories exist. Only the operator knows the right one.</summary>
+    public bool HasSeveralHistories => Replicas.Any(r => IsIntact(r) && IsOfOtherHistory(r));
+
+    /// <summary>Whether the operator must name the source, because the plan gives up a whole history.</summary>
+    public bool NeedsChoice => HasSeveralHistories || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
+
+    /// <summary>Whether a server has not loaded the tree yet. It may have the best copy.</summary>
+    public bool AwaitsReports => Replicas.Any(r => r.Condition == ReplicaCondition.Unknown);
+
+    /// <summary>Whether all running servers serve one history.</summary>
+    public bool IsFinished => !IsNeeded && Replicas.All(r => r is { Serves: true, StartsTrees: false });
+
+    /// <summary>Whether a quorum may have acknowledged transactions after those of <see cref="Source"/>.</summary>
+    public bool MayLoseWrites => !IsServed && _list.IsQuorum([.. Lacking]);
+
+    /// <summary>Why the plan cannot be carried out, with the remedy; or null.</summary>
+    public string? Obstacle =>
+        !IsServed && !_list.CanLead(Source.Server)
+            ? $"server {Source.Server} cannot lead: make it a participant in the server list, or choose another copy"
+        : !IsServed && !_list.IsQuorum([.. Replicas.Select(r => r.Server)])
+            ? $"no majority runs: start server {string.Join(", ", Absent)}, with an empty dataDir if its disk is lost"
+        : SetAside.FirstOrDefault(HasListOfOtherHistory) is { } other
+            ? $"server {other.Server} has the server list of its own history: stop it, move its dataDir and "
+                + "dataLogDir away, and start it"
+        : (NeedsConsent ? Replicas : SetAside).FirstOrDefault(r => r.Configuration is null) is { } old
+            ? $"server {old.Server} runs 0.4.0 or earlier: upgrade it"
+        : null;
+
+    /// <summary>The next orders. Files are set aside only when the source is loaded, and before any vote.</summary>
+    public IReadOnlyList<(ReplicaSummary Replica, RecoveryStep Step)> NextOrders =>
+        !IsNeeded || Obstacle is not null || AwaitsReports ? []
+        : !Source.IsLoaded ? [(Source, Source.LastZxid == Zxid.Zero ? RecoveryStep.SetAside : RecoveryStep.Salvage)]
+        : SetAside.Count > 0 ? [.. SetAside.Select(r => (r, RecoveryStep.SetAside))]
+        : [.. Replicas.Where(r => _list.IsParticipant(r.Server)).Select(r => (r, RecoveryStep.Elect))];
+
+    /// <summary>Plans the recovery of a tree.</summary>
+    /// <param name="replicas">The reports of the running servers.</param>
+    /// <param name="from">The server whose copy must continue; null for the best one.</param>
+    /// <returns>Null if that server has not reported, or if all servers run 0.4.0 or earlier.</returns>
+    public static RecoveryPlan? For(IReadOnlyList<ReplicaSummary> replicas, ServerId? from = null)
+    {
+        if (replicas.Select(r => r.Configuration).MaxBy(c => c?.Version) is not { } newest)
+        {
+            return null;
+        }
+
+        var source = from is null ? FindBest(replicas, newest) : replicas.FirstOrDefault(r => r.Server == from);
+        return source is null ? null : new RecoveryPlan(replicas, source, source.Configuration ?? newest);
+    }
+
+    /// <summary>Whether a replica has data of another history than <see cref="Source"/>.</summary>
+    public bool IsOfOtherHistory(ReplicaSummary replica) =>
+        (replica.LastZxid != Zxid.Zero || replica.Serves || replica.Condition == ReplicaCondition.Foreign)
+        && (replica.History != HistoryId.None && Source.History != HistoryId.None
+            ? replica.History != Source.History
+            : (replica.Condition == ReplicaCondition.Foreign) != (Source.Condition == ReplicaCondition.Foreign));
+
+    /// <summary>Whether the consent to an earlier plan covers this one, because it gives up nothing more.</summary>
+    public bool IsCoveredBy(RecoveryPlan confirmed) =>
+        Source.LastZxid >= confirmed.Source.LastZxid
+        && (Source.Server == confirmed.Source.Server || !confirmed.IsOfOtherHistory(Source))
+        && (!MayLoseWrites || confirmed.MayLoseWrites)
+        && SetAside.All(r => !r.ProvesHistory(_list) || confirmed.SetAside.Any(c => c.Server == r.Server));
+
+    private static bool IsIntact(ReplicaSummary replica) =>
+        replica.Condition is ReplicaCondition.Complete or ReplicaCondition.Foreign;
+
+    private static (Epoch, Zxid) Position(ReplicaSummary replica) => (replica.CurrentEpoch, replica.LastZxid);
+
+    private static ReplicaSummary FindBest(IReadOnlyList<ReplicaSummary> replicas, QuorumConfiguration list)
+    {
+        // Intact copies are compared as in an election. The epoch of a damaged one says nothing about its log.
+        var best = replicas.MaxBy(r => (
+            !list.IsWitness(r.Server),
+            r.Serves && r.LastZxid != Zxid.Zero,
+            r.Condition is ReplicaCondition.Damaged or ReplicaCondition.Diverged ? default : Position(r),
+            list.CanLead(r.Server),
+            r.Server))!;
+        var longer = replicas
+            .Where(r => list.CanLead(r.Server) && r.LastZxid > best.LastZxid)
+            .Where(r => r.History == best.History || best.History == HistoryId.None)
+            .Where(r => r.Condition == ReplicaCondition.Damaged || !IsIntact(best))
+            .MaxBy(r => (r.LastZxid, r.Server));
+        return longer is not null && new RecoveryPlan(replicas, best, list).MayLoseWrites ? longer : best;
+    }
+
+    /// <summary>Whether a loaded replica cannot follow the source, or would win the election against it.</summary>
+    private bool MustGiveWay(ReplicaSummary replica) => replica.IsLoaded && (IsOfOtherHistory(replica)
+        || (!IsServed && Position(replica).CompareTo(Position(Source)) > 0
+            && (!_list.IsWitness(replica.Server) || Source.IsBehindWitness)));
+
+    private bool HasListOfOtherHistory(ReplicaSummary replica) =>
+        replica.Created == Zxid.Zero && IsOfOtherHistory(replica)
+        && replica.Configuration is { } own && own.Version != Zxid.Zero && own.Version >= _list.Version;
+}
+
+/// <summary>An order of a <see cref="RecoveryPlan"/> for one replica. The values are sent to servers.</summary>
+public enum RecoveryStep
+{
+    /// <summary>Take part in an election: <see cref="ZabInput.RecoveryOrdered"/>.</summary>
+    Elect = 0,
+
+    /// <summary>Set the files aside, and keep the accepted epoch.</summary>
+    SetAside = 1,
+
+    /// <summary>Load what is readable of the damaged files, as a restored copy.</summary>
+    Salvage = 2,
+}

@@ -1,0 +1,139 @@
+using System.Buffers;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Wire;
+
+namespace GrainKeeper.Core.Zab;
+
+/// <summary>The condition of one server's data of one tree. The values are sent between servers.</summary>
+public enum ReplicaCondition
+{
+    /// <summary>The replica is not loaded yet, or does not answer.</summary>
+    Unknown = 0,
+
+    /// <summary>The replica has everything that it has acknowledged.</summary>
+    Complete = 1,
+
+    /// <summary>The replica needs a copy, because it is new or has lost its disk.</summary>
+    Empty = 2,
+
+    /// <summary>The replica needs a copy, because its files are unreadable or too short.</summary>
+    Damaged = 3,
+
+    /// <summary>The replica needs a copy, because its state differs from that of a quorum.</summary>
+    Diverged = 4,
+
+    /// <summary>The replica needs a copy, and has set its files aside. An empty witness has this condition.</summary>
+    HistoryLost = 5,
+
+    /// <summary>The data belongs to another history. The replica keeps it, and waits for the operator.</summary>
+    Foreign = 6,
+}
+
+/// <summary>Classifies conditions.</summary>
+public static class ReplicaConditions
+{
+    /// <summary>Whether the replica must copy the leader's data before its vote proves anything.</summary>
+    public static bool NeedsCopy(this ReplicaCondition condition) => condition
+        is ReplicaCondition.Empty or ReplicaCondition.Damaged or ReplicaCondition.Diverged
+        or ReplicaCondition.HistoryLost;
+}
+
+/// <summary>What a server has of a tree, as it reports it to its peers and to <see cref="RecoveryPlan"/>.</summary>
+/// <param name="Server">The server.</param>
+/// <param name="Condition">The condition of its data.</param>
+public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
+{
+    /// <summary>The identity of the history; none if the server has none, or runs 0.4.0 or earlier.</summary>
+    public HistoryId History { get; init; }
+
+    /// <summary>The last epoch that it has promised.</summary>
+    public Epoch AcceptedEpoch { get; init; }
+
+    /// <summary>The last epoch that it has entered.</summary>
+    public Epoch CurrentEpoch { get; init; }
+
+    /// <summary>The last transaction that it can read.</summary>
+    public Zxid LastZxid { get; init; }
+
+    /// <summary>For damaged files: the last transaction that they are known to have had.</summary>
+    public Zxid Extent { get; init; }
+
+    /// <summary>The zxid of the tree's creation, which distinguishes trees of the same name.</summary>
+    public Zxid Created { get; init; }
+
+    /// <summary>Changes with each load and epoch. An order names it, so that a late order has no effect.</summary>
+    public long Stamp { get; init; }
+
+    /// <summary>Whether a core runs with the data.</summary>
+    public bool IsLoaded { get; init; }
+
+    /// <summary>Whether it leads or follows in an established epoch.</summary>
+    public bool Serves { get; init; }
+
+    /// <summary>Whether it cannot lead, because it lacks transactions that the witness has dropped.</summary>
+    public bool IsBehindWitness { get; init; }
+
+    /// <summary>For the root tree: whether the server has not yet started the trees that it lists.</summary>
+    public bool StartsTrees { get; init; }
+
+    /// <summary>Its server list; null if it runs 0.4.0 or earlier.</summary>
+    public QuorumConfiguration? Configuration { get; init; }
+
+    /// <summary>Decodes a summary. Later versions may append fields.</summary>
+    /// <exception cref="FormatException">The bytes are malformed.</exception>
+    public static ReplicaSummary Decode(ReadOnlyMemory<byte> bytes)
+    {
+        var reader = new FixedWidthReader(bytes, "summary of a replica");
+        return new ReplicaSummary(new ServerId(reader.Short("server")), (ReplicaCondition)reader.Byte("condition"))
+        {
+            History = new HistoryId(reader.Long("history")),
+            AcceptedEpoch = new Epoch(reader.Int("accepted epoch")),
+            CurrentEpoch = new Epoch(reader.Int("current epoch")),
+            LastZxid = new Zxid(reader.Long("last zxid")),
+            Extent = new Zxid(reader.Long("extent")),
+            Created = new Zxid(reader.Long("created")),
+            Stamp = reader.Long("stamp"),
+            IsLoaded = reader.Bool("is loaded"),
+            Serves = reader.Bool("serves"),
+            IsBehindWitness = reader.Bool("is behind the witness"),
+            StartsTrees = reader.Bool("starts trees"),
+            Configuration = reader.Bytes("server list") is { IsEmpty: false } list
+                ? QuorumConfigurationCodec.Decode(list.Span, out _)
+                : null,
+        };
+    }
+
+    /// <summary>Encodes the summary.</summary>
+    public byte[] Encode()
+    {
+        var (output, list) = (new ArrayBufferWriter<byte>(), new ArrayBufferWriter<byte>());
+        if (Configuration is not null)
+        {
+            QuorumConfigurationCodec.Encode(list, Configuration);
+        }
+
+        var writer = new FixedWidthWriter(output);
+        writer.Short(Server.Value);
+        writer.Byte((int)Condition);
+        writer.Long(History.Value);
+        writer.Int(AcceptedEpoch.Value);
+        writer.Int(CurrentEpoch.Value);
+        writer.Long(LastZxid.Value);
+        writer.Long(Extent.Value);
+        writer.Long(Created.Value);
+        writer.Long(Stamp);
+        writer.Bool(IsLoaded);
+        writer.Bool(Serves);
+        writer.Bool(IsBehindWitness);
+        writer.Bool(StartsTrees);
+        writer.Bytes(list.WrittenSpan);
+        writer.Flush();
+        return output.WrittenSpan.ToArray();
+    }
+
+    /// <summary>Whether the replica shows that the tree has had data, so that it must not be founded again.</summary>
+    /// <param name="configuration">Names the witness, whose history also counts as lost when it is new.</param>
+    public bool ProvesHistory(QuorumConfiguration configuration) => LastZxid != Zxid.Zero
+        || Condition is ReplicaCondition.Damaged or ReplicaCondition.Diverged
+        || (Condition == ReplicaCondition.HistoryLost && !configuration.IsWitness(Server));
+}

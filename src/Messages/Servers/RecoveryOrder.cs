@@ -1,0 +1,45 @@
+using System.Security.Cryptography;
+using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Contracts.Servers;
+
+/// <summary>An order of <c>gk recover</c> or <c>gk init</c> for one replica.</summary>
+/// <param name="Step">What the replica must do.</param>
+/// <param name="Stamp">The <see cref="ReplicaSummary.Stamp"/> on which the plan is based.</param>
+/// <param name="Leader">The server that must lead.</param>
+/// <param name="Promised">The highest known accepted epoch, for a replica that cannot read its own.</param>
+internal sealed record RecoveryOrder(RecoveryStep Step, long Stamp, ServerId Leader, Epoch Promised)
+{
+    private const int Length = 20;
+
+    /// <summary>Decodes an order; null if it is malformed.</summary>
+    public static RecoveryOrder? Decode(ReadOnlySpan<byte> bytes)
+    {
+        if (bytes.Length != Length)
+        {
+            return null;
+        }
+
+        var reader = new CallReader(bytes);
+        var (step, stamp, leader, promised) = ((RecoveryStep)reader.Int(), reader.Long(), reader.Int(), reader.Int());
+        return Enum.IsDefined(step) && leader is >= 0 and <= ServerId.Max && promised is >= 0 and < int.MaxValue
+            ? new RecoveryOrder(step, stamp, new ServerId(leader), new Epoch(promised))
+            : null;
+    }
+
+    /// <summary>Proves knowledge of the ensemble's secret. The stamp binds the proof to one replica.</summary>
+    public static byte[] Sign(ReadOnlySpan<byte> secret, ReadOnlySpan<byte> order) =>
+        HMACSHA256.HashData(secret, [.. "GrainKeeper recovery order\n"u8, .. order]);
+
+    public byte[] Encode()
+    {
+        var writer = new CallWriter();
+        writer.Int((int)Step);
+        writer.Long(Stamp);
+        writer.Int(Leader.Value);
+        writer.Int(Promised.Value);
+        return writer.Written.ToArray();
+    }
+}

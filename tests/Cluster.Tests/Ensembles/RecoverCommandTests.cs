@@ -1,0 +1,117 @@
+using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Grains.Trees;
+using Microsoft.Extensions.DependencyInjection;
+
+namespace GrainKeeper.Cluster.Tests.Ensembles;
+
+/// <summary>Tests <c>gk init</c>, <c>gk recover</c> and readiness on running servers with two trees.</summary>
+public sealed class RecoverCommandTests
+{
+    private static readonly string[] Administrator = ["--auth", "digest:super:of the trees"];
+
+    [Fact]
+    public async Task Servers_with_explicit_founding_found_and_accept_a_loss_only_at_the_operators_order()
+    {
+        await using var cluster = await StartAsync(isExplicit: true);
+        var secret = Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "copy of the secret");
+        await File.WriteAllTextAsync(secret, "the secret of other servers");
+        await ExpectAsync(cluster, 1, "only the administrator", "init", "--secret-file", secret);
+        await File.WriteAllBytesAsync(secret, [.. MiniCluster.Secret.Span, (byte)'\n']);
+        await ExpectAsync(cluster, 0, "is founded", "init", "--secret-file", secret);
+        await ExpectAsync(cluster, 0, "nothing was changed", "init");
+        await FillAsync(cluster, "/kept");
+        await ExpectAsync(cluster, 0, "No recovery is needed", "recover");
+
+        // Only server 1 keeps the second tree, and only that server stays ready.
+        await cluster.KillAsync(2);
+        await cluster.KillAsync(3);
+        Directory.Delete(Orders(cluster, 2), recursive: true);
+        await File.WriteAllTextAsync(Path.Combine(Orders(cluster, 3), "acceptedEpoch"), "noise");
+        await cluster.StartAsync(2, 3);
+        const string Lacks = "this server needs the data of tree orders from server 1";
+        await WaitForReadinessAsync(cluster, null, Lacks, Lacks);
+        await ExpectAsync(cluster, 0, "orders (damaged on server 3; incomplete on server 2)", "status");
+
+        await EmptyAsync(cluster, 2);
+        await cluster.KillAsync(3);
+        await cluster.StartAsync(2);
+        await cluster.WaitForFullMeshAsync();
+        await ExpectAsync(cluster, 1, "the ensemble is not new", ["init", .. Administrator]);
+        await ExpectAsync(cluster, 2, "that only server 2, 3 had", ["recover", .. Administrator]);
+        await ExpectAsync(cluster, 1, "only the administrator", "recover", "--yes");
+        await ExpectAsync(cluster, 0, "serve: root, orders", ["recover", "--yes", .. Administrator]);
+        Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(2, "/", "orders"));
+        Assert.Equal(["lineage"], await cluster.ChildrenAsync(2, "/zookeeper/config", "orders"));
+        await WaitForReadinessAsync(cluster, null, null);
+    }
+
+    [Fact]
+    public async Task Operator_chooses_the_history_of_a_minority_and_its_damaged_tree_is_salvaged()
+    {
+        await using var cluster = await StartAsync(isExplicit: false);
+        await FillAsync(cluster, "/old");
+        await cluster.KillAsync(1);
+        await File.WriteAllTextAsync(Path.Combine(Orders(cluster, 1), "acceptedEpoch"), "noise");
+        await EmptyAsync(cluster, 2);
+        await EmptyAsync(cluster, 3);
+        await cluster.StartAsync(2, 3);
+        await ExpectAsync(cluster, 0, "/new", "create", "/new");
+        await cluster.StartAsync(1);
+        await cluster.WaitForFullMeshAsync();
+
+        await ExpectAsync(cluster, 1, "has two histories", ["recover", "--yes", .. Administrator]);
+        await ExpectAsync(cluster, 1, "has two histories", "status");
+        await ExpectAsync(
+            cluster, 0, "all writes of the history of server 2, 3", ["recover", "-y", "--from", "1", .. Administrator]);
+
+        Assert.Equal(["zookeeper"], await cluster.ChildrenAsync(3, "/"));
+        Assert.Equal(["old", "zookeeper"], await cluster.ChildrenAsync(3, "/", "orders"));
+        Assert.NotEmpty(Directory.GetFiles(Path.Combine(Orders(cluster, 3), "..", "root"), "damaged-*log*"));
+    }
+
+    private static Task<MiniCluster> StartAsync(bool isExplicit) => Ensemble.StartAsync(3, c => c with
+    {
+        Replica = c.Replica with
+        {
+            SuperDigest = "super:b8n9d90aGP2J8rOQe8IcvpL0hBM=",
+            Zab = c.Replica.Zab with { ExplicitFounding = isExplicit },
+        },
+    });
+
+    private static async Task FillAsync(MiniCluster cluster, string path)
+    {
+        await cluster.WaitForLeaderAsync();
+        await ExpectAsync(cluster, 0, string.Empty, ["trees", "create", "orders", .. Administrator]);
+        await cluster.WaitForLeaderAsync("orders");
+        await ExpectAsync(cluster, 0, path, "--tree", "orders", "create", path);
+        await cluster.WaitUntilSynchronizedAsync("orders");
+    }
+
+    private static async Task ExpectAsync(MiniCluster cluster, int code, string text, params string[] args)
+    {
+        var (actual, output, error) = await Gk.RunAsync(cluster.Address(args));
+        Assert.True(
+            actual == code && (output + error).Contains(text, StringComparison.Ordinal),
+            $"gk {string.Join(' ', args)} exits with {actual}:\n{output}{error}");
+    }
+
+    private static Task WaitForReadinessAsync(MiniCluster cluster, params string?[] expected)
+    {
+        string?[] found = [];
+        return Eventually.Is(
+            async () => (found = await Task.WhenAll(cluster.Running.OrderBy(s => s.Id)
+                .Select(s => s.Services.GetRequiredService<TreeReadiness>().FindObstacleAsync())))
+                .SequenceEqual(expected),
+            () => string.Join('\n', found),
+            Ensemble.TimeoutMilliseconds);
+    }
+
+    private static string Orders(MiniCluster cluster, int server) =>
+        Directory.GetDirectories(Path.Combine(cluster.ConfigurationOf(server).DataDirectory, "trees"), "orders@*")[0];
+
+    private static async Task EmptyAsync(MiniCluster cluster, int server)
+    {
+        await cluster.KillAsync(server);
+        Directory.Delete(cluster.ConfigurationOf(server).DataDirectory, recursive: true);
+    }
+}
