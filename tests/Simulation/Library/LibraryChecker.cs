@@ -66,6 +66,13 @@ internal sealed class LibraryChecker(EventLoop loop)
                 Require(false, "at most the permitted holders", string.Join(", ", Holders.Where(h => h.Believes)));
             }
 
+            // The servers usually wait longer than they must, which would hide a lease that is too long.
+            var lease = (long)holder.Program.Client.SessionTimeout.TotalMicroseconds * 2 / 3;
+            if (loop.Now > holder.Program.Network.LastDelivered + lease + LibraryProgram.Reaction)
+            {
+                Require(false, "a holder has a third of the timeout to stop", $"{holder}");
+            }
+
             if (holder.Holding is { } held && !_tree.ContainsKey(held.Path))
             {
                 Require(false, "Lost precedes the deletion of the node", $"{holder}: {held.Path}");

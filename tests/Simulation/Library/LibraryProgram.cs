@@ -7,8 +7,8 @@ namespace GrainKeeper.Simulation.Library;
 /// <summary>A process with a real client. It runs calls, cancels them, and checks how they end.</summary>
 internal sealed class LibraryProgram : ILogger
 {
-    /// <summary>How long a resumed process may take to notice that its lease has ended.</summary>
-    private const long Reaction = 5 * EventLoop.Millisecond;
+    /// <summary>How long a process may take to notice that its lease has ended.</summary>
+    public const long Reaction = 5 * EventLoop.Millisecond;
 
     private readonly World _world;
     private readonly SimRandom _random;

@@ -23,6 +23,11 @@ internal sealed class VirtualDialer(World world, SimRandom random, int keptResul
     /// <summary>When the program last received an answer.</summary>
     public long LastAnswer { get; private set; }
 
+    /// <summary>When the program sent the newest request that has reached a server.</summary>
+    public long LastDelivered { get; private set; }
+
+    private long Now => world.Loop.Now;
+
     public Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
         var server = world.Servers[endpoint.Port - 1];
@@ -92,7 +97,12 @@ internal sealed class VirtualDialer(World world, SimRandom random, int keptResul
                 all.Add(frame.ToArray());
             }
 
-            ToServer(() => server.Take(id, all));
+            var sent = network.Now;
+            ToServer(() =>
+            {
+                network.LastDelivered = Math.Max(network.LastDelivered, sent);
+                server.Take(id, all);
+            });
             return ValueTask.CompletedTask;
         }
 
