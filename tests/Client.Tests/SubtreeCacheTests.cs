@@ -54,14 +54,16 @@ public sealed class SubtreeCacheTests : RecipeTest
     }
 
     [Fact]
-    public async Task Subtree_above_the_limit_of_one_answer_is_loaded_in_parts()
+    public async Task Large_subtree_is_loaded_in_small_answers()
     {
         var client = await ConnectAsync();
         await client.CreateAsync("/a");
         await Task.WhenAll(Enumerable.Range(0, 1_500).Select(i => client.CreateAsync($"/a/{i}", new byte[20_000])));
+        var before = Replica.Requests;
         await using var cache = new SubtreeCache(client, "/a");
 
         Assert.Equal(1_500, (await cache.GetAsync()).ChildrenOf("/a").Count(node => node.Data.Length == 20_000));
+        Assert.InRange(Replica.Requests - before, 100, 150);
     }
 
     [Fact]
@@ -80,6 +82,20 @@ public sealed class SubtreeCacheTests : RecipeTest
         Assert.Equal(("new", paths[1]), (Assert.Single(snapshot.Nodes).GetText(), Assert.Single(snapshot.Unreadable)));
         await client.SetAclAsync("/a/secret", AclList.Open);
         await Eventually.Is(() => cache.Current is { Nodes.Count: 3, Unreadable: [] }, "the periodic check");
+    }
+
+    [Fact]
+    public async Task Creation_and_deletion_of_an_unreadable_child_are_reported()
+    {
+        var client = await ConnectAsync();
+        await client.CreateAsync("/a");
+        await using var cache = new SubtreeCache(client, "/a");
+        await cache.GetAsync();
+
+        await client.CreateAsync("/a/secret", acl: Unreadable);
+        Assert.Equal(["/a/secret"], (await cache.GetAsync()).Unreadable);
+        await client.DeleteAsync("/a/secret");
+        Assert.Empty((await cache.GetAsync()).Unreadable);
     }
 
     [Fact]

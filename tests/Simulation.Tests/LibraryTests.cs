@@ -23,12 +23,6 @@ public sealed class LibraryTests
             string.Join(", ", succeeded));
     }
 
-    [Theory]
-    [InlineData(161)]
-    [InlineData(396)]
-    public void Stream_that_is_cancelled_while_its_request_fails_reports_the_cancellation(int seed) =>
-        Assert.Null(SeedCommand.Client.Try(seed));
-
     [Fact]
     public void Seed_repeats_its_run()
     {

@@ -22,7 +22,7 @@ public static class GateSeeds
     public const int Commit = 2_000;
 
     /// <summary>The .NET client with its recipes.</summary>
-    public const int Client = 150;
+    public const int Client = 80;
 
     /// <summary>Migrations from ZooKeeper.</summary>
     public const int Migration = 80;

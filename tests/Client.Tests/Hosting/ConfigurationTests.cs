@@ -119,8 +119,8 @@ public sealed class ConfigurationTests : IAsyncLifetime
 
     [Theory]
     [InlineData("a:1,b:1/app", "no", true)]
-    [InlineData("", "no", true)]
-    [InlineData("", "yes", false)]
+    [InlineData("a:1", "yes", true)]
+    [InlineData("", "no", false)]
     [InlineData("other:1", "no", false)]
     public void Credentials_of_the_host_go_only_to_its_servers(string servers, string tls, bool areUsed)
     {

@@ -97,7 +97,7 @@ public sealed class LeaseTests : RecipeTest
         string[] first = ["a-lock-2147483647", "b-lock--2147483648", "c-__READ__-2147483647"];
         string[] second = ["a-lock--1000000000", "b-lock--999999999", "c-lock--000000001", "d-lock-0000000000"];
 
-        Assert.Equal(first, Contender.SortBySequence([first[2], "other", first[0], first[1]]));
-        Assert.Equal(second, Contender.SortBySequence(Enumerable.Reverse(second)));
+        Assert.Equal(first, QueueListing.Sort([first[2], "order-123456789", "3000000000", first[0], first[1]]));
+        Assert.Equal(second, QueueListing.Sort(Enumerable.Reverse(second)));
     }
 }

@@ -123,6 +123,59 @@ public sealed class RecipeOutcomeTests : RecipeTest
     }
 
     [Fact]
+    public async Task Unanswered_addition_has_an_unknown_outcome_when_the_client_closes()
+    {
+        var client = await ConnectAsync();
+        var counter = new DistributedCounter(client, "/n");
+        await counter.AddAsync(770);
+        Replica.OnFrames = batch =>
+        {
+            Replica.DropsReplies |= batch.AsSpan().IndexOf("771"u8) >= 0;
+            return true;
+        };
+        var adding = counter.AddAsync();
+        await Eventually.Is(() => Replica.DropsReplies, "the write");
+        Replica.SwitchOff(1, 2, 3);
+
+        await client.DisposeAsync();
+
+        await Assert.ThrowsAsync<OutcomeUnknownException>(() => adding);
+    }
+
+    [Fact]
+    public async Task Concurrent_callers_share_the_listings_of_a_lock()
+    {
+        var client = await ConnectAsync();
+        var mutex = new DistributedLock(client, "/l");
+        await mutex.AcquireAsync();
+        var (before, attempts) = (Replica.Requests, new List<Task<Holding?>>());
+
+        client.Session.Scheduler.Run(() =>
+            attempts.AddRange(Enumerable.Range(0, 500).Select(_ => mutex.TryAcquireAsync(TimeSpan.Zero))));
+
+        Assert.All(await Task.WhenAll(attempts), Assert.Null);
+        await client.SyncAsync();
+        Assert.InRange(Replica.Requests - before, 1_000, 1_005);
+    }
+
+    [Fact]
+    public async Task Call_that_is_cancelled_just_after_its_request_has_failed_reports_the_cancellation()
+    {
+        var reading = RecipeCall.RunAsync(await ConnectAsync(), null, "/", ReadAsync, CancellationToken.None);
+
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => reading);
+
+        static Task<NodeChildren?> ReadAsync(RecipeCall call)
+        {
+            var request = call.List("/");
+            var result = call.RetryAsync(() => request);
+            request.Fail(new ConnectionLossException("outage"));
+            call.Abort(new OperationCanceledException());
+            return result;
+        }
+    }
+
+    [Fact]
     public async Task Acquisition_is_one_span_without_an_error()
     {
         var (client, spans) = (await ConnectAsync(), new ConcurrentQueue<Activity>());

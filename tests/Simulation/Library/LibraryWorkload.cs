@@ -17,8 +17,8 @@ internal sealed class LibraryWorkload
     private readonly LibraryChecker _checker;
     private readonly World _world;
     private readonly GrainKeeperClient _client;
-    private readonly SubtreeCache _cache;
     private readonly (string Name, CallKind Kind, Func<CancellationToken, Task> Work)[][] _themes;
+    private SubtreeSnapshot? _snapshot;
     private long _streamed;
 
     public LibraryWorkload(LibraryProgram program, World world, SimRandom random, LibraryChecker checker)
@@ -70,7 +70,6 @@ internal sealed class LibraryWorkload
                 ("load", Finite, LoadAsync),
             ],
         ];
-        _cache = new SubtreeCache(_client, "/settings");
         program.Start("cache", CallKind.Stream, FollowAsync, mayCancel: false);
         program.Start("stream", CallKind.Stream, StreamAsync, mayCancel: false);
     }
@@ -78,7 +77,8 @@ internal sealed class LibraryWorkload
     public LibraryProgram Program { get; }
 
     /// <summary>Whether the cache and the stream have all changes.</summary>
-    public bool IsUpToDate => _checker.IsLatest(_cache.Current) && _streamed >= _checker.ChangesOfA.LastOrDefault();
+    public bool IsUpToDate =>
+        _snapshot is not null && _checker.IsLatest(_snapshot) && _streamed >= _checker.ChangesOfA.LastOrDefault();
 
     /// <summary>Begins one call of a group of related calls.</summary>
     public void StartOne(int theme)
@@ -228,12 +228,13 @@ internal sealed class LibraryWorkload
 
     private async Task FollowAsync(CancellationToken token)
     {
-        var last = 0L;
-        await foreach (var snapshot in _cache.ObserveAsync(token))
+        await using var cache = new SubtreeCache(_client, "/settings");
+        await foreach (var snapshot in cache.ObserveAsync(token))
         {
+            var last = _snapshot?.Zxid ?? 0;
             _checker.Saw(snapshot);
             _checker.Require(snapshot.Zxid >= last, "snapshots never go back", $"0x{snapshot.Zxid:x} after 0x{last:x}");
-            last = snapshot.Zxid;
+            _snapshot = snapshot;
         }
     }
 

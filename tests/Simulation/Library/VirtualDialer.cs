@@ -10,7 +10,7 @@ namespace GrainKeeper.Simulation.Library;
 internal sealed class VirtualDialer(World world, SimRandom random, int keptResults) : IServerDialer
 {
     private readonly int _latency = random.Pick([200, 2_000, 20_000]);
-    private Connection? _last;
+    private Action<string>? _break;
 
     /// <summary>Carries data to the servers.</summary>
     public VirtualThread Up { get; } = new(world.Loop, random, maxDelay: 0);
@@ -36,7 +36,8 @@ internal sealed class VirtualDialer(World world, SimRandom random, int keptResul
             throw new ServerConnectionException("refused");
         }
 
-        var connection = _last = new Connection(this, server, world.NextConnection(), keptResults);
+        var connection = new Connection(this, server, world.NextConnection(), keptResults);
+        _break = connection.Break;
         connection.ToServer(() => server.Open(connection));
         return Task.FromResult<IServerConnection>(connection);
     }
@@ -45,7 +46,7 @@ internal sealed class VirtualDialer(World world, SimRandom random, int keptResul
         throw new NotSupportedException("recipes use only the session");
 
     /// <summary>Breaks the connection. Answers in transit are lost, and requests may still arrive.</summary>
-    public void Reset() => _last?.Break("reset");
+    public void Reset() => _break?.Invoke("reset");
 
     /// <summary>Splits frames at a random boundary, because the events of one transaction can arrive apart.</summary>
     private int FindSplit(ReadOnlyMemory<byte> frames)

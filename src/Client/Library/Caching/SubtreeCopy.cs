@@ -14,12 +14,19 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
     /// <summary>Stands for a zxid in <see cref="_pending"/> if the node's children are unknown too.</summary>
     private const long Unlisted = 0;
 
+    /// <summary>The size of answers to aim at. On a slow link, larger ones would delay the session's pings.</summary>
+    private const int AnswerBytes = 256 * 1024;
+    private const int MinExpectedBytes = 1024;
+
     private const int MaxSmallNodes = 100;
     private const int MaxSmallBytes = 64 * 1024;
 
     /// <summary>The nodes to read, parents first, each with the zxid of its first change that was not read.</summary>
     private readonly SortedDictionary<string, long> _pending = new(StringComparer.Ordinal) { [root] = Unlisted };
     private long _bytes;
+
+    /// <summary>The expected size of a node that was not read yet. It falls gradually.</summary>
+    private int _expectedBytes = AnswerBytes / 16;
 
     internal ImmutableSortedSet<CachedNode> Nodes { get; private set; } = NodeSets.Empty;
 
@@ -85,10 +92,13 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
     internal List<TreeRead> NextReads(int maxNodes, int maxBytes, int overhead)
     {
         var reads = new List<TreeRead>();
+        var answer = 0;
         foreach (var (path, since) in _pending.Take(maxNodes))
         {
             // A character takes at most three bytes.
-            if ((maxBytes -= 2 * (overhead + (3 * path.Length))) < 0 && reads.Count > 0)
+            maxBytes -= 2 * (overhead + (3 * path.Length));
+            answer += Nodes.Find(path) is { } known ? SizeOf(known) : Unreadable.Contains(path) ? 0 : _expectedBytes;
+            if ((maxBytes < 0 || answer > AnswerBytes) && reads.Count > 0)
             {
                 break;
             }
@@ -105,6 +115,8 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
 
     internal void OnAnswer(List<TreeRead> reads, IReadOnlyList<TreeReadResult> results)
     {
+        var average = results.Average(result => result.Node?.Data.Length) ?? 0;
+        _expectedBytes = (int)Math.Max(average, Math.Max(_expectedBytes / 4, MinExpectedBytes));
         for (var i = 0; i < reads.Count; i++)
         {
             var isListed = i + 1 < reads.Count && reads[i + 1] is TreeRead.Children;

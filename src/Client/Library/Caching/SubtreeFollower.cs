@@ -2,6 +2,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Caching;
 
@@ -23,12 +24,15 @@ internal sealed class SubtreeFollower
     private readonly RecipeCall _call;
     private readonly SubtreeCopy _copy;
     private readonly PersistentWatch _watch;
+    private readonly PersistentWatch _children;
     private readonly HashSet<RecipeCall> _readers = [];
     private volatile SubtreeSnapshot _current;
     private ITimer? _check;
     private int _batchNodes = MaxBatchNodes;
     private long _updates;
     private long _asOf;
+    private WatchPosition _lastEvent;
+    private bool _hasHiddenChange;
     private bool _isBehind = true;
 
     internal SubtreeFollower(RecipeCall call, string path, SubtreeCacheOptions options)
@@ -38,6 +42,10 @@ internal sealed class SubtreeFollower
         _watch = new PersistentWatch(ClientWatchKind.Recursive, path, OnEvent)
         {
             IsInternal = true, CaughtUp = FallBehind, Failed = call.Abort,
+        };
+        _children = new PersistentWatch(ClientWatchKind.Persistent, path, OnEventOfRoot)
+        {
+            IsInternal = true, CaughtUp = call.Wake, Failed = call.Abort,
         };
         _ = RunAsync();
     }
@@ -87,6 +95,7 @@ internal sealed class SubtreeFollower
             _check?.Dispose();
             Session.Observers.Remove(OnStateChanged);
             _ = Session.UnwatchAsync(_watch);
+            _ = Session.UnwatchAsync(_children);
         }
     }
 
@@ -95,7 +104,8 @@ internal sealed class SubtreeFollower
         Session.Observers.Add(OnStateChanged);
         try
         {
-            await _call.WaitAsync(Session.WatchAsync(_watch, CancellationToken.None));
+            await _call.WaitAsync(
+                Task.WhenAll(Session.WatchAsync(_children, default), Session.WatchAsync(_watch, default)));
             while (true)
             {
                 await _call.ChangedAsync();
@@ -140,11 +150,12 @@ internal sealed class SubtreeFollower
 
     private async Task UpdateAsync()
     {
-        var updates = _updates;
+        var (updates, checksAll) = (_updates, _options.ChecksAll || _hasHiddenChange);
+        _hasHiddenChange = false;
         for (var round = 1; _updates == updates && _watch.IsLive; round++)
         {
             // A node that has become unreadable reports no changes, so only a read shows that it is outdated.
-            if ((round == 1 && _options.ChecksAll) || (_copy.IsSmall && (round == 1 || _copy.HasOnlyChanges)))
+            if ((round == 1 && checksAll) || (_copy.IsSmall && (round == 1 || _copy.HasOnlyChanges)))
             {
                 _copy.ReadAllAgain();
             }
@@ -192,7 +203,7 @@ internal sealed class SubtreeFollower
             {
                 if (_copy.IsComplete)
                 {
-                    _isBehind = false;
+                    _isBehind = _hasHiddenChange;
                     Publish(new SubtreeSnapshot(Session.LastZxid, _copy.Nodes, _copy.Unreadable, null));
                 }
                 else if (captures)
@@ -231,8 +242,20 @@ internal sealed class SubtreeFollower
 
     private void OnEvent(WatchEvent change)
     {
+        _lastEvent = change.Position;
         _copy.OnEvent(change);
         FallBehind();
+    }
+
+    /// <summary>Notices an unreadable child: the event of the parent then follows no event of the child.</summary>
+    private void OnEventOfRoot(WatchEvent change)
+    {
+        if (change.Type == WatchEventType.NodeChildrenChanged
+            && _lastEvent != new WatchPosition(change.Zxid, change.Index - 1))
+        {
+            _hasHiddenChange = true;
+            FallBehind();
+        }
     }
 
     private void FallBehind()

@@ -9,8 +9,8 @@ public static class GrainKeeperConfigurationExtensions
 {
     /// <summary>Adds the nodes below a path as configuration, which is reloaded when they change.</summary>
     /// <remarks>
-    /// In a host, the <c>ClusterId</c>, TLS settings and credentials of the section <c>GrainKeeper</c> apply, unless
-    /// that section is for other servers.
+    /// In a host, the <c>ClusterId</c>, TLS settings and credentials of the section <c>GrainKeeper</c> apply, if that
+    /// section names one of these servers.
     /// </remarks>
     /// <param name="builder">The configuration.</param>
     /// <param name="servers">Servers and chroot; see <see cref="ConnectString"/>.</param>
@@ -34,12 +34,8 @@ public static class GrainKeeperConfigurationExtensions
         try
         {
             var settings = GrainKeeperClientHosting.ReadSettings(host, GrainKeeperClientHosting.DefaultSection);
-            var namesServers = settings.Servers.Length > 0;
-            settings.Servers = namesServers ? settings.Servers : servers;
-            var hosted = settings.ToOptions();
-
-            // Credentials must reach neither other servers nor, if they are meant for TLS, a port without it.
-            return (namesServers ? hosted.Servers.Servers.Intersect(own.Servers.Servers).Any() : hosted.Tls is null)
+            return settings.Servers.Length > 0 && settings.ToOptions() is var hosted
+                && hosted.Servers.Servers.Intersect(own.Servers.Servers).Any()
                 ? own with { ClusterId = hosted.ClusterId, Tls = hosted.Tls, Credentials = hosted.Credentials }
                 : own;
         }

@@ -172,8 +172,7 @@ internal sealed class GrainKeeperClientHostedService(Func<GrainKeeperClient> cli
 
     public Task StoppingAsync(CancellationToken cancellationToken)
     {
-        // All clients of the host thus notice a silent server together, instead of waiting for it in turn.
-        _started?.Session.Scheduler.Post(_started.Session.Ping);
+        _started?.Session.Scheduler.Post(_started.Session.PrepareToStop);
         return Task.CompletedTask;
     }
 

@@ -1,8 +1,6 @@
-using System.Globalization;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Recipes;
@@ -20,26 +18,16 @@ namespace GrainKeeper.Client.Recipes;
 /// <param name="kind">The part of the name before the sequence number.</param>
 internal sealed class Contender(RecipeCall call, string parent, string kind = "lock-")
 {
-    private const int Digits = 10;
-
     internal ReadOnlyMemory<byte> Data { get; init; }
 
-    /// <summary>Selects the earlier entries that count; null for all.</summary>
-    internal Func<string, bool>? Conflicts { get; init; }
+    /// <summary>Selects the earlier entries that count.</summary>
+    internal Predicate<string> Conflicts { get; init; } = static _ => true;
 
     /// <summary>The number of holders. With several, a waiter watches all entries, so only one should wait.</summary>
     internal int Permits { get; init; } = 1;
 
     /// <summary>Whether to leave the queue instead of waiting. After a change, signal the call.</summary>
     internal bool GivesUp { get; set; }
-
-    /// <summary>Returns the names that have a sequence number, in its order.</summary>
-    internal static List<string> SortBySequence(IEnumerable<string> names)
-    {
-        // The numbers of a queue that is never empty overflow, so only their differences count.
-        var entries = names.Select(name => (Name: name, Number: Number(name))).Where(e => e.Number.HasValue).ToList();
-        return [.. entries.OrderBy(e => unchecked((int)(e.Number - entries[0].Number)!.Value)).Select(e => e.Name)];
-    }
 
     /// <summary>Waits until no entry blocks this one.</summary>
     internal async Task<Holding> AcquireAsync() => new(call.Client, (await EnterAsync())!);
@@ -49,18 +37,15 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     /// <exception cref="LockLostException">Another client has deleted the entry.</exception>
     internal async Task<OwnedNode?> EnterAsync()
     {
-        var lastEntries = call.Client.Recipes.LastEntries;
         while (true)
         {
             // The random part lets the client find the node even if the answer to the create is lost.
             var prefix = Chroot.Child(parent, $"_c_{call.Session.Scheduler.NewId():D}-{kind}");
             var entry = new OwnedNode(call.Client, prefix, CreateMode.EphemeralSequential);
-            var previous = Conflicts is null && Permits == 1 && !GivesUp ? lastEntries.GetValueOrDefault(parent) : null;
-            lastEntries[parent] = entry;
             bool? isFree = null;
             try
             {
-                isFree = await ContendAsync(entry, previous);
+                isFree = await ContendAsync(entry);
                 if (isFree is not null)
                 {
                     return isFree.Value ? entry : null;
@@ -72,11 +57,6 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             }
             finally
             {
-                if (lastEntries.GetValueOrDefault(parent) == entry)
-                {
-                    lastEntries.Remove(parent);
-                }
-
                 if (isFree != true)
                 {
                     call.Abandon(entry);
@@ -85,10 +65,8 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         }
     }
 
-    /// <param name="entry">The new entry.</param>
-    /// <param name="previous">An earlier entry of the same client that blocks it, or null.</param>
     /// <returns>Whether no entry blocks this one; null if a new entry is needed.</returns>
-    private async Task<bool?> ContendAsync(OwnedNode entry, OwnedNode? previous)
+    private async Task<bool?> ContendAsync(OwnedNode entry)
     {
         // The parent, the entry and the listing share one round trip.
         if (call.Client.Recipes.IsNewParent(parent))
@@ -97,7 +75,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         }
 
         var creating = entry.CreateAsync(call, Data);
-        var listing = previous is null && !creating.IsCompleted ? call.SendAsync(call.List(parent)) : null;
+        var listing = QueueListing.ReadAsync(call, parent);
         await creating;
         if (entry.Created is not { Path: var path })
         {
@@ -105,31 +83,25 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             return null;
         }
 
-        // If each of a client's many callers listed the queue at once, the answers would grow with their square.
-        if (previous is { IsCurrent: true, Created.Path: var known } && !GivesUp)
-        {
-            await WaitForAsync(known);
-        }
-
-        var names = listing is null ? null : (await listing)?.Names;
-        return await WaitAsync(entry, path[(path.LastIndexOf('/') + 1)..], names);
+        return await WaitAsync(entry, path[(path.LastIndexOf('/') + 1)..], listing);
     }
 
-    private async Task<bool?> WaitAsync(OwnedNode entry, string name, IReadOnlyList<string>? names)
+    private async Task<bool?> WaitAsync(OwnedNode entry, string name, Task<QueueListing>? listing)
     {
-        for (; entry.IsCurrent; names = null)
+        for (; entry.IsCurrent; listing = null)
         {
-            var watchesAll = names is null && Permits > 1;
-            var queue = SortBySequence(names ?? await call.ListAsync(parent, watchesAll) ?? []);
+            var watchesAll = listing is null && Permits > 1;
+            var queue = watchesAll ? new(await call.ListAsync(parent, watch: true)) : await ListAsync(listing);
             if (!entry.IsCurrent)
             {
                 break;
             }
 
-            var ahead = queue.IndexOf(name) is >= 0 and var own
-                ? queue.Take(own).Where(other => Conflicts?.Invoke(other) != false).ToList()
+            var own = queue.PlaceOf(name) is >= 0 and var place ? place
                 : throw new LockLostException($"{entry.Created!.Path} was deleted by another client while it waited");
-            if (ahead.Count < Permits)
+            var blocker = own < Permits ? -1 : queue.Names.FindLastIndex(own - 1, Conflicts);
+            var barriers = queue.Barriers.FindAll(barrier => queue.PlaceOf(barrier) < own);
+            if (blocker < 0)
             {
                 if (call.Session.Lease.IsValid)
                 {
@@ -140,48 +112,54 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             }
             else if (GivesUp)
             {
-                if (!await TryClearBarriersAsync(ahead))
+                if (barriers.Count < own || !await TryClearAsync(Chroot.Child(parent, barriers[0])))
                 {
                     return false;
                 }
             }
             else if (Permits == 1 || watchesAll)
             {
-                await ClearBarriersDuringAsync(
-                    watchesAll ? call.ChangedAsync() : WaitForAsync(Chroot.Child(parent, ahead[^1])), ahead);
+                var wait = watchesAll ? call.ChangedAsync() : WaitForAsync(Chroot.Child(parent, queue.Names[blocker]));
+                await (barriers.Count > 0 ? ClearDuringAsync(wait, barriers) : wait);
             }
         }
 
         return null;
     }
 
-    /// <summary>Whether an entry is the <see cref="CommitBarrier"/> of an unfinished commit.</summary>
-    internal static bool IsBarrier(string name) => EnlistedTransactionRecord.IsBarrier(name);
+    private async Task<QueueListing> ListAsync(Task<QueueListing>? listing)
+    {
+        for (; ; listing = null)
+        {
+            try
+            {
+                await call.WaitAsync(listing ??= QueueListing.ReadAsync(call, parent));
+                return await listing;
+            }
+            catch (GrainKeeperException e) when (call.MayRetry(e))
+            {
+                await call.BackOffAsync();
+            }
+        }
+    }
 
     // A crashed holder leaves its barriers behind. Their transactions are looked up on the program's side.
-    private async Task ClearBarriersDuringAsync(Task wait, List<string> ahead)
+    private async Task ClearDuringAsync(Task wait, List<string> barriers)
     {
-        var end = ahead.Exists(IsBarrier) ? new CancellationTokenSource() : null;
+        var end = new CancellationTokenSource();
         try
         {
-            _ = end is null ? null
-                : Task.Run(() => CommitBarrier.ClearWhenFinishedAsync(call.Client, parent, ahead, end.Token));
+            _ = Task.Run(() => CommitBarrier.ClearWhenFinishedAsync(call.Client, parent, barriers, end.Token));
             await wait;
         }
         finally
         {
-            _ = end?.CancelAsync();
+            _ = end.CancelAsync();
         }
     }
 
-    private async Task<bool> TryClearBarriersAsync(List<string> ahead)
+    private async Task<bool> TryClearAsync(string barrier)
     {
-        if (!ahead.TrueForAll(IsBarrier))
-        {
-            return false;
-        }
-
-        var barrier = Chroot.Child(parent, ahead[0]);
         var clearing = Task.Run(() => CommitBarrier.TryClearAsync(call.Client, barrier, default));
         await call.WaitAsync(clearing);
         return await clearing;
@@ -204,13 +182,5 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
 
         call.Session.RequestLease();
         return false;
-    }
-
-    /// <summary>Parses the number that the servers append: ten characters, or eleven after an overflow.</summary>
-    private static long? Number(string name)
-    {
-        var length = name is [.., '-' or '_', '-', '1' or '2', _, _, _, _, _, _, _, _, _] ? Digits + 1 : Digits;
-        var text = name.Length >= length ? name.AsSpan()[^length..] : default;
-        return long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out var n) ? n : null;
     }
 }

@@ -30,9 +30,10 @@ internal sealed class CounterWriter(GrainKeeperClient client, string path)
         {
             await call.WaitAsync(addition.Value.Task);
         }
-        catch (Exception) when (addition.Value.Task.IsCompleted)
+        catch (Exception) when (addition.Value.Task.IsCompleted || call.Session.EndedBy is not null)
         {
             // The outcome of the write takes precedence over the end of the call.
+            return await addition.Value.Task;
         }
         finally
         {

@@ -222,7 +222,7 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
         }
 
         var claims = names.Count > 0 ? await call.ListAsync(Claims, watch: true) ?? [] : [];
-        if (Contender.SortBySequence(names).Find(name => !claims.Any(claim => IsClaim(claim, name))) is { } first)
+        if (QueueListing.Sort(names).Find(name => !claims.Any(claim => IsClaim(claim, name))) is { } first)
         {
             return await call.GetAsync($"{Items}/{first}") is { } node ? new($"{Items}/{first}", first, node) : null;
         }

@@ -128,5 +128,5 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     }
 
     private static string? FirstOf(IEnumerable<string> paths) =>
-        Contender.SortBySequence(paths).Find(path => !Contender.IsBarrier(path));
+        QueueListing.Sort(paths).Find(path => !QueueListing.IsBarrier(path));
 }

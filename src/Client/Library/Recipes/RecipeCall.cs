@@ -258,8 +258,8 @@ internal sealed class RecipeState
 
     private readonly HashSet<string> _parents = new(StringComparer.Ordinal);
 
-    /// <summary>For each exclusive lock, the client's newest entry while it waits.</summary>
-    internal Dictionary<string, OwnedNode> LastEntries { get; } = new(StringComparer.Ordinal);
+    /// <summary>For each queue that is being listed: the next listing, or null if no caller wants one.</summary>
+    internal Dictionary<string, TaskCompletionSource<QueueListing>?> NextListings { get; } = [];
 
     /// <summary>The counters with pending additions.</summary>
     internal Dictionary<string, CounterWriter> Counters { get; } = new(StringComparer.Ordinal);

@@ -60,6 +60,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
     private bool _closing;
     private bool _needsLease;
     private bool _mustPing;
+    private long? _stoppingSince;
 
     /// <summary>Since when the client has waited for any answer; null if it expects none.</summary>
     private long? _silentSince;
@@ -320,8 +321,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
         while (!cleanup.IsCompleted)
         {
             var now = _time.GetTimestamp();
+            var since = Math.Min(_silentSince ?? now, silence is null ? _stoppingSince ?? now : now);
             var left = Math.Min(
-                ((silence ?? MaxCleanupSilence) - _time.GetElapsedTime(_silentSince ?? now, now)).TotalMilliseconds,
+                ((silence ?? MaxCleanupSilence) - _time.GetElapsedTime(since, now)).TotalMilliseconds,
                 (_options.AttemptTimeout - _time.GetElapsedTime(begun, now)).TotalMilliseconds);
             if (left < 1)
             {
@@ -335,8 +337,17 @@ internal sealed partial class ClientSession : IAsyncDisposable
         async Task EndAsync() => await cleanup.Ended();
     }
 
-    /// <summary>Sends a ping, which shows whether the server answers.</summary>
-    internal void Ping()
+    /// <summary>
+    /// Limits all further waits for cleanup together, because the host stops its services one after another. With the
+    /// ping, all its clients notice a silent server at the same time.
+    /// </summary>
+    internal void PrepareToStop()
+    {
+        _stoppingSince ??= _time.GetTimestamp();
+        Ping();
+    }
+
+    private void Ping()
     {
         _mustPing = true;
         _requests.Wake();
