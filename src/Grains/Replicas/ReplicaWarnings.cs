@@ -1,4 +1,3 @@
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;

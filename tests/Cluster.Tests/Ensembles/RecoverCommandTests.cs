@@ -1,5 +1,7 @@
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Hosting;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
@@ -67,6 +69,17 @@ public sealed class RecoverCommandTests
         Assert.Equal(["zookeeper"], await cluster.ChildrenAsync(3, "/"));
         Assert.Equal(["old", "zookeeper"], await cluster.ChildrenAsync(3, "/", "orders"));
         Assert.NotEmpty(Directory.GetFiles(Path.Combine(Orders(cluster, 3), "..", "root"), "damaged-*log*"));
+    }
+
+    [Fact]
+    public async Task Secret_that_is_derived_from_the_cluster_id_authorizes_no_order()
+    {
+        await using var cluster = new MiniCluster(3);
+        var own = cluster.ConfigurationOf(1);
+        var derived = EnsembleSecret.Derive(own.ClusterId);
+        var open = own with { Secret = derived, Replica = own.Replica with { Secret = derived } };
+        Assert.True(GrainKeeperServer.OptionsOf(own).HasPrivateSecret);
+        Assert.False(GrainKeeperServer.OptionsOf(open).HasPrivateSecret);
     }
 
     private static Task<MiniCluster> StartAsync(bool isExplicit) => Ensemble.StartAsync(3, c => c with
