@@ -76,7 +76,7 @@ public sealed class InvariantCheckers : IServerListener
         var status = server.Status!;
         _trace.Mix((server.Id.Value << 20) + effects.Count);
         Broadcast.Stepped(server, status, effects);
-        if (status.StateDifference is { } difference)
+        if (server.FalseAlarm is { } difference)
         {
             throw new PropertyViolatedException("equal states have equal hashes", $"server {server.Id}: {difference}");
         }

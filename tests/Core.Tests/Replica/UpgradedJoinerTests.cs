@@ -32,15 +32,19 @@ public sealed class UpgradedJoinerTests
         Assert.All(_ensemble.Servers, s => Assert.Equal((Original, true), (s.Peer.HistoryId, s.Core.Status.Serving)));
     }
 
-    [Fact]
-    public void Server_of_a_standby_joins_after_its_upgrade()
+    [Theory]
+    [InlineData(1)]
+    [InlineData(3)]
+    public void Server_of_a_standby_joins_after_its_upgrade_even_if_it_is_elected_first(int elected)
     {
         Assert.True(_ensemble.TryElect(1, 2));
         _ensemble[1].Command(new StandbyCommand.SetRecord(_ensemble[1].CreateRecord() with { IsSecond = true }));
         RestartJoiner(TestOptions.Version030, leader: 1);
 
-        RestartJoiner(_ensemble.Options.Zab, leader: 1);
+        RestartJoiner(_ensemble.Options.Zab, elected);
+        _ensemble.TryElect(1, 2, 3);
 
+        Assert.DoesNotContain(Joiner.Roles, change => change.IsExcluded);
         Assert.Equal((Original, ZabPhase.Broadcast), (Joiner.Peer.HistoryId, Joiner.Peer.Phase));
     }
 

@@ -58,6 +58,15 @@ public enum Features
     /// <summary>A decision may be lost, so a transaction stays in doubt.</summary>
     LostDecision = 1 << 16,
 
+    /// <summary>Files of a replica are missing, short or unreadable.</summary>
+    DamagedFiles = 1 << 17,
+
+    /// <summary>Empty servers wait for the operator.</summary>
+    ExplicitFounding = 1 << 18,
+
+    /// <summary>The operator has recovered a tree that had no quorum of complete copies.</summary>
+    Recovery = 1 << 19,
+
     /// <summary>A new, empty server has become a voter.</summary>
     NewServer = 1 << 20,
 
@@ -74,6 +83,7 @@ public static class FeatureChoice
         (Features.ThreePhase, 0.4), (Features.PaxosCommit, 0.6), (Features.Databases, 0.6), (Features.Programs, 0.5),
         (Features.Witness, 0.2), (Features.Reconfiguration, 0.45), (Features.Migration, 0.25),
         (Features.EmptiedDisk, 0.45), (Features.ForeignDisk, 0.2), (Features.RestoredDisk, 0.25),
+        (Features.DamagedFiles, 0.45), (Features.ExplicitFounding, 0.4), (Features.Recovery, 0.25),
     ];
 
     /// <summary>Returns a random set that includes the required features, and nothing that would exclude one.</summary>
@@ -120,7 +130,7 @@ public sealed class FeatureMatrix
     public override string ToString()
     {
         var rows = _all.Select((row, i) =>
-            $"{i + 1,2} {row,-15}{string.Concat(_all.Take(i + 1).Select(column => $"{Count(row | column),6}"))}");
-        return string.Join('\n', rows.Append($"{"",18}{string.Concat(_all.Select((_, i) => $"{i + 1,6}"))}"));
+            $"{i + 1,2} {row,-16}{string.Concat(_all.Take(i + 1).Select(column => $"{Count(row | column),6}"))}");
+        return string.Join('\n', rows.Append($"{"",19}{string.Concat(_all.Select((_, i) => $"{i + 1,6}"))}"));
     }
 }

@@ -1,10 +1,11 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;
 
-/// <summary>Replaces servers' disks: by empty ones, by that of another ensemble, and by an older copy.</summary>
+/// <summary>Damages servers' disks, or replaces them by empty ones, that of another ensemble, or an older copy.</summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
 public sealed class PairDisks(PairSimulation world, SimRandom random)
@@ -50,7 +51,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
             return true;
         }
 
-        if (!world.Has(Features.EmptiedDisk))
+        if (!world.Has(Features.EmptiedDisk | Features.DamagedFiles))
         {
             return false;
         }
@@ -99,7 +100,89 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
             server.Release();
         }
 
+        foreach (var replica in source.Replicas.Where(_ => world.Has(Features.ExplicitFounding)))
+        {
+            world.Recovery.Recover(replica.Home);
+        }
+
         world.Await("a restored ensemble serves", () => world.KnownTrees.All(t => t[0].IsHealthy));
+    }
+
+    /// <summary>A majority starts without its volumes, and gets them later. Nothing may serve or be lost.</summary>
+    public void MountLate()
+    {
+        var ensemble = world.Ensembles[0];
+        var late = StopAll(ensemble).Skip(random.Below(2)).Select(s => (Server: s, s.Data)).ToList();
+        late.ForEach(l => l.Server.Empty());
+        StartInAnyOrder(ensemble);
+        world.RunUntil(world.Loop.Now + (2 * Second));
+        foreach (var (server, data) in late)
+        {
+            server.Hold();
+            server.Data = data;
+        }
+
+        StartInAnyOrder(ensemble);
+    }
+
+    /// <summary>Damages the files of a majority, or of all servers. The operator recovers each tree.</summary>
+    public void DamageMajority()
+    {
+        var ensemble = world.Ensembles[0];
+        ensemble.Servers[random.Below(2)].Hold();
+        world.RunUntil(world.Loop.Now + random.Between(0, Second));
+        var damaged = StopAll(ensemble)
+            .Where((s, i) => i > 0 || s.Id.Value > ensemble.List.Count || random.Chance(0.3));
+        damaged.SelectMany(s => s.Replicas).ToList().ForEach(replica => replica.Damage(random));
+        (HasTornCopy, world.PromotedAt) = (true, long.MaxValue);
+        var (lostSince, kept) = (world.Loop.Now, Array.ConvertAll([.. world.Trees], _ => new Zxid(long.MaxValue)));
+        _restored = (0, world.Loop.Now + EventLoop.Millisecond, kept);
+        world.RunUntil(world.Loop.Now + (2 * EventLoop.Millisecond));
+        StartInAnyOrder(ensemble);
+        foreach (var (index, tree) in world.Trees.Select(t => t[0]).Index())
+        {
+            world.Recovery.Recover(tree, plan =>
+            {
+                var broadcast = tree.Checks.Broadcast;
+                RequireBestCopy(tree, plan);
+                if (plan.MayLoseWrites)
+                {
+                    kept[index] = plan.Source.LastZxid;
+                    lostSince = broadcast.Sequence.Where(c => c.Txn.Zxid > kept[index]).Select(c => c.Time)
+                        .Append(lostSince).Min();
+                    broadcast.DeclareLoss(kept[index]);
+                }
+            });
+        }
+
+        (_restored, world.PromotedAt) = ((lostSince, _restored.Value.At, kept), _restored.Value.At);
+    }
+
+    private static void RequireBestCopy(PairEnsemble tree, RecoveryPlan plan)
+    {
+        if (plan.Replicas.FirstOrDefault(r => r.LastZxid > plan.Source.LastZxid && tree.Configuration.CanLead(r.Server)
+            && tree.Checks.Broadcast.IsCommitted(r.LastZxid)) is { } better)
+        {
+            throw new PropertyViolatedException("a recovery keeps the best copy", $"{plan.Source}, not {better}");
+        }
+    }
+
+    /// <returns>The servers in a random order.</returns>
+    private List<PairServer> StopAll(PairEnsemble ensemble)
+    {
+        var servers = ensemble.Servers.OrderBy(_ => random.Below(1_000)).ToList();
+        servers.ForEach(s => s.Hold());
+        return servers;
+    }
+
+    private void StartInAnyOrder(PairEnsemble ensemble)
+    {
+        foreach (var server in ensemble.Servers)
+        {
+            world.Loop.After(random.Between(0, Second), server.Release);
+        }
+
+        world.RunUntil(world.Loop.Now + Second);
     }
 
     /// <summary>The result of <c>gk copy-data</c>: all that any server has logged now, and no acceptor's log.</summary>
@@ -123,8 +206,21 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
     private void Empty(PairServer victim)
     {
         victim.Crash();
-        victim.Empty();
-        world.Used |= Features.EmptiedDisk;
+        if (world.Has(Features.DamagedFiles) && (!world.Has(Features.EmptiedDisk) || random.Chance(0.5)))
+        {
+            random.Pick(victim.Replicas).Damage(random);
+            world.Used |= Features.DamagedFiles;
+            if (random.Chance(0.3))
+            {
+                (victim.Acceptor.Log, victim.Acceptor.Horizon) = ([], AcceptorHorizon.Unknown);
+            }
+        }
+        else
+        {
+            victim.Empty();
+            world.Used |= Features.EmptiedDisk;
+        }
+
         world.Loop.After(random.Between(0, Second), victim.Start);
     }
 
@@ -169,11 +265,6 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
 
             world.Restart(victim, 0);
             victim.Empty();
-            if (world.Has(Features.Reconfiguration))
-            {
-                // If a list of two voters needed the victim, a leader has excluded itself. Its remedy is a restart.
-                victim.Home.Servers.Where(s => s != victim && s.IsExcluded).ToList().ForEach(s => world.Restart(s, 0));
-            }
         });
     }
 

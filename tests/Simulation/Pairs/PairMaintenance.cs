@@ -51,6 +51,11 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
             Restore(AwaitPair());
         }
 
+        if (world.Has(Features.ExplicitFounding) && world.Lease == 0)
+        {
+            Rebuild(AwaitPair().Other);
+        }
+
         var standby = AwaitPair().Other;
         world.SplitUntil = long.MaxValue;
         Repeat(standby, () => new DetachProcedure(staysClosed: false), () => RoleOf(standby) == PairRole.Alone);
@@ -189,6 +194,11 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         voters[..((voters.Count / 2) + 1)].ForEach(s => s.Start());
         Await("a restored server waits for the others", () => voters[0].Status!.LeadershipObstacle is not null);
         PairOperator.StartAll(active);
+        foreach (var tree in TreesOf(active).Where(_ => world.Has(Features.ExplicitFounding)))
+        {
+            world.Recovery.Recover(tree);
+        }
+
         Await("a restored active ensemble serves", () => Active == active);
         var lineage = LineageOf(active);
         if (!lineage.MayHaveLost(epoch)
@@ -196,6 +206,24 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         {
             throw new PropertyViolatedException("a restored active ensemble knows of its loss", $"{lineage}");
         }
+    }
+
+    /// <summary>The standby returns with empty disks, while clients name it. The operator follows the manual.</summary>
+    private void Rebuild(PairEnsemble standby)
+    {
+        PairOperator.StopAll(standby);
+        foreach (var server in standby.Servers)
+        {
+            server.Empty();
+        }
+
+        TreesOf(standby).ToList().ForEach(tree => tree.BeginHistory(world));
+        PairOperator.StartAll(standby);
+        world.RunUntil(world.Loop.Now + (8 * Second));
+        world.Recovery.Found(standby);
+        Await("a rebuilt ensemble is detached", () => RoleOf(standby) == PairRole.Detached);
+        Repeat(standby.Other, () => new DetachProcedure(staysClosed: false), () => IsAlone(standby.Other));
+        FollowAgain(standby);
     }
 
     /// <summary>Tries a promotion without a statement. The checker reports it if both ensembles serve then.</summary>

@@ -88,7 +88,13 @@ public sealed class PairNetwork(EventLoop loop, SimRandom random, PairSimulation
 
         Loop.After(LineDelay(), () =>
         {
-            if (!IsPartitioned && !(world.IsFaulty && random.Chance(0.01)))
+            if (from.RootState.Record is { } own && to.RootState.Record is { } other && own.Pair == other.Pair
+                && !own.Key.Span.SequenceEqual(other.Key.Span))
+            {
+                // A claimed ensemble cannot verify the request.
+                from.Post(new ReplicaInput.RemoteAnswered(question.Ticket, StandbyAnswer.NotInPair.Encode()));
+            }
+            else if (!IsPartitioned && !(world.IsFaulty && random.Chance(0.01)))
             {
                 var isPosition = StandbyQuestion.Decode(question.Question.Span) is StandbyQuestion.Position;
                 _questions.Add(++_last, (from, question.Ticket, to, isPosition ? to.Home.History.Acknowledged : null));

@@ -38,7 +38,7 @@ public sealed class PairPrograms : IDisposable
     /// <summary>The sessions of the worker and the programs.</summary>
     public IReadOnlyList<PairSession> Sessions => _sessions;
 
-    private bool MayHaveLost => (_world.Used & (Features.Promotion | Features.RestoredDisk)) != 0;
+    private bool MayHaveLost => (_world.Used & (Features.Promotion | Features.RestoredDisk | Features.Recovery)) != 0;
 
     /// <summary>Starts the programs and the worker.</summary>
     public void Start()

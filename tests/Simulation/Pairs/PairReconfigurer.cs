@@ -24,7 +24,7 @@ public sealed class PairReconfigurer(PairSimulation world, SimRandom random) : P
     /// <summary>Outside a pair: whether the list may differ from the original one, now or later.</summary>
     public bool IsPending { get; private set; } = world.Has(Features.Reconfiguration);
 
-    private bool LosesDisks => World.Has(Features.EmptiedDisk | Features.ForeignDisk);
+    private bool LosesDisks => World.Has(Features.EmptiedDisk | Features.ForeignDisk | Features.DamagedFiles);
 
     /// <summary>Creates the request that replaces the server list.</summary>
     public static ClientRequest Request(IEnumerable<ServerEntry> servers) => new()

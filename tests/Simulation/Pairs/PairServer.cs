@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
@@ -53,16 +54,21 @@ public sealed class PairEnsemble
             SnapshotEvery = snapshotEvery,
             SnapshotSliceBytes = 1_000,
             StandbyRangeBytes = 1_500,
-            Zab = ShippedOptions.Zab with { RecentTxns = 20, InitTimeout = 5_000 },
+            MaxBytesBesideCopy = world.Random.Below(3) == 0 ? 0 : new ReplicaOptions().MaxBytesBesideCopy,
+            Zab = ShippedOptions.Zab with
+            {
+                RecentTxns = 20,
+                InitTimeout = 5_000,
+                ExplicitFounding = world.Has(Features.ExplicitFounding),
+            },
         };
         Servers = [.. Machines.Select(m => new PairServer(m.Id, this, world, root?.Servers[m.Id.Value - 1]))];
         FullServers = [.. Servers.Where(s => !s.IsWitness)];
-        Checks = new(world.Loop, Configuration, world.Trace, bare: false, world.Runs[root is null ? 0 : 1]);
-        Checks.Broadcast.Disks = Servers;
+        BeginHistory(world);
     }
 
     /// <summary>Checks its steps, its states and its replies.</summary>
-    public InvariantCheckers Checks { get; }
+    public InvariantCheckers Checks { get; private set; }
 
     /// <summary>Its name.</summary>
     public string Name { get; }
@@ -138,6 +144,18 @@ public sealed class PairEnsemble
         Zxid.Zero,
         [.. Current.UnionBy([Machines[server.Value - 1] with { Role = MemberRole.Observer }], s => s.Id)]).ToQuorum();
 
+    /// <summary>Makes the checks forget everything, because all servers are new.</summary>
+    [MemberNotNull(nameof(Checks))]
+    public void BeginHistory(PairSimulation world)
+    {
+        Checks = new(world.Loop, Configuration, world.Trace, bare: false, world.Runs[Options.Tree == "root" ? 0 : 1]);
+        Checks.Broadcast.Disks = Servers;
+        if (Other?.Checks.Broadcast is { } other)
+        {
+            (Checks.Broadcast.Source, other.Source) = (other, Checks.Broadcast);
+        }
+    }
+
     /// <summary>Compares the state of a server with the model, and with other servers' at the same zxid.</summary>
     public void CompareState(PairServer? server)
     {
@@ -178,6 +196,8 @@ public sealed class PairServer : CheckedServer
     private readonly PairEnsemble _ensemble;
     private readonly PairSimulation _world;
     private DiskImage? _removed;
+    private DiskImage? _readable;
+    private SurveyHost? _survey;
     private Zxid? _keptLog;
     private RootStandbyState _rootState = _initial;
     private readonly PairServer? _root;
@@ -234,7 +254,7 @@ public sealed class PairServer : CheckedServer
     public QuorumConfiguration Quorum => _membership?.Quorum ?? _configured;
 
     /// <summary>The configuration that its replica uses; null while it is down.</summary>
-    public override QuorumConfiguration? ReplicaQuorum => (Replica as Adapter)?.Quorum;
+    public override QuorumConfiguration? ReplicaQuorum => (Replica as Adapter)?.Peer.Configuration;
 
     /// <summary>For the root tree: the other trees that it lists.</summary>
     public IReadOnlyList<ListedTree> ListedTrees { get; private set; } = [];
@@ -254,6 +274,7 @@ public sealed class PairServer : CheckedServer
             foreach (var (replica, image) in Replicas.Zip(value.Trees))
             {
                 replica.Image.Restore(image);
+                replica.Home.Checks.Broadcast.DiskReplaced(Id);
             }
 
             (Acceptor.Log, Acceptor.Horizon, _membership) = (value.Votes, value.Horizon, value.Membership);
@@ -291,6 +312,22 @@ public sealed class PairServer : CheckedServer
     /// <summary>The unfinished roles that it lists for the operator.</summary>
     public IReadOnlyList<UnfinishedTransaction> Unfinished => (Replica as Adapter)?.Unfinished ?? [];
 
+    /// <summary>What it has of its tree.</summary>
+    public ReplicaSummary Summary => Replica is not Adapter { Peer: var peer }
+        ? new(Id, ReplicaCondition.Unknown) { Configuration = Process.Quorum }
+        : (_readable is null ? peer.Summary : FileFaults.Summarize(Id, _readable)) with
+        {
+            Configuration = peer.Configuration,
+            Created = new Zxid(_root is null ? 0 : 1),
+            Stamp = ((long)Core << 32) + peer.CurrentEpoch.Value,
+        };
+
+    /// <inheritdoc/>
+    public override string? FalseAlarm => base.FalseAlarm is { } alarm
+        && !(_world.Used.HasFlag(Features.ForeignDisk) && alarm == ((Adapter)Replica!).Peer.Survey.Conflict)
+        ? alarm
+        : null;
+
     /// <summary>Its ensemble.</summary>
     public PairEnsemble Home => _ensemble;
 
@@ -326,6 +363,7 @@ public sealed class PairServer : CheckedServer
         foreach (var replica in Replicas)
         {
             replica.Home.Checks.Broadcast.DiskReplaced(Id);
+            replica._readable = null;
             replica.Image.Replace();
             replica.Image.EmptyReason = replica == this ? EmptyReason.Unknown : EmptyReason.JoinedLater;
             if (IsWitness)
@@ -345,6 +383,47 @@ public sealed class PairServer : CheckedServer
         Empty();
         _removed = Image.Lost;
         Disk.Image.Restore(foreign);
+    }
+
+    /// <summary>Damages the files of its tree while it is down.</summary>
+    public void Damage(SimRandom random)
+    {
+        _readable ??= Image.Lost is null && !IsWitness ? FileFaults.Damage(Image, random) : null;
+
+        // The model does not know the states before the end of a migration.
+        _readable = _root is null && _readable?.Last < _world.Runs[0].Inherited?.LastApplied ? Image.Copy() : _readable;
+        _world.Trace.Write(Name, $"has damaged files, readable up to {_readable?.Last} of {Image.Last}");
+        Lose();
+    }
+
+    /// <summary>Whether its replica needs a further report of a peer.</summary>
+    public bool NeedsSurvey(ServerId peer) => (Replica as Adapter)?.Peer.NeedsSurvey(peer) == true;
+
+    /// <summary>Carries out an order of <c>gk recover</c>. A change of files restarts the process.</summary>
+    public void CarryOut(RecoveryStep step, ServerId leader)
+    {
+        if (step == RecoveryStep.Elect)
+        {
+            Post(new ReplicaInput.Zab(new ZabInput.RecoveryOrdered(leader)));
+            return;
+        }
+
+        if (step == RecoveryStep.Salvage && _readable is { } kept)
+        {
+            _world.Restart(Process, 0);
+            var state = new ReplicaState();
+            DiskImageRecovery.Load(kept, state.BeginRestore, state.Replay);
+            var later = RestoreEpoch.Find(state, _root is null, kept.Last.Epoch, kept.AcceptedEpoch, Clock.Now.Wall);
+            kept.AcceptedEpoch = Epoch.Max(kept.AcceptedEpoch, later);
+            Image.Restore(kept);
+        }
+        else if (Summary.Condition is not (ReplicaCondition.Damaged or ReplicaCondition.HistoryLost))
+        {
+            _world.Restart(Process, 0);
+            Lose();
+        }
+
+        _readable = null;
     }
 
     /// <summary>Ends the process, and keeps it down until <see cref="Release"/>.</summary>
@@ -375,6 +454,8 @@ public sealed class PairServer : CheckedServer
             Learn(peer._membership!);
         }
 
+        _survey?.Poll();
+        OtherTree?._survey?.Poll();
         Acceptor.LearnHorizon();
         (_trees ??= new TreesMonitor(_world, this)).Poll();
     }
@@ -401,9 +482,6 @@ public sealed class PairServer : CheckedServer
 
     /// <summary>Describes its state, for the trace of a failure.</summary>
     public string Describe() => Replica is { } replica ? $"{replica.Status.Role} {replica.Status.Phase}, due in {replica.NextDeadline - Clock.Now.Monotonic} ms, {replica.Status.Standby}" : "down";
-
-    /// <summary>Whether the replica's last change of role has excluded it.</summary>
-    public bool IsExcluded { get; private set; }
 
     /// <summary>Starts the process.</summary>
     public void Start()
@@ -485,6 +563,7 @@ public sealed class PairServer : CheckedServer
     /// <inheritdoc/>
     protected override void Unloading()
     {
+        _survey = null;
         Roles.Resign();
         base.Unloading();
     }
@@ -493,10 +572,13 @@ public sealed class PairServer : CheckedServer
     protected override void Loaded()
     {
         base.Loaded();
+        _survey = new SurveyHost(this, _world);
         if (_root is not null && (_root._rootState.Record is not null || _root._rootState.Lineage != default))
         {
             Post(new ReplicaInput.RootStandbyChanged(_root._rootState));
         }
+
+        _survey.Poll();
     }
 
     /// <inheritdoc/>
@@ -536,7 +618,8 @@ public sealed class PairServer : CheckedServer
             _world.AtStep(this);
         }
 
-        IsExcluded = effect is ZabEffect.RoleChanged change ? change.IsExcluded : IsExcluded;
+        // A server sets its damaged files aside when it has found a leader.
+        _readable = effect is ZabEffect.RoleChanged { Role: not ReplicaRole.Looking } ? null : _readable;
         if (effect is ZabEffect.RoleChanged { Phase: ZabPhase.Broadcast })
         {
             Process.Deliver(Process.Acceptor.OnLeaderAvailable);
@@ -624,6 +707,13 @@ public sealed class PairServer : CheckedServer
         (world.Random.Between(0L, 1_000L) * 7) + 2,
         world.Random.Between(-world.ClockDrift, world.ClockDrift));
 
+    private void Lose()
+    {
+        Image.Lose();
+        _lacksTreeList = _root is null;
+        Listener?.DiskChanged(this);
+    }
+
     private void Learn(Membership membership)
     {
         if (membership.Quorum.Version > Quorum.Version)
@@ -702,7 +792,7 @@ public sealed class PairServer : CheckedServer
         public IReadOnlyList<UnfinishedTransaction> Unfinished =>
             Core.Report(ReplicaReportParts.UnfinishedTransactions, int.MaxValue).UnfinishedTransactions;
 
-        public QuorumConfiguration Quorum => Core.Peer.Configuration;
+        public ZabPeer Peer => Core.Peer;
 
         public bool Has(TransactionDependency dependency) => Core.Has(dependency);
 

@@ -80,16 +80,16 @@ public sealed class PairSimulation
         foreach (var tree in Trees)
         {
             (tree[0].Other, tree[1].Other) = (tree[1], tree[0]);
-            var (first, second) = (tree[0].Checks.Broadcast, tree[1].Checks.Broadcast);
-            (first.Source, second.Source) = (second, first);
+            tree[1].BeginHistory(this);
         }
 
         _operator = new PairOperator(this, Random.Fork(), Lease, disaster);
         Checker = new PairChecker(this);
         Transfers = new PairTransfers(this, Random.Fork());
+        Recovery = new RecoveryOperator(this, Random.Fork());
         Disks = new PairDisks(this, Random.Fork());
         _reconfigurer = new PairReconfigurer(this, Random.Fork());
-        Used = _features & (Features.Trees | Features.Witness | Features.Migration);
+        Used = _features & (Features.Trees | Features.Witness | Features.Migration | Features.ExplicitFounding);
         Trace.Write("all", $"{_features}; lease {Lease}, {disaster}, {servers} and {standbys} servers");
     }
 
@@ -98,6 +98,9 @@ public sealed class PairSimulation
 
     /// <summary>The number of replies that were compared with the model of a tree.</summary>
     public int CheckedReplies => _modelled.Sum(m => m.Replies);
+
+    /// <summary>Founds and recovers trees.</summary>
+    public RecoveryOperator Recovery { get; }
 
     /// <summary>Replaces disks.</summary>
     public PairDisks Disks { get; }
@@ -318,6 +321,16 @@ public sealed class PairSimulation
             Settle();
             Disks.Restore();
         }
+        else if (Has(Features.Recovery))
+        {
+            Settle();
+            Disks.DamageMajority();
+        }
+        else if (Has(Features.ExplicitFounding) && Has(Features.EmptiedDisk))
+        {
+            Settle();
+            Disks.MountLate();
+        }
 
         if (Has(Features.Pair))
         {
@@ -371,6 +384,19 @@ public sealed class PairSimulation
         }
 
         Poll();
+        if (Has(Features.ExplicitFounding))
+        {
+            RunUntil(EventLoop.Second);
+            Ensembles.Skip(Has(Features.Migration) ? 1 : 0).ToList().ForEach(Recovery.Found);
+        }
+
+        // With two voters, one that needs a copy leaves no quorum. Only the operator can end that.
+        if (Has(Features.Recovery)
+            || (Has(Features.Reconfiguration) && Has(Features.ExplicitFounding | Features.DamagedFiles)))
+        {
+            Recovery.Watch();
+        }
+
         Await("new ensembles serve", () => Trees.All(t => t.All(e => e.IsHealthy)));
         RunUntil(Loop.Now + (EventLoop.Second / 10));
         Disks.CopyForeignDisk();

@@ -33,6 +33,9 @@ public abstract class CheckedServer : VirtualServer, ICheckedServer
     /// <summary>The status of its replica after the last step; null while it is down.</summary>
     public ReplicaStatus? Status => Replica is null ? null : _status ??= Replica.Status;
 
+    /// <summary>The alarm of its replica about different states, unless a fault explains it.</summary>
+    public virtual string? FalseAlarm => Status?.StateDifference;
+
     /// <summary>Checks the server; null while it has the data of another ensemble.</summary>
     protected abstract IServerListener? Listener { get; }
 

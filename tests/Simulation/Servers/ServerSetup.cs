@@ -33,6 +33,7 @@ public sealed class ServerSetup
             ThrottleAbove = profile.ThrottleAbove,
             SnapshotEvery = profile.SnapshotEvery,
             SnapshotSliceBytes = profile.SnapshotSlice,
+            MaxBytesBesideCopy = profile.SnapshotsKept == 1 ? 0 : new ReplicaOptions().MaxBytesBesideCopy,
             MaxUntakenBytes = profile.SnapshotSlice,
             Zab = ShippedOptions.Zab with
             {

@@ -1,0 +1,47 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Simulation.Disk;
+
+/// <summary>
+/// Models files that are removed, truncated, zeroed or changed. Storage detects each of these faults at the start, so
+/// they differ only in what remains readable.
+/// </summary>
+public static class FileFaults
+{
+    /// <summary>Returns what can be read of a disk after a fault of some kind of file.</summary>
+    public static DiskImage Damage(DiskImage intact, SimRandom random)
+    {
+        var image = intact.Copy();
+        switch (random.Below(5))
+        {
+            case 0 or 1:
+                // The end of the log is missing.
+                image.TruncatePartly(image.LastSnapshot, random.Between(1, 40));
+                break;
+            case 2:
+                // All log files are missing.
+                image.Truncate(image.LastSnapshot);
+                break;
+            case 3 when image.LogStart != Zxid.Zero:
+                // No snapshot is readable, so the log is useless.
+                image.Empty();
+                image.HistoryId = intact.HistoryId;
+                break;
+            default:
+                // A small file is unreadable.
+                break;
+        }
+
+        return image;
+    }
+
+    /// <summary>Returns what a server reports about damaged files.</summary>
+    public static ReplicaSummary Summarize(ServerId server, DiskImage readable) => new(server, ReplicaCondition.Damaged)
+    {
+        History = readable.HistoryId,
+        AcceptedEpoch = readable.AcceptedEpoch,
+        CurrentEpoch = readable.CurrentEpoch,
+        LastZxid = readable.Last,
+    };
+}
