@@ -140,6 +140,29 @@ public class SuccessivePairsTests
         Assert.Equal(4, us.Core.Status.Standby!.NextGeneration);
     }
 
+    [Fact]
+    public void Restarted_server_reports_the_generation_of_a_switch_only_when_that_is_committed()
+    {
+        var root = new TestEnsemble(1).Leader;
+        var tree = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        root.Command(new StandbyCommand.SetRecord(root.CreateRecord() with { Generation = 2 }));
+
+        root.Restart();
+
+        Assert.Equal((0, 0), (Ask(root), Ask(tree)));
+        root.Run(new ReplicaInput.Tick());
+        Assert.Equal((2, 2), (Ask(root), Ask(tree)));
+
+        int Ask(TestServer server)
+        {
+            var state = root.StandbyEffects.OfType<ReplicaEffect.StandbyChanged>().Last().State;
+            tree.Step(new ReplicaInput.RootStandbyChanged(state));
+            server.Step(new ReplicaInput.RemoteAsked(1, new StandbyQuestion.Position(7, 1).Encode()));
+            var answer = server.StandbyEffects.OfType<ReplicaEffect.AnswerRemote>().Last().Answer;
+            return ((StandbyAnswer.Refused)StandbyAnswer.Decode(answer)).Generation;
+        }
+    }
+
     /// <summary>Forms and ends a pair. Returns a request that its standby has not answered.</summary>
     private static (TestServer Server, StandbyRecord Record, long Request) EndPair(int lease)
     {

@@ -73,6 +73,9 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
 {
     /// <summary>The lineage of the ensemble, which remains after the end of a pair.</summary>
     public Lineage Lineage { get; init; }
+
+    /// <summary>Whether the record was loaded from a log that no leader has confirmed since.</summary>
+    internal bool MayBeUncommitted { get; init; }
 }
 
 /// <summary>The mode in which a replica operates in a pair of ensembles.</summary>

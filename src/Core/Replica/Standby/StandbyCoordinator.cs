@@ -201,6 +201,15 @@ internal sealed class StandbyCoordinator
     /// <summary>Whether the leader may propose. It proposes nothing after a reconfiguration until that is committed, as in <see cref="ProposalFlowControl.CanPropose"/>.</summary>
     public bool CanPropose => _peer.CanPropose && !_peer.IsReconfiguring;
 
+    /// <summary>
+    /// The generation for the other ensemble, which never forgets it. If a leader then truncated the record, each
+    /// ensemble would follow the other forever.
+    /// </summary>
+    private int ReportedGeneration => MayBeUncommitted ? 0 : Generation;
+
+    private bool MayBeUncommitted =>
+        _isRoot ? IsPaired && _peer.LastCommitted < _state.LastApplied : _root.MayBeUncommitted;
+
     private long ServesUntil => _permission.ServesUntil;
 
     /// <summary>The generation of this tree's own record; 0 if the tree has no record of this pair.</summary>
@@ -472,7 +481,7 @@ internal sealed class StandbyCoordinator
         {
             StandbyAnswer answer = record.Own.Servers.FirstOrDefault(s => s.Id == find.Server).Address is { } address
                 ? new StandbyAnswer.Found(address)
-                : new StandbyAnswer.Refused(Generation, null, $"server {find.Server} is not recorded yet");
+                : new StandbyAnswer.Refused(ReportedGeneration, null, $"server {find.Server} is not recorded yet");
             _effects.Add(new ReplicaEffect.AnswerRemote(ticket, answer.Encode()));
         }
         else if (question is StandbyQuestion.Servers servers)
@@ -627,7 +636,11 @@ internal sealed class StandbyCoordinator
 
         _permission.Continue(effects);
         var until = Mode == StandbyMode.Active && !_lineage.MustStore ? ServesUntil : 0;
-        var state = new RootStandbyState(Record, Generation, until) { Lineage = _lineage.Lineage };
+        var state = new RootStandbyState(Record, Generation, until)
+        {
+            Lineage = _lineage.Lineage,
+            MayBeUncommitted = MayBeUncommitted,
+        };
         if (_isRoot && state != _reported)
         {
             _reported = state;
@@ -883,8 +896,11 @@ internal sealed class StandbyCoordinator
         return zxid;
     }
 
-    private void Refuse(long ticket, string reason) =>
-        _effects.Add(new ReplicaEffect.AnswerRemote(ticket, new StandbyAnswer.Refused(Generation, _peer.Leader is { } leader && leader != _self ? leader : null, reason).Encode()));
+    private void Refuse(long ticket, string reason)
+    {
+        var answer = new StandbyAnswer.Refused(ReportedGeneration, _peer.Leader == _self ? null : _peer.Leader, reason);
+        _effects.Add(new ReplicaEffect.AnswerRemote(ticket, answer.Encode()));
+    }
 
     /// <summary>
     /// Discards the state and the pending requests of the last leadership, so that a late permission does not count for the next leadership. A step-down
