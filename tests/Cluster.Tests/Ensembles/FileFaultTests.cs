@@ -66,7 +66,10 @@ public sealed class FileFaultTests : IAsyncLifetime
             Array.ForEach(kind, pattern => fault.ApplyTo(Find(pattern)!));
             var error = await Record.ExceptionAsync(() => StartAndCheckAsync(order));
             Assert.True(error is null, $"{fault} {string.Join(", ", kind)}, starts {string.Concat(order)}: {error}");
-            await StopAllAsync();
+            foreach (var id in order)
+            {
+                await _cluster.KillAsync(id);
+            }
         }
     }
 
