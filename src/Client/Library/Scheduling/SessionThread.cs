@@ -32,7 +32,7 @@ internal sealed class SessionThread : SessionScheduler, IThreadPoolWorkItem
     private readonly Lock _gate = new();
     private readonly Queue<Work> _queue = new();
     private readonly TimerList _timers;
-    private readonly SocketPoller _sockets = new();
+    private readonly SocketSelector _sockets = new();
     private readonly bool _acceptsHelp;
 
     /// <summary>The timestamp at which the sleep ends; null while the thread is awake, or is being woken.</summary>

@@ -8,7 +8,7 @@ namespace GrainKeeper.Client.Scheduling;
 /// Waits for the sockets of a <see cref="SessionThread"/>. The runtime would report them on the thread pool. Only that
 /// thread calls <see cref="Wait"/>; the other members are thread-safe, and take effect in the next wait.
 /// </summary>
-internal sealed class SocketPoller
+internal sealed class SocketSelector
 {
     private readonly Socket _interrupts = OpenInterrupts();
     private readonly Lock _lock = new();
