@@ -72,7 +72,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     /// <summary>The log of the acceptor; null until it runs.</summary>
     public AcceptorLog? AcceptorLog => _acceptor is null ? null : _acceptorLog;
 
-    /// <summary>Whether the acceptor has room only for the transactions that have already begun.</summary>
+    /// <summary>Whether the acceptor has capacity only for the transactions that have already begun.</summary>
     public bool IsAcceptorNearlyFull => _options.Transactions.MaxParties is var limit
         && (_acceptor?.RoleCount >= limit - Math.Min(limit / 4, 1_000)
             || _trees.Capacity.Transactions.IsFull(TransactionStage.Begin));
@@ -100,7 +100,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     {
         var count = AcceptorCount.DefaultFor(_ensemble.Quorum, _liveness.IsUp);
 
-        // Acceptors forget nothing while one of them is down, so waiting for room would not help.
+        // Acceptors forget nothing while one of them is down, so waiting for capacity would not help.
         var isBlocked = _ensemble.Quorum.Participants.Count(IsUp) < count
             && (FindAcceptorShortage([.. SelectAcceptors().Take(count)])?.Problem
                 ?? _trees.Capacity.Transactions.FindPaxosShortage(HasWitness())) is not null;

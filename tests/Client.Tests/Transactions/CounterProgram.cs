@@ -12,7 +12,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// </summary>
 internal static class CounterProgram
 {
-    private static readonly string[] _steps = ["read", .. ShopProgram.Steps[1..]];
+    private static readonly string[] _steps = ["read", "read", "read", .. ShopProgram.Steps[1..]];
 
     public static ChildProcess Start(bool requires, int seed, TestSilo server, ShopDatabases shop) =>
         ChildProcess.Start(
@@ -29,7 +29,9 @@ internal static class CounterProgram
         {
             Servers = ConnectString.Parse(args[2]),
             ClusterId = TestSilo.Cluster,
-            SessionTimeout = TimeSpan.FromSeconds(2),
+
+            // The session must expire before the workers have finished a decided commit.
+            SessionTimeout = TimeSpan.FromSeconds(1),
         };
         while (true)
         {

@@ -170,7 +170,8 @@ public sealed class ShopWorkers(ShopDatabases shop) : IAsyncLifetime
 
     public async Task InitializeAsync()
     {
-        Server = await TestSilo.StartNewAsync();
+        Server = await TestSilo.StartNewAsync(
+            change: c => c with { Replica = c.Replica with { TickTime = 500, MaxSessionTimeout = 40_000 } });
         await using (var administrator = await GrainKeeperClient.ConnectAsync(Server.ClientOptions with { Credentials = [ClientCredentials.Parse(TestSilo.Administrator)] }))
         {
             await new TreeDirectory(administrator).CreateAsync("other");

@@ -17,6 +17,8 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
 
     public static TheoryData<string> Ways => new(_ways);
 
+    public static TheoryData<int> Rounds => new(Enumerable.Range(1, TestDepth.Of(1, 4)));
+
     private string Queue => $"/lock-{_order}";
 
     [Theory]
@@ -121,15 +123,17 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         Assert.False(await HasBarrierAsync(Queue));
     }
 
-    /// <summary>In a long run, three programs of each kind are killed or suspended 100 times.</summary>
-    [Fact]
-    public async Task Updates_under_a_lock_are_lost_only_without_Require()
+    /// <summary>In a long run, three programs of each kind are killed or suspended 25 times in each round.</summary>
+    [Theory]
+    [MemberData(nameof(Rounds))]
+    public async Task Updates_under_a_lock_are_lost_only_without_Require(int round)
     {
-        const string Create = "CREATE TABLE counters (guarded bool PRIMARY KEY, n bigint); "
+        const string Create = "DROP TABLE IF EXISTS counters, increments; "
+            + "CREATE TABLE counters (guarded bool PRIMARY KEY, n bigint); "
             + "INSERT INTO counters VALUES (true, 0), (false, 0)";
         await ShopDatabases.RunAsync(shop.Orders, Create + "; CREATE TABLE increments (guarded bool)");
         await shop.MySql.RunAsync("USE stock; " + Create);
-        var run = TestDepth.Of<Func<bool, Task<int>>>(OvertakeAsync, DisturbProgramsAsync);
+        var run = TestDepth.Of<Func<bool, Task<int>>>(OvertakeAsync, r => DisturbProgramsAsync(r, 100 * round));
         var acknowledged = await Task.WhenAll(run(true), run(false));
         await Eventually.Is(async () => await shop.CountPreparedAsync() == 0, "the end of the transactions");
         await Eventually.Is(async () => !await HasBarrierAsync("/counter-True"), "the deletion of the barriers");
@@ -173,10 +177,10 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     }
 
     /// <summary>Returns the number of commits that the programs have reported.</summary>
-    private async Task<int> DisturbProgramsAsync(bool requires)
+    private async Task<int> DisturbProgramsAsync(bool requires, int seeds)
     {
-        const int Faults = 100;
-        var (faults, seeds, commits) = (0, 0, 0);
+        const int Faults = 25;
+        var (faults, commits) = (0, 0);
         await Task.WhenAll(Enumerable.Range(0, 3).Select(async _ =>
         {
             while (Volatile.Read(ref faults) < Faults)

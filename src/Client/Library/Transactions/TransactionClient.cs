@@ -246,7 +246,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         var answer = await AllocateAsync(settings, cancellationToken).ConfigureAwait(false);
         if (answer is not { Status: TransactionStatus.Allotted, Transaction: { } id })
         {
-            throw new TransactionRefusedException($"no transaction can start in tree '{settings.Home}': {answer.Reason}");
+            throw new TransactionRefusedException(
+                $"no transaction can start in tree '{settings.Home}': {answer.Reason}");
         }
 
         var sites = SitesOf(settings, answer.Sites, answer.DefaultAcceptors);

@@ -202,7 +202,7 @@ public sealed class CoordinatorAdmission(
 public readonly record struct SubmissionResult(
     SubmissionRefusal? Refusal, SubmissionOutcome? Outcome = null, string Problem = "");
 
-/// <summary>Why no majority of a transaction's acceptors has room for it.</summary>
+/// <summary>Why no majority of a transaction's acceptors has capacity for it.</summary>
 /// <param name="Problem">The limit and the remedy.</param>
 /// <param name="IsLasting">Whether one of them is down. The others forget nothing until it returns.</param>
 public sealed record AcceptorShortage(string Problem, bool IsLasting);

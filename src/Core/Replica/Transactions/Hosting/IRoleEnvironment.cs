@@ -96,7 +96,7 @@ public interface IRoleEnvironment
     /// <param name="isNew">Whether the id belongs to this incarnation. Older transactions may hold locks.</param>
     string? FindShortage(CommitProtocol protocol, bool isNew);
 
-    /// <summary>Returns why no majority of these acceptors has room for a new transaction, or null.</summary>
+    /// <summary>Returns why no majority of these acceptors has capacity for a new transaction, or null.</summary>
     AcceptorShortage? FindAcceptorShortage(IReadOnlyList<int> sites) => null;
 
     /// <summary>Reports the memory of the incarnation, and the part that Paxos Commit cannot release yet.</summary>
