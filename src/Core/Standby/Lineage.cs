@@ -27,7 +27,7 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// <summary>The node that stores the lineage after the end of a pair, and after a restore.</summary>
     public const string StoredPath = "/zookeeper/config/lineage";
 
-    /// <summary>More epochs than elections use between a copy and its restore. Tokens pass 2^53 in epoch 2^21.</summary>
+    /// <summary>More than elections use between a copy and its restore. Tokens pass 2^53 in epoch 2^21.</summary>
     internal const int EpochsOfRestore = 100_000;
 
     /// <summary>More than the epochs of trees differ after one restore, and less than any restore skips.</summary>

@@ -26,6 +26,7 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
     private readonly Dictionary<Epoch, Zxid> _ends = [];
     private readonly Dictionary<Zxid, ProposedTxn> _everCommitted = [];
     private readonly HashSet<ProposedTxn> _copiedStates = [];
+    private readonly HashSet<(ServerId, Epoch)> _promises = [];
     private readonly List<ServerId> _holders = [];
     private QuorumConfiguration? _committedIn;
     private Zxid _inherited;
@@ -140,6 +141,11 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         view.Accepted = server.Image.IsReplaced ? Epoch.None : view.Accepted;
         Require(server.Image.AcceptedEpoch >= view.Accepted, "epochs", server.Id, $"its accepted epoch on disk fell from {view.Accepted} to {server.Image.AcceptedEpoch}");
         Require(server.Image.CurrentEpoch >= view.Current || server.Image.Lost is not null, "epochs", server.Id, $"its current epoch on disk fell from {view.Current} to {server.Image.CurrentEpoch}");
+        if (server.Image.AcceptedEpoch > view.Accepted)
+        {
+            _promises.Add((server.Id, server.Image.AcceptedEpoch));
+        }
+
         view.Accepted = server.Image.AcceptedEpoch;
         view.Current = server.Image.CurrentEpoch;
         RequireDurable(server.Id);
@@ -172,8 +178,8 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         if (ended && view.EndedDiscovery != status.CurrentEpoch)
         {
             var epoch = status.CurrentEpoch;
-            var promised = Disks.Where(d => d.Image.AcceptedEpoch >= epoch || Acknowledged(d).AcceptedEpoch >= epoch)
-                .Select(d => d.Id).ToList();
+            var promised = Disks.Where(d => d.Image.AcceptedEpoch >= epoch || Acknowledged(d).AcceptedEpoch >= epoch
+                || _promises.Contains((d.Id, epoch))).Select(d => d.Id).ToList();
             Require(
                 RuleOf(server.ReplicaQuorum).IsQuorum(promised), "promises are durable", server.Id,
                 $"ends discovery of epoch {epoch}, which only {string.Join(", ", promised)} have durably promised");

@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Disk;
@@ -33,6 +34,12 @@ public static class FileFaults
                 break;
         }
 
+        // A snapshot is fuzzy: it is usable only with the log up to its end. Otherwise an older one must do.
+        while (!IsExact(image))
+        {
+            image = WithoutLastSnapshot(image);
+        }
+
         return image;
     }
 
@@ -41,7 +48,32 @@ public static class FileFaults
     {
         History = readable.HistoryId,
         AcceptedEpoch = readable.AcceptedEpoch,
-        CurrentEpoch = readable.CurrentEpoch,
+        CurrentEpoch = readable.Last == Zxid.Zero ? Epoch.None : readable.CurrentEpoch,
         LastZxid = readable.Last,
     };
+
+    private static bool IsExact(DiskImage image)
+    {
+        var state = new ReplicaState();
+        DiskImageRecovery.Load(image, state.BeginRestore, state.Replay);
+        return state.Tree.IsExact;
+    }
+
+    private static DiskImage WithoutLastSnapshot(DiskImage image)
+    {
+        var older = image.Copy();
+        older.Empty();
+        older.HistoryId = image.HistoryId;
+        if (image.Snapshots is [.., var previous, _])
+        {
+            older.Install(previous);
+        }
+
+        if (older.LogStart >= image.LogStart)
+        {
+            image.Log.Where(t => t.Zxid > older.LogStart).ToList().ForEach(older.Append);
+        }
+
+        return older;
+    }
 }

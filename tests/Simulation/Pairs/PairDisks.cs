@@ -5,7 +5,7 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;
 
-/// <summary>Damages servers' disks, or replaces them by empty ones, that of another ensemble, or an older copy.</summary>
+/// <summary>Damages servers' disks, or replaces them by empty ones, a foreign one, or an older copy.</summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
 public sealed class PairDisks(PairSimulation world, SimRandom random)

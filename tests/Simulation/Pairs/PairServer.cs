@@ -301,7 +301,8 @@ public sealed class PairServer : CheckedServer
     /// The loss bound in its status, in ms of virtual time: the server has every write that the active ensemble acknowledged before this
     /// time. Null if the bound is unknown.
     /// </summary>
-    public long? CompleteUntil => Status?.Standby?.CompleteAt is { } at ? Clock.VirtualTimeOf(at) / EventLoop.Millisecond : null;
+    public long? CompleteUntil =>
+        Status?.Standby?.CompleteAt is { } at ? Clock.VirtualTimeOf(at) / EventLoop.Millisecond : null;
 
     /// <summary>The time, in ms of virtual time, before which its trees may be inconsistent with each other.</summary>
     public long? InconsistentUntil => TimeOf(Status?.Standby?.InconsistentUntil);
@@ -464,13 +465,15 @@ public sealed class PairServer : CheckedServer
     public void SetClock(long skew)
     {
         Clock.WallSkew = skew;
-        _ensemble.MaxClockDifference = Math.Max(_ensemble.MaxClockDifference, _ensemble.Servers.Max(s => Math.Abs(s.Clock.WallSkew - skew)));
+        _ensemble.MaxClockDifference =
+            Math.Max(_ensemble.MaxClockDifference, _ensemble.Servers.Max(s => Math.Abs(s.Clock.WallSkew - skew)));
         Post(new ReplicaInput.Tick());
         OtherTree?.Post(new ReplicaInput.Tick());
     }
 
     /// <summary>Returns the oldest transaction to which <see cref="Restore"/> can go back, and the last one.</summary>
-    public (Zxid Oldest, Zxid Last) BackupRange => (Disk.Image.Snapshots.Count > 0 ? Disk.Image.Snapshots[0].Zxid : Disk.Image.LogStart, Disk.Image.Last);
+    public (Zxid Oldest, Zxid Last) BackupRange =>
+        (Disk.Image.Snapshots.Count > 0 ? Disk.Image.Snapshots[0].Zxid : Disk.Image.LogStart, Disk.Image.Last);
 
     /// <summary>Replaces the data of a stopped server by an older backup.</summary>
     /// <param name="last">The last transaction in the backup.</param>
@@ -481,7 +484,9 @@ public sealed class PairServer : CheckedServer
     }
 
     /// <summary>Describes its state, for the trace of a failure.</summary>
-    public string Describe() => Replica is { } replica ? $"{replica.Status.Role} {replica.Status.Phase}, due in {replica.NextDeadline - Clock.Now.Monotonic} ms, {replica.Status.Standby}" : "down";
+    public string Describe() => Replica is { } replica
+        ? $"{Status!.Role} {Status.Phase}, due in {replica.NextDeadline - Clock.Now.Monotonic} ms, {Status.Standby}"
+        : "down";
 
     /// <summary>Starts the process.</summary>
     public void Start()
@@ -752,7 +757,8 @@ public sealed class PairServer : CheckedServer
         }
 
         var start = save.After < Disk.Image.LogStart ? Disk.Image.LogStart : save.After;
-        foreach (var operation in AloneOperation.Of(state.Tree, save.After, start).Concat(Disk.Image.Read(start, save.UpTo, int.MaxValue)!.SelectMany(AloneOperation.Of)))
+        foreach (var operation in AloneOperation.Of(state.Tree, save.After, start)
+            .Concat(Disk.Image.Read(start, save.UpTo, int.MaxValue)!.SelectMany(AloneOperation.Of)))
         {
             if (operation.Operation is "create" or "state")
             {
@@ -763,7 +769,8 @@ public sealed class PairServer : CheckedServer
         Post(new ReplicaInput.AloneSaved(save.Ticket));
     }
 
-    private long? TimeOf(long? wall) => wall is > 0 ? (_world.Loop.Now / EventLoop.Millisecond) - (Clock.Now.Wall - wall) : null;
+    private long? TimeOf(long? wall) =>
+        wall is > 0 ? (_world.Loop.Now / EventLoop.Millisecond) - (Clock.Now.Wall - wall) : null;
 
     /// <summary>Notifies the replica when the server's other tree has the transaction records that the replica waits for, as a real server does.</summary>
     private void Await(ReplicaEffect.AwaitTransactions awaited, DependencyWait[] waits, int core)
@@ -775,7 +782,8 @@ public sealed class PairServer : CheckedServer
 
         var other = _root ?? OtherTree;
         var areConsistent = DependencyWait.AreConsistent([Status?.Standby, other?.Status?.Standby]);
-        if (other?.Replica is Adapter tree && awaited.Dependencies.Select((d, i) => waits[i].IsOver(tree.Has(d), areConsistent, tree.Status.Standby, tree.Status.LastApplied, Clock.Now.Monotonic)).All(o => o))
+        if (other?.Replica is Adapter tree && awaited.Dependencies.Select((d, i) => waits[i].IsOver(
+            tree.Has(d), areConsistent, tree.Status.Standby, tree.Status.LastApplied, Clock.Now.Monotonic)).All(o => o))
         {
             Post(new ReplicaInput.TransactionsReached(awaited.Ticket, waits.Max(w => w.Result)));
         }
