@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Contracts.Platforms;
 using Org.BouncyCastle.Asn1;
 using Org.BouncyCastle.Asn1.X509;
 using Org.BouncyCastle.Math;
@@ -45,7 +46,7 @@ internal sealed class RevocationList
     /// <exception cref="CryptographicException">A list is damaged.</exception>
     public static IReadOnlyList<RevocationList> ReadPem(string file) =>
     [
-        .. File.ReadAllText(file).Split(PemStart).Skip(1).Select(text => Parse(
+        .. LimitedFile.ReadText(file).Split(PemStart).Skip(1).Select(text => Parse(
             $"a revocation list in {file}",
             () => new RevocationList(new X509Crl(Convert.FromBase64String(text.Split('-', 2)[0]))))),
     ];

@@ -50,8 +50,8 @@ internal static class DigestCommand
         }
         else
         {
-            using var input = new StreamReader(terminal.In());
-            password = await input.ReadLineAsync(token);
+            using var input = new Shell.StreamLineReader(terminal.In(), maxLength: 1024 * 1024);
+            password = await input.ReadAsync(token);
         }
 
         return string.IsNullOrEmpty(password) ? throw new UsageException("the password is empty: type it at the prompt, or pass it as a line on standard input") : password;

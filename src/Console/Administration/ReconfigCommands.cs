@@ -6,6 +6,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Standby;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
@@ -76,7 +77,8 @@ internal static class ReconfigCommands
                 throw new UsageException("--members and --file both specify the complete list: omit one of them");
             }
 
-            var list = parsed.GetValue(members) ?? (parsed.GetValue(file) is { } name ? await File.ReadAllTextAsync(name, token) : null);
+            var list = parsed.GetValue(members)
+                ?? (parsed.GetValue(file) is { } name ? LimitedFile.ReadText(name, maxBytes: 1024 * 1024) : null);
             var reconfigArguments = new ReconfigArguments(
                 ServerListChange.Parse(parsed.GetValue(add) ?? [], parsed.GetValue(remove) ?? [], list), VersionOf(parsed.GetValue(version)), parsed.GetValue(yes), OutputFormat.IsJson(parsed, output));
             await using var detached = await StandbyConnection.OpenDetachedAsync(context, parsed, token);

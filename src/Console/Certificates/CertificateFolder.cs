@@ -3,6 +3,7 @@ using System.Security.Cryptography.Pkcs;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Console.Certificates;
@@ -67,7 +68,8 @@ internal sealed class CertificateFolder(string directory)
 
         try
         {
-            return new LocalCertificateAuthority(X509Certificate2.CreateFromPemFile(AuthorityFile, AuthorityKeyFile));
+            return new LocalCertificateAuthority(X509Certificate2.CreateFromPem(
+                LimitedFile.ReadText(AuthorityFile), LimitedFile.ReadText(AuthorityKeyFile)));
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
@@ -80,7 +82,7 @@ internal sealed class CertificateFolder(string directory)
     {
         try
         {
-            return X509Certificate2.CreateFromPem(File.ReadAllText(FileOf(name)));
+            return X509Certificate2.CreateFromPem(LimitedFile.ReadText(FileOf(name)));
         }
         catch (Exception e) when (e is CryptographicException or FileNotFoundException or DirectoryNotFoundException)
         {

@@ -94,6 +94,8 @@ internal sealed class CommandContext
 
     internal TimeSpan TimeoutOf(ParseResult parsed) => TimeSpan.FromSeconds(Value(parsed, _timeout));
 
+    internal int MaxFrameOf(ParseResult parsed) => Value(parsed, _maxFrame);
+
     /// <summary>Returns the timeout given on the command line; null when it has none.</summary>
     internal TimeSpan? ExplicitTimeoutOf(ParseResult parsed) => IsGiven(parsed, _timeout) ? TimeoutOf(parsed) : null;
 

@@ -3,6 +3,7 @@ using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Administration;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Console.Commands;
@@ -37,7 +38,7 @@ internal static class NodeCommands
             }
 
             var timeToLive = parsed.GetValue(ttl) is { } ms ? TimeSpan.FromMilliseconds(ms) : (TimeSpan?)null;
-            var bytes = await ReadDataAsync(context, parsed.GetValue(data), parsed.GetValue(file), token);
+            var bytes = await ReadDataAsync(context, parsed, parsed.GetValue(data), parsed.GetValue(file), token);
             var nodeAcl = parsed.GetValue(acl) is { } text ? AclText.Parse(text) : null;
             return await context.WithClientAsync(
                 parsed,
@@ -130,7 +131,7 @@ internal static class NodeCommands
                 throw new UsageException("the data is missing: give it after the path or by --file; '' (nothing between quotes) empties the node");
             }
 
-            var bytes = await ReadDataAsync(context, parsed.GetValue(data), parsed.GetValue(file), token);
+            var bytes = await ReadDataAsync(context, parsed, parsed.GetValue(data), parsed.GetValue(file), token);
             return await context.OperateAsync(
                 parsed,
                 async (client, limited) =>
@@ -187,7 +188,8 @@ internal static class NodeCommands
         };
     }
 
-    private static async Task<byte[]> ReadDataAsync(CommandContext context, string? data, string? file, CancellationToken token)
+    private static async Task<byte[]> ReadDataAsync(
+        CommandContext context, ParseResult parsed, string? data, string? file, CancellationToken token)
     {
         if (file is null)
         {
@@ -200,9 +202,10 @@ internal static class NodeCommands
         }
 
         await using var stream = file == "-" ? context.Terminal.In() : File.OpenRead(file);
-        using var bytes = new MemoryStream();
-        await stream.CopyToAsync(bytes, token);
-        return bytes.ToArray();
+        var max = context.MaxFrameOf(parsed);
+        return await Task.Run(() => LimitedFile.TryRead(stream, max), token).WaitAsync(token) ?? throw new IOException(
+            $"{(file == "-" ? "the input" : file)} has more than {max} bytes, the limit of a request: store less data, "
+            + "or raise jute.maxbuffer on all servers and --max-frame");
     }
 
     private static async Task<int> HoldAsync(CommandContext context, GrainKeeperClient client, string path, CancellationToken token)

@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts.Platforms;
+
 namespace GrainKeeper.Console.Shell;
 
 /// <summary>The history of typed lines, in a file that only its owner can read. Lines that contain credentials or begin with a space are not saved.</summary>
@@ -44,7 +46,8 @@ internal sealed class ShellHistory
         {
             if (file is not null && File.Exists(file))
             {
-                foreach (var line in File.ReadLines(file))
+                using var lines = new StringReader(LimitedFile.ReadText(file));
+                while (lines.ReadLine() is { } line)
                 {
                     history._inFile++;
                     history.Remember(line);

@@ -1,4 +1,5 @@
 using System.Text;
+using GrainKeeper.Client;
 using GrainKeeper.Console.Completion;
 
 namespace GrainKeeper.Console.Shell;
@@ -165,11 +166,33 @@ internal interface ILineReader
 }
 
 /// <summary>Reads the lines of a file or a pipe.</summary>
-internal sealed class StreamLineReader(Stream input) : ILineReader, IDisposable
+internal sealed class StreamLineReader(Stream input, int maxLength = GrainKeeperClientOptions.MaxFrameLimit)
+    : ILineReader, IDisposable
 {
     private readonly StreamReader _reader = new(input);
+    private readonly char[] _next = new char[1];
 
-    public async Task<string?> ReadAsync(CancellationToken token) => await _reader.ReadLineAsync(token);
+    public async Task<string?> ReadAsync(CancellationToken token)
+    {
+        var line = new StringBuilder();
+        for (var previous = _next[0]; await _reader.ReadAsync(_next, token) > 0; previous = _next[0])
+        {
+            switch (_next[0])
+            {
+                case '\n' when previous == '\r':
+                    break;
+                case '\n' or '\r':
+                    return line.ToString();
+                case var _ when line.Length == maxLength:
+                    throw new IOException($"a line of the input has more than {maxLength} characters: check the file");
+                default:
+                    line.Append(_next[0]);
+                    break;
+            }
+        }
+
+        return line.Length > 0 ? line.ToString() : null;
+    }
 
     public void Dispose() => _reader.Dispose();
 }

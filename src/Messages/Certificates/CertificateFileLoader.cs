@@ -39,7 +39,7 @@ public static partial class CertificateFileLoader
     /// <returns>The certificates, and the file's text if private keys must be read from it.</returns>
     private static (X509Certificate2Collection Certificates, string? Pem) Load(string path, string? password, bool isTrustStore)
     {
-        var content = File.ReadAllBytes(path);
+        var content = LimitedFile.ReadBytes(path);
         var certificates = new X509Certificate2Collection();
         string? pem;
         try

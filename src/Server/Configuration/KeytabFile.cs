@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Text;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Configuration;
 
@@ -14,14 +15,9 @@ internal static class KeytabFile
     /// <exception cref="FormatException">The file is not a keytab.</exception>
     public static IReadOnlyList<string> Read(string path)
     {
-        if (new FileInfo(path).Length > MaxBytes)
-        {
-            throw new IOException($"it exceeds the maximum of {MaxBytes} bytes");
-        }
-
         try
         {
-            return Parse(File.ReadAllBytes(path));
+            return Parse(LimitedFile.ReadBytes(path, MaxBytes));
         }
         catch (ArgumentOutOfRangeException)
         {

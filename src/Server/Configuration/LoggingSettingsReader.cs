@@ -1,4 +1,5 @@
 using System.Text.Json;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Silo.Hosting;
 
 namespace GrainKeeper.Silo.Configuration;
@@ -61,7 +62,7 @@ internal sealed class LoggingSettingsReader
     {
         try
         {
-            using var stream = File.OpenRead(path);
+            using var stream = new MemoryStream(LimitedFile.ReadBytes(path));
             var settings = new ConfigurationBuilder().AddJsonStream(stream).Build();
             if (isOurs || settings.GetSection(JsonSettings.Section).Exists() || settings.GetChildren().All(s => s.Key.Equals(Section, StringComparison.OrdinalIgnoreCase)))
             {

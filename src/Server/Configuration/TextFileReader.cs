@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Configuration;
 
@@ -14,7 +15,7 @@ internal static class TextFileReader
     /// <exception cref="FormatException">The encoding is not supported. The message names it.</exception>
     public static string Read(string path, int maxBytes)
     {
-        var bytes = ReadBytes(path, maxBytes);
+        var bytes = LimitedFile.ReadBytes(path, maxBytes);
         if (!HasMark(bytes) && IsUnmarkedUtf16(bytes))
         {
             throw new FormatException("it is in UTF-16 without a byte order mark");
@@ -39,24 +40,6 @@ internal static class TextFileReader
         }
 
         return text[start..end];
-    }
-
-    // The length of a pipe is unknown, so this reads until the end or the limit.
-    private static byte[] ReadBytes(string path, int maxBytes)
-    {
-        using var file = new FileStream(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite);
-        using var read = new MemoryStream();
-        var part = new byte[16 * 1024];
-        for (int count; (count = file.Read(part)) > 0;)
-        {
-            read.Write(part, 0, count);
-            if (read.Length > maxBytes)
-            {
-                throw new IOException(string.Create(CultureInfo.InvariantCulture, $"it exceeds the maximum of {maxBytes} bytes"));
-            }
-        }
-
-        return read.ToArray();
     }
 
     private static bool HasMark(byte[] bytes) => bytes is [0xFE, 0xFF, ..] or [0xFF, 0xFE, ..] or [0xEF, 0xBB, 0xBF, ..];

@@ -1,4 +1,5 @@
 using System.Security.Cryptography;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Transport;
 
@@ -116,7 +117,7 @@ internal sealed class CertificateReloader<T>
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
         foreach (var file in _files)
         {
-            hash.AppendData(SHA256.HashData(File.ReadAllBytes(file)));
+            hash.AppendData(SHA256.HashData(LimitedFile.ReadBytes(file)));
         }
 
         return hash.GetHashAndReset();
