@@ -18,4 +18,8 @@ public sealed record ServerInfo(
 /// </summary>
 /// <param name="ConnectString">The ensemble's gateways, the host's own first.</param>
 /// <param name="ClusterId">The ensemble's name.</param>
-public sealed record CohostedClientDefaults(string ConnectString, string ClusterId);
+public sealed record CohostedClientDefaults(string ConnectString, string ClusterId)
+{
+    /// <summary>The reason why a client without TLS cannot use these servers; null if it can.</summary>
+    internal string? PlaintextProblem { get; init; }
+}

@@ -2,6 +2,7 @@ using System.Text;
 using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Hosting;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Orleans.Clustering;
 using GrainKeeper.Orleans.Nodes;
@@ -26,6 +27,15 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
     /// <summary>Returns the nodes of a cluster; null selects this host's cluster.</summary>
     public ProviderNamespace OfCluster(GrainKeeperProviderOptions options, string? clusterId = null) => Nodes(options, "clusters", clusterId ?? cluster.Value.ClusterId);
 
+    /// <summary>
+    /// Returns the nodes of a cluster for its membership table. Their client is resolved later: it can depend on the
+    /// options of a grain storage, whose serializer depends on the membership table.
+    /// </summary>
+    public ProviderNamespace OfMembership(GrainKeeperProviderOptions options, string? clusterId) => new(
+        new Lazy<IGrainKeeperClient>(() => ClientOf(options).Client),
+        PathOf(options, "clusters", clusterId ?? cluster.Value.ClusterId),
+        options.Acl);
+
     /// <summary>Returns the nodes of this host's service, which all its clusters share.</summary>
     public ProviderNamespace OfService(GrainKeeperProviderOptions options) => Nodes(options, "services", cluster.Value.ServiceId);
 
@@ -41,6 +51,20 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
         }
     }
 
+    /// <summary>Checks that a silo does not store its membership in its own server.</summary>
+    /// <exception cref="OrleansConfigurationException">It does, so neither could start.</exception>
+    public void RequireOtherServers(GrainKeeperClusteringOptions options)
+    {
+        if (services.GetService<CohostedClientDefaults>() is { } own
+            && ClientOf(options).Client is GrainKeeperClient client
+            && client.Session.Options.Servers.Servers.Intersect(ConnectString.Parse(own.ConnectString).Servers).Any())
+        {
+            throw new OrleansConfigurationException(
+                "UseGrainKeeperClustering cannot use the server of its own silo: remove it, because "
+                + "AddGrainKeeperServer provides the clustering");
+        }
+    }
+
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
     {
@@ -50,7 +74,7 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
         }
     }
 
-    private ProviderNamespace Nodes(GrainKeeperProviderOptions options, string kind, string id)
+    private static string PathOf(GrainKeeperProviderOptions options, string kind, string id)
     {
         var problem = PathValidator.Check(Encoding.UTF8.GetBytes(options.Root));
         if (!problem.IsValid)
@@ -58,8 +82,18 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
             throw new OrleansConfigurationException($"Root '{options.Root}' of {options.GetType().Name}: {problem}");
         }
 
+        return $"{options.Root.TrimEnd('/')}/{kind}/{NodeNameEncoder.Of(id)}";
+    }
+
+    private ProviderNamespace Nodes(GrainKeeperProviderOptions options, string kind, string id)
+    {
+        var path = PathOf(options, kind, id);
         var (client, largest) = ClientOf(options);
-        return new ProviderNamespace(client, $"{options.Root.TrimEnd('/')}/{kind}/{NodeNameEncoder.Of(id)}", options.Acl) { MaxRequestSize = largest };
+        return new ProviderNamespace(client, path, options.Acl)
+        {
+            MaxRequestSize = largest,
+            IsBesideServer = GrainKeeperClientHosting.IsBesideServer(services),
+        };
     }
 
     private (IGrainKeeperClient Client, int LargestRequest) ClientOf(GrainKeeperProviderOptions options)
@@ -93,6 +127,7 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
             settings.Read(configuration.GetSection(GrainKeeperClientHosting.DefaultSection));
         }
 
+        GrainKeeperClientHosting.UseOwnServer(settings, services);
         return settings.Servers.Length > 0
             ? (Shared(settings), settings.MaxFrame)
             : throw new OrleansConfigurationException(
@@ -156,14 +191,27 @@ internal static class ProviderServiceCollectionExtensions
         services.AddProvider(Options.DefaultName, configure);
         services.AddSingleton(p => Table(p));
         services.AddSingleton<IMembershipTable>(p => new GrainKeeperMembershipTable(p.GetRequiredService<MembershipTableReader>(), clusterId => Table(p, clusterId)));
-        services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(p => ActivatorUtilities.CreateInstance<MembershipRefresher>(p));
+        services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(p =>
+        {
+            // The table now exists, so its client can be resolved. Invalid options fail here.
+            var table = p.GetRequiredService<IMembershipTable>();
+            _ = p.GetRequiredService<MembershipTableReader>().Nodes.Client;
+            if (table is GrainKeeperMembershipTable)
+            {
+                var options = p.OptionsOf<GrainKeeperClusteringOptions>(Options.DefaultName);
+                p.GetRequiredService<SharedClients>().RequireOtherServers(options);
+            }
+
+            return ActivatorUtilities.CreateInstance<MembershipRefresher>(p);
+        });
     }
 
     /// <summary>Registers the list of gateways, and a short refresh period for it.</summary>
     public static void AddGatewayList(this IServiceCollection services, Action<OptionsBuilder<GrainKeeperClusteringOptions>>? configure)
     {
         services.AddProvider(Options.DefaultName, configure);
-        services.AddSingleton(p => Table(p));
+        services.AddSingleton(p => new MembershipTableReader(p.GetRequiredService<SharedClients>()
+            .OfCluster(p.OptionsOf<GrainKeeperClusteringOptions>(Options.DefaultName))));
         services.AddSingleton<IGatewayListProvider>(p => ActivatorUtilities.CreateInstance<GrainKeeperGatewayListProvider>(p));
 
         // Inserted before all other options, so that the program's own settings override it.
@@ -171,5 +219,6 @@ internal static class ProviderServiceCollectionExtensions
     }
 
     private static MembershipTableReader Table(IServiceProvider provider, string? clusterId = null) =>
-        new(provider.GetRequiredService<SharedClients>().OfCluster(provider.OptionsOf<GrainKeeperClusteringOptions>(Options.DefaultName), clusterId));
+        new(provider.GetRequiredService<SharedClients>()
+            .OfMembership(provider.OptionsOf<GrainKeeperClusteringOptions>(Options.DefaultName), clusterId));
 }

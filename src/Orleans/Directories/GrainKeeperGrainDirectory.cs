@@ -28,6 +28,11 @@ internal sealed class GrainKeeperGrainDirectory(
 
     private static readonly TimeSpan _pauseAfterFailure = TimeSpan.FromMinutes(1);
 
+    /// <summary>The time in which servers that run connect to each other.</summary>
+    private static readonly TimeSpan _discoveryTime = TimeSpan.FromSeconds(3);
+
+    private readonly ConcurrentDictionary<SiloAddress, Task> _discoveries = [];
+
     private readonly NodeTable _table = new(nodes, $"directory-{NodeNameEncoder.Of(name)}");
 
     /// <summary>Silos that are permanently dead: an address contains the time of the silo's start, so it is never reused.</summary>
@@ -201,6 +206,13 @@ internal sealed class GrainKeeperGrainDirectory(
         for (var refreshes = 0; refreshes < 2 && membership.CurrentSnapshot.GetSiloStatus(silo) == SiloStatus.None; refreshes++)
         {
             await membership.Refresh(cancellationToken: cancellationToken);
+        }
+
+        // The static table of a server lists a silo only after a connection to it, so a missing one may still appear.
+        if (nodes.IsBesideServer && membership.CurrentSnapshot.GetSiloStatus(silo) == SiloStatus.None)
+        {
+            await _discoveries.GetOrAdd(silo, _ => Task.Delay(_discoveryTime, CancellationToken.None));
+            return membership.CurrentSnapshot.GetSiloStatus(silo) is SiloStatus.None or SiloStatus.Dead;
         }
 
         if (membership.CurrentSnapshot.GetSiloStatus(silo) is not (SiloStatus.None or SiloStatus.Dead))

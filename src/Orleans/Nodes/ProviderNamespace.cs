@@ -11,16 +11,24 @@ using GrainKeeper.Orleans.Reminders;
 namespace GrainKeeper.Orleans.Nodes;
 
 /// <summary>The nodes of one cluster or service, and the ACL of new nodes.</summary>
-/// <param name="client">The session.</param>
+/// <param name="client">The session. It is resolved at the first use.</param>
 /// <param name="root">The root of the nodes.</param>
 /// <param name="acl">The ACL; null for all permissions for the identities that the session has authenticated, or an open ACL if it has authenticated none.</param>
-internal sealed class ProviderNamespace(IGrainKeeperClient client, string root, AclList? acl)
+internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string root, AclList? acl)
 {
     private const int MaxAttempts = 10;
 
     private AclList? _acl = acl;
 
-    public IGrainKeeperClient Client => client;
+    public ProviderNamespace(IGrainKeeperClient client, string root, AclList? acl)
+        : this(new Lazy<IGrainKeeperClient>(client), root, acl)
+    {
+    }
+
+    public IGrainKeeperClient Client => client.Value;
+
+    /// <summary>Whether this silo is also a server, which serves only when the silo is active.</summary>
+    public bool IsBesideServer { get; init; }
 
     /// <summary>The root of the nodes.</summary>
     public string RootPath => root;
@@ -30,7 +38,7 @@ internal sealed class ProviderNamespace(IGrainKeeperClient client, string root, 
 
     /// <summary>Returns the ACL of new nodes.</summary>
     public async ValueTask<AclList> AclAsync(CancellationToken cancellationToken = default) =>
-        _acl ??= (await client.WhoAmIAsync(cancellationToken)).Any(i => i.Scheme is not ("ip" or "world"))
+        _acl ??= (await Client.WhoAmIAsync(cancellationToken)).Any(i => i.Scheme is not ("ip" or "world"))
             ? new AclList([new AclEntry(Permissions.All, "auth", string.Empty)])
             : AclList.Open;
 
@@ -38,7 +46,10 @@ internal sealed class ProviderNamespace(IGrainKeeperClient client, string root, 
     /// Makes a silo wait for the servers when it starts. If they are unavailable, the silo fails to start with a
     /// message that states the reason. Otherwise the failure would appear only in the first grain call.
     /// </summary>
-    public void ConnectAtSiloStart(ISiloLifecycle lifecycle, string provider) => lifecycle.Subscribe(provider, ServiceLifecycleStage.RuntimeInitialize, client.ConnectedAsync);
+    public void ConnectAtSiloStart(ISiloLifecycle lifecycle, string provider) => lifecycle.Subscribe(
+        provider,
+        IsBesideServer ? ServiceLifecycleStage.Active : ServiceLifecycleStage.RuntimeInitialize,
+        Client.ConnectedAsync);
 
     /// <summary>Creates a parent node and its ancestors if they are missing.</summary>
     public async Task EnsureAsync(string path, CancellationToken cancellationToken = default)
@@ -48,7 +59,7 @@ internal sealed class ProviderNamespace(IGrainKeeperClient client, string root, 
             try
             {
                 // Ancestors of the root get an open ACL, because other clusters and services share them.
-                await client.CreateAsync(path, default, CreateMode.Persistent, path.Length < root.Length ? AclList.Open : await AclAsync(cancellationToken), null, cancellationToken);
+                await Client.CreateAsync(path, default, CreateMode.Persistent, path.Length < root.Length ? AclList.Open : await AclAsync(cancellationToken), null, cancellationToken);
                 return;
             }
             catch (NodeExistsException)

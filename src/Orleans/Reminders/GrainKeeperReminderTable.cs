@@ -15,7 +15,8 @@ internal sealed class GrainKeeperReminderTable(ProviderNamespace nodes, ILogger<
 
     private readonly NodeTable _table = new(nodes, "reminders");
 
-    public Task StartAsync(CancellationToken cancellationToken = default) => nodes.Client.ConnectedAsync(cancellationToken);
+    public Task StartAsync(CancellationToken cancellationToken = default) =>
+        nodes.IsBesideServer ? Task.CompletedTask : nodes.Client.ConnectedAsync(cancellationToken);
 
     public async Task<ReminderTableData> ReadRows(GrainId grainId)
     {

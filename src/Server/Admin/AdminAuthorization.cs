@@ -10,12 +10,28 @@ namespace GrainKeeper.Silo.Admin;
 /// <summary>Controls access to the administration port: every client may read, and only the administrator may change something.</summary>
 internal sealed class AdminAuthorization(ServerConfiguration configuration)
 {
+    // The dashboard uses this header, because a proxy needs Authorization for its own password.
+    private const string OwnHeader = "X-GrainKeeper-Authorization";
     private const string Bearer = "Bearer ";
     private const string Digest = "digest ";
     private readonly byte[]? _token = configuration.Admin.Token.IsEmpty ? null : SHA256.HashData(configuration.Admin.Token.Span);
     private readonly string? _superDigest = configuration.Replica.SuperDigest;
 
     public AccessPolicy Policy { get; } = new(configuration.Replica);
+
+    /// <summary>Returns the credentials for this server; empty if there are none, or only a proxy's.</summary>
+    public static string CredentialsOf(HttpRequest request)
+    {
+        var given = request.Headers.Authorization.ToString();
+        var isOfProxy = given.Split(' ', 2)[0].ToUpperInvariant() is "BASIC" or "NEGOTIATE" or "NTLM";
+        return request.Headers.TryGetValue(OwnHeader, out var own) ? own.ToString()
+            : isOfProxy ? string.Empty
+            : given;
+    }
+
+    /// <summary>Whether <c>admin.hostNames</c> contains a name.</summary>
+    public bool IsListedHost(string host) =>
+        configuration.Admin.HostNames.Any(n => new HostString(n).Host.Equals(host, StringComparison.OrdinalIgnoreCase));
 
     /// <summary>Wraps a handler so that only the administrator can call it.</summary>
     public RequestDelegate Protect(RequestDelegate handler) => context =>
@@ -50,7 +66,7 @@ internal sealed class AdminAuthorization(ServerConfiguration configuration)
     /// <summary>Whether the request contains valid credentials of the administrator.</summary>
     public bool IsAdministrator(HttpRequest request)
     {
-        var given = request.Headers.Authorization.ToString();
+        var given = CredentialsOf(request);
         if (given.StartsWith(Bearer, StringComparison.OrdinalIgnoreCase))
         {
             return _token is not null && CryptographicOperations.FixedTimeEquals(SHA256.HashData(Encoding.UTF8.GetBytes(given[Bearer.Length..].Trim())), _token);
@@ -75,6 +91,12 @@ internal sealed class AdminAuthorization(ServerConfiguration configuration)
 
     private static bool IsOfAnotherOrigin(HttpRequest request)
     {
+        // A proxy may replace the host. Browsers let other origins send this header only with a CORS permission.
+        if (request.Headers.ContainsKey(OwnHeader))
+        {
+            return request.Headers["Sec-Fetch-Site"].ToString() is not ("" or "same-origin");
+        }
+
         var origin = request.Headers.Origin.ToString();
         return origin.Length > 0 && !(Uri.TryCreate(origin, UriKind.Absolute, out var uri) && uri.Authority.Equals(request.Host.Value, StringComparison.OrdinalIgnoreCase));
     }

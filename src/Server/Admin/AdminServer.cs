@@ -45,11 +45,15 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
             configuration.Clients.AdminPort is { } port ? new AdminEndpoint("administration over HTTP", "admin.serverPort", port, "admin.serverAddress", configuration.Clients.AdminAddress) : null,
             settings.MetricsPort is { } metrics && metrics != configuration.Clients.AdminPort ? new AdminEndpoint("metrics", "metricsProvider.httpPort", metrics, "metricsProvider.httpHost", settings.MetricsHost) { IsForMetrics = true } : null,
         ];
-        var sockets = adminEndpoints.OfType<AdminEndpoint>().Select(adminEndpoint => (Endpoint: adminEndpoint, Socket: Bind(adminEndpoint)!)).Where(d => d.Socket is not null).ToArray();
+        var sockets = adminEndpoints.OfType<AdminEndpoint>()
+            .SelectMany(BindAll, (endpoint, socket) => (Endpoint: endpoint, Socket: socket))
+            .ToArray();
         if (sockets.Length > 0)
         {
             _opening = Task.Run(() => OpenAsync(sockets), CancellationToken.None);
-            _fallbacks = [.. sockets.Select(s => AdminPortFallback.Offer(((IPEndPoint)s.Socket.LocalEndPoint!).Port, ReleasePortAsync)).OfType<AdminPortFallback>()];
+            var ports = sockets.Select(s => ((IPEndPoint)s.Socket.LocalEndPoint!).Port).Distinct();
+            _fallbacks =
+                [.. ports.Select(p => AdminPortFallback.Offer(p, ReleasePortAsync)).OfType<AdminPortFallback>()];
         }
 
         return Task.CompletedTask;
@@ -92,6 +96,14 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
             await opened.DisposeAsync();
         }
     }
+
+    private IEnumerable<Socket> BindAll(AdminEndpoint endpoint) =>
+        Bind(endpoint) is { LocalEndPoint: IPEndPoint first } socket
+            ? ListenAddress.Beside(endpoint.Host, first.Address)
+                .Select(address => Bind(endpoint with { Host = address.ToString(), Port = first.Port }))
+                .OfType<Socket>()
+                .Append(socket)
+            : [];
 
     private Socket? Bind(AdminEndpoint adminEndpoint)
     {
@@ -192,9 +204,13 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
                 return;
             }
         }
-        else if (!gate.IsAllowedHost(context.Request.Host))
+        else if (!gate.IsAllowedHost(context.Request.Host) && !gate.IsListedHost(context.Request.Host.Host))
         {
-            await AdminResponse.TextAsync(context, StatusCodes.Status421MisdirectedRequest, "Use localhost or an IP address as the host name: the port accepts only requests from this machine until admin.serverAddress is set.");
+            await AdminResponse.TextAsync(
+                context,
+                StatusCodes.Status421MisdirectedRequest,
+                "Use localhost or an IP address as the host name: the port accepts only requests from this machine "
+                + "until admin.serverAddress is set. Add the name of a proxy to admin.hostNames.");
             return;
         }
 

@@ -50,6 +50,12 @@ internal static class AdminKeys
             Port,
             KeyFactories.Clients.Text("admin.serverAddress", "host", "its address; `0.0.0.0` and `::` mean all",
                 (o, text) => o with { AdminAddress = text }) with { Default = "127.0.0.1" },
+            KeyFactories.Admin.Text(
+                "admin.hostNames", "names", "host names of [proxies](security.md#behind-a-proxy), separated by commas",
+                (o, text) => o with { HostNames = text.Split([',', ' '], StringSplitOptions.RemoveEmptyEntries) }) with
+            {
+                IsList = true,
+            },
             TokenFile,
             CommandUrl,
             KeyFactories.Admin.Number("admin.idleTimeout", "ms", 1, Day, o => o.IdleTimeout, "limit for idle connections", (o, v) => o with { IdleTimeout = (int)v }) with { IsLenient = true },

@@ -30,6 +30,9 @@ public sealed record AdminSettings
     /// <summary>The token that authorizes requests to make changes (<c>admin.tokenFile</c>), at least 16 bytes; empty if not configured. Never logged.</summary>
     public ReadOnlyMemory<byte> Token { get; init; }
 
+    /// <summary>Further host names of the pages, such as that of a proxy (<c>admin.hostNames</c>).</summary>
+    internal IReadOnlyList<string> HostNames { get; init; } = [];
+
     /// <summary>Returns a description that does not contain the token.</summary>
     public override string ToString() => Token.IsEmpty ? "administration without a token" : "administration with a token";
 }

@@ -8,12 +8,18 @@ namespace GrainKeeper.Silo.Configuration;
 internal static class ClusteringKeys
 {
     private static readonly EnumKey<ClusteringKind> Clustering = new(
-        "clustering", ClusteringKind.Static, "store of the table. Use an external one if you run your own grains on these servers");
+        "clustering", ClusteringKind.Static, "store of the table");
 
     private static readonly TextKey ClusteringConnection = new(
         "clustering.connectionString", "as in Npgsql or StackExchange.Redis", "connection string. Secret") { Form = ValueSyntax.Secret };
 
-    public static readonly KeyTable Table = new("Orleans' membership table", [Clustering, ClusteringConnection], Read);
+    private static readonly NumberKey EvictAfter = new(
+        "clustering.evictAfter", "ms", 1_000, 3_600_000, null,
+        "with `static`: time after which [your grains](hosting.md#your-own-grains) leave a disconnected server",
+        (c, v) => c with { EvictAfter = (int)v }) { Absent = 0 };
+
+    public static readonly KeyTable Table =
+        new("Orleans' membership table", [Clustering, ClusteringConnection, EvictAfter], Read);
 
     private static ServerConfiguration Read(ServerConfiguration configuration, ValueReader values)
     {

@@ -57,6 +57,10 @@ internal static class EnsembleKeys
             KeyFactories.Server.Switch(
                 "quorumListenOnAllIPs", c => c.ListenOnAllAddresses, "silo and gateway ports listen on all addresses",
                 (c, on) => c with { ListenOnAllAddresses = on }),
+            KeyFactories.Server.Switch(
+                "gateway.followClientPort", c => c.GatewayFollowsClientPort,
+                "without server lines, the gateway listens on all addresses if `clientPort` does",
+                (c, on) => c with { GatewayFollowsClientPort = on }),
             KeyFactories.Server.Text(
                 "advertisedAddress", "IP address",
                 "this server's address, if its name can resolve to a previous container",
@@ -92,7 +96,7 @@ internal static class EnsembleKeys
         var self = lines.Count > 0 ? ServerIdReader.Read(values, id, lines.Keys, configuration.DataDirectory)
             : id is not null ? ServerIdReader.Read(values, id, [servers[0].Id], configuration.DataDirectory)
             : servers[0].Id;
-        var read = configuration with { Servers = servers, Self = self };
+        var read = configuration with { Servers = servers, Self = self, IsStandalone = lines.Count == 0 };
         if (PeerType.Read(values) is { } role && read.FindSelf() is { } own && role != own.Role)
         {
             values.Warn(PeerType, $"differs from the role in server.{own.Id}, which applies", $"set the role in the line server.{own.Id} on every server");

@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Silo.Configuration;
@@ -42,8 +43,14 @@ internal static class SecurityKeys
         "`false`: the gateway port closes the connections of Orleans clients",
         (o, on) => o with { AcceptsOrleansClients = on });
 
+    private static readonly BooleanKey RequireSecret = new(
+        "siloPort.requireSecret",
+        true,
+        "Orleans' connections must [prove the secret](security.md#ports)",
+        (c, on) => c with { RequireSecret = on }) { Default = "true with `clustering=static`" };
+
     public static readonly KeyTable Table = new(
-        "Security", [SecretFile, Secret, SkipAcl, ExistsRequiresRead, SuperDigest, OrleansClients], Read);
+        "Security", [SecretFile, Secret, RequireSecret, SkipAcl, ExistsRequiresRead, SuperDigest, OrleansClients], Read);
 
     private static ServerConfiguration Read(ServerConfiguration configuration, ValueReader values)
     {
@@ -157,7 +164,7 @@ internal static class EnsembleSecret
             }
 
             // Editors and shells can add a final line break or a byte order mark, possibly on some servers only.
-            var read = File.ReadAllBytes(path).AsSpan().TrimEnd("\r\n \t"u8);
+            var read = LimitedFile.ReadBytes(path, MaxBytes).AsSpan().TrimEnd("\r\n \t"u8);
             if (read.StartsWith(ByteOrderMark))
             {
                 read = read[ByteOrderMark.Length..];

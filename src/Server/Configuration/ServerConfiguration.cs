@@ -122,6 +122,29 @@ public sealed record ServerConfiguration
         Replica = new ReplicaOptions { TickTime = 3_000, Zab = ShippedOptions.Zab },
     };
 
+    /// <summary>The address to announce, if a peer has reported it after a conflict.</summary>
+    internal IPEndPoint? PublishedAddress { get; init; }
+
+    /// <summary>The value of <c>siloPort.requireSecret</c>; null if it is not set.</summary>
+    internal bool? RequireSecret { get; init; }
+
+    /// <summary>
+    /// Whether Orleans' connections must prove the secret. An external table may list silos that are not servers.
+    /// </summary>
+    internal bool RequiresSecret => RequireSecret ?? Clustering.Kind == ClusteringKind.Static;
+
+    /// <summary>The time in ms after which a disconnected silo is dead in the static table; 0 for never.</summary>
+    internal int EvictAfter { get; init; }
+
+    /// <summary>Whether the configuration has no server lines.</summary>
+    internal bool IsStandalone { get; init; }
+
+    /// <summary>The value of <c>gateway.followClientPort</c>.</summary>
+    internal bool GatewayFollowsClientPort { get; init; }
+
+    /// <summary>The value of <c>imageVariables</c>.</summary>
+    internal bool ReadsImageVariables { get; init; }
+
     /// <summary>This server's own line if it was removed from <see cref="Servers"/>.</summary>
     internal ServerEntry? Own { get; init; }
 

@@ -28,6 +28,7 @@ internal static class ServerKeys
             ClusterId,
             DataDir,
             DataLogDir,
+            ImageVariables.Key,
             KeyFactories.Server.Number("maxTrees", "trees", 1, GrainKeeperServerOptions.MostTrees, c => c.MaxTrees, "maximum number of trees, including `root`",
                 (c, v) => c with { MaxTrees = (int)v }),
             KeyFactories.Server.Switch("balanceLeaders", c => c.BalanceLeaders, "transfers leadership to servers that lead fewer trees", (c, on) => c with { BalanceLeaders = on }),

@@ -2,6 +2,7 @@ using System.Collections;
 using System.Globalization;
 using System.Text.Json;
 using System.Text.RegularExpressions;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Silo.Configuration;
 
@@ -43,6 +44,7 @@ internal sealed class SettingSet : IEnumerable<Setting>
 
         strongest.AddEnvironment(request.Environment);
         strongest.AddCommandLine(request);
+        set.AddImageVariables(request.Environment, strongest);
         if ((strongest[EnsembleKeys.DynamicFile] ?? set[EnsembleKeys.DynamicFile]) is { Value.Length: > 0 } dynamic)
         {
             set.AddDynamic(dynamic);
@@ -102,7 +104,7 @@ internal sealed class SettingSet : IEnumerable<Setting>
     {
         try
         {
-            return File.ReadAllText(path).Contains($"\"{word}\"", StringComparison.OrdinalIgnoreCase);
+            return LimitedFile.ReadText(path).Contains($"\"{word}\"", StringComparison.OrdinalIgnoreCase);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -167,6 +169,20 @@ internal sealed class SettingSet : IEnumerable<Setting>
                 Add(new Setting(name[EnvironmentPrefix.Length..], value.Trim(), $"environment variable {name}"), plain: false);
             }
         }
+    }
+
+    private void AddImageVariables(IReadOnlyDictionary<string, string> environment, SettingSet stronger)
+    {
+        // An invalid value of the key is reported with all other keys.
+        var source = stronger[ImageVariables.Key] is null ? this : stronger;
+        var isEnabled = ImageVariables.Key.Read(new ValueReader(source, []));
+        var variables = new ImageVariables(environment, _problems);
+        foreach (var setting in isEnabled ? variables.Read([.. this, .. stronger]) : [])
+        {
+            Add(setting, plain: false);
+        }
+
+        variables.ReportIgnored(isEnabled);
     }
 
     private void AddCommandLine(ConfigurationSources request)

@@ -24,7 +24,7 @@ public static class ClientEndpointExtensions
 
     /// <summary>Registers the services that the ports need. <see cref="ListenForZooKeeperClients"/> opens the ports.</summary>
     public static IServiceCollection AddZooKeeperEndpoint(this IServiceCollection services, ClientEndpointOptions options, ServerConfiguration server) =>
-        services.AddDirectEndpoint(options.HandlerOf).AddClientConnections(options, server);
+        services.AddDirectEndpoint(options.HandlerOf, options.HostOf).AddClientConnections(options, server);
 
     /// <summary>Makes the gateway port accept ZooKeeper and native clients in addition to Orleans clients.</summary>
     internal static ISiloBuilder ServeClientsAtGateway(this ISiloBuilder silo, ServerConfiguration server)
@@ -32,12 +32,17 @@ public static class ClientEndpointExtensions
         silo.Services.AddClientConnections(LimitsOf(server), server);
         silo.Services.AddSingleton<GatewayClientMiddleware>();
         silo.Services.AddSingleton<OrleansClientMiddleware>();
+
+        // Runs after the host's own middleware, which may decrypt the connection.
+        silo.Services.PostConfigure<SiloConnectionOptions>(o => o.ConfigureGatewayInboundConnection(b =>
+        {
+            var orleans = b.ApplicationServices.GetRequiredService<OrleansClientMiddleware>();
+            b.Use(next => context => orleans.RunAsync(context, next));
+        }));
         return silo.Configure<SiloConnectionOptions>(o => o.ConfigureGatewayInboundConnection(b =>
         {
             var port = b.ApplicationServices.GetRequiredService<GatewayClientMiddleware>();
-            var orleans = b.ApplicationServices.GetRequiredService<OrleansClientMiddleware>();
             b.Use(next => context => port.RunAsync(context, next));
-            b.Use(next => context => orleans.RunAsync(context, next));
         }));
     }
 
@@ -159,8 +164,13 @@ public sealed record ClientEndpointOptions
     /// <summary>The enabled four-letter words (<c>4lw.commands.whitelist</c>); <c>*</c> for all. Default <c>srvr</c>.</summary>
     public IReadOnlySet<string> FourLetterWords { get; init; } = new HashSet<string>(StringComparer.Ordinal) { "srvr" };
 
+    /// <summary>The configured hosts of the ports without and with TLS.</summary>
+    internal (string? Plain, string? Secure) Hosts { get; init; }
+
     /// <summary>Whether a four-letter word is enabled.</summary>
     public bool Allows(string word) => FourLetterWords.Contains("*") || FourLetterWords.Contains(word);
+
+    internal string? HostOf(IPEndPoint endpoint) => endpoint.Port == Port ? Hosts.Plain : Hosts.Secure;
 
     /// <summary>Returns the handler of an endpoint; null unless it is definitely one of the two ports.</summary>
     internal ConnectionDelegate? HandlerOf(IServiceProvider services, EndPoint endpoint) => endpoint switch
@@ -188,7 +198,7 @@ internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooK
         builder.Services.AddSingleton(loggers);
         builder.Services.AddSingleton<IHostLifetime, NullHostLifetime>();
         builder.WebHost.UseKestrelCore().ConfigureKestrel(k => k.ListenForZooKeeperClients(endpoint));
-        builder.Services.AddDirectEndpoint(endpoint.HandlerOf);
+        builder.Services.AddDirectEndpoint(endpoint.HandlerOf, endpoint.HostOf);
         builder.Services.AddSingleton(handler);
         if (endpoint.Tls is not null)
         {

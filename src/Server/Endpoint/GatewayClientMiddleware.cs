@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Silo.Hosting;
 using Microsoft.AspNetCore.Connections;
 
 namespace GrainKeeper.Silo.Endpoint;
@@ -18,6 +19,7 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
 
     private readonly ClientTlsMiddleware? _tls = options.Tls is null ? null : new(options, services);
     private readonly HandshakeLimiter _handshakeLimiter = new(options.MaxHandshakes, options.HandshakeTimeout);
+    private readonly bool _hostHasTls = services.GetService<SharedSilo>()?.HasTlsAfterServer ?? false;
 
     public Task RunAsync(ConnectionContext connection, ConnectionDelegate next) => RunAsync(connection, next, _tls);
 
@@ -48,7 +50,7 @@ internal sealed class GatewayClientMiddleware(ClientEndpointOptions options, Zoo
             var cause = pendingHandshake.HasExpired ? CloseCause.Unavailable : CloseCause.Routine;
             Refuse(connection, $"no request within {options.HandshakeTimeout} ms", cause);
         }
-        else if (first >> 16 == TlsHandshake)
+        else if (first >> 16 == TlsHandshake && !_hostHasTls)
         {
             Refuse(connection, "it uses TLS, which this server does not offer: set secureClientPort");
         }

@@ -26,13 +26,17 @@ public static class GrainKeeperServer
     public const string ServiceId = "grainkeeper";
 
     /// <summary>
-    /// Adds everything that a server needs: ports, membership, pinning, connections, and its grains. If you run other grains on these
-    /// silos, choose PostgreSQL or Redis clustering: with the static membership table, Orleans continues to place such grains on servers
-    /// that are down.
+    /// Adds everything that a server needs: ports, membership, pinning, connections, and its grains. If you run other
+    /// grains on these silos, set <c>clustering.evictAfter</c>, or choose PostgreSQL or Redis clustering. Otherwise
+    /// Orleans continues to place such grains on servers that are down.
     /// </summary>
     /// <param name="silo">The silo.</param>
     /// <param name="configuration">The server's configuration.</param>
-    public static ISiloBuilder AddGrainKeeperServer(this ISiloBuilder silo, ServerConfiguration configuration) => silo.AddGrainKeeperServer(configuration, loadsAtOnce: false);
+    public static ISiloBuilder AddGrainKeeperServer(this ISiloBuilder silo, ServerConfiguration configuration)
+    {
+        SharedSilo.Add(silo, configuration, () => silo.AddGrainKeeperServer(configuration, loadsAtOnce: false));
+        return silo;
+    }
 
     /// <summary>
     /// Like the public overload. With <paramref name="loadsAtOnce"/>, it also starts to load the root tree at once, which requires that this process
@@ -119,6 +123,9 @@ public static class GrainKeeperServer
         var own = configuration.SelfEntry;
         var address = AdvertisedAddress.Find(configuration);
         var listen = configuration.ListenOnAllAddresses || own.HasWildcardHost ? ListenAddress.All : ListenAddress.Of(address);
+        var gatewayPort = configuration.ListenGatewayPort ?? own.GatewayPort;
+        var follows = configuration is { GatewayFollowsClientPort: true, IsStandalone: true }
+            && configuration.Clients is { ClientPort: not null, ClientAddress: null or "*" or "0.0.0.0" or "::" };
         silo.Configure<ClusterOptions>(o =>
         {
             o.ClusterId = configuration.ClusterId;
@@ -127,11 +134,11 @@ public static class GrainKeeperServer
         silo.Configure<SiloOptions>(o => o.SiloName = SiloNames.Of(own.Id));
         silo.Configure<EndpointOptions>(o =>
         {
-            o.AdvertisedIPAddress = address;
-            o.SiloPort = own.SiloPort;
+            o.AdvertisedIPAddress = configuration.PublishedAddress?.Address ?? address;
+            o.SiloPort = configuration.PublishedAddress?.Port ?? own.SiloPort;
             o.GatewayPort = own.GatewayPort;
             o.SiloListeningEndpoint = new IPEndPoint(listen, configuration.ListenSiloPort ?? own.SiloPort);
-            o.GatewayListeningEndpoint = new IPEndPoint(listen, configuration.ListenGatewayPort ?? own.GatewayPort);
+            o.GatewayListeningEndpoint = new IPEndPoint(follows ? ListenAddress.All : listen, gatewayPort);
         });
 
         // By default Orleans waits for seconds before it reconnects to a peer that has just restarted. It measures this delay with the wall
@@ -139,10 +146,12 @@ public static class GrainKeeperServer
         // between servers have their own retry delay.
         silo.Configure<ConnectionOptions>(o =>
         {
-            o.OpenConnectionTimeout = TimeSpan.FromSeconds(1);
+            o.OpenConnectionTimeout = TimeSpan.FromSeconds(1.5);
             o.ConnectionRetryDelay = NoRetryDelay;
         });
-        silo.UseDirectConnections();
+        silo.UseDirectConnections(
+            _ => configuration.AdvertisedAddress is null ? own.Host : null,
+            s => (target, connect) => s.GetRequiredService<GrainCallConnections>().ConnectAsync(target, connect));
         silo.AddServerPinning(own.Id);
         var ensemble = OpenEnsemble(configuration);
         silo.AddEnsembleMembership(configuration, ensemble);

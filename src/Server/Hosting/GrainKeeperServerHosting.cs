@@ -1,4 +1,3 @@
-using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Admin;
@@ -59,9 +58,11 @@ public static class GrainKeeperServerHosting
         services.TryAddSingleton<IServerFailureHandler>(s => ActivatorUtilities.CreateInstance<HostFailureHandler>(s, onFatalError));
         services.AddHostedService<ServerStartupService>();
         services.AddHostedService<LeadershipTransferService>();
+
+        // Services stop in reverse order, so grains are deactivated before the trees close.
+        services.AddHostedService<GrainDrainService>();
         services.AddAdministration();
         services.AddSingleton<PageAccessFilter>();
-        services.AddSingleton(new CohostedClientDefaults(string.Join(',', configuration.Servers.OrderBy(s => s.Id != configuration.Self).Select(AddressOf)), configuration.ClusterId));
         builder.UseOrleans(silo => silo.AddGrainKeeperServer(configuration));
         if ((configuration.Clients.ClientPort ?? configuration.Clients.SecureClientPort) is not null)
         {
@@ -70,12 +71,6 @@ public static class GrainKeeperServerHosting
         }
 
         return builder;
-    }
-
-    private static string AddressOf(Core.Quorum.ServerEntry server)
-    {
-        var host = server.HasWildcardHost ? "127.0.0.1" : server.Host;
-        return string.Create(System.Globalization.CultureInfo.InvariantCulture, $"{(host.Contains(':', StringComparison.Ordinal) ? $"[{host}]" : host)}:{server.GatewayPort}");
     }
 }
 

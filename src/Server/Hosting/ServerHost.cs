@@ -119,19 +119,21 @@ public static class ServerHost
         Address = AddressOf("clientPortAddress", configuration.Clients.ClientAddress),
         SecurePort = configuration.Clients.SecureClientPort,
         SecureAddress = AddressOf("secureClientPortAddress", configuration.Clients.SecureClientAddress),
+        Hosts = (configuration.Clients.ClientAddress, configuration.Clients.SecureClientAddress),
     };
 
     /// <exception cref="ServerStartException">The address is not valid.</exception>
     internal static IPAddress AddressOf(string key, string? host)
     {
-        if (host is null)
+        if (host is null or "*")
         {
             return ListenAddress.All;
         }
 
         try
         {
-            return host == "*" ? ListenAddress.All : ListenAddress.Of(IPAddress.TryParse(host, out var address) ? address : Dns.GetHostAddresses(host)[0]);
+            var all = IPAddress.TryParse(host, out var address) ? [address] : Dns.GetHostAddresses(host);
+            return ListenAddress.Of(all.FirstOrDefault(ListenAddress.IsLocal, all[0]));
         }
         catch (Exception e) when (e is SocketException or IndexOutOfRangeException)
         {

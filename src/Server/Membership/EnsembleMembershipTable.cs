@@ -46,9 +46,7 @@ internal sealed class EnsembleMembershipTable(ServerId self, EnsembleDirectory e
 
             foreach (var (address, row) in _rows.Where(r => r.Value.Entry.SiloName == name && r.Value.Entry.Status != SiloStatus.Dead).ToArray())
             {
-                var dead = Copy(row.Entry);
-                dead.Status = SiloStatus.Dead;
-                _rows[address] = new Row(dead, ++_tags);
+                MarkDead(address, row);
             }
 
             var entry = ensemble.List.Find(server);
@@ -68,6 +66,19 @@ internal sealed class EnsembleMembershipTable(ServerId self, EnsembleDirectory e
                 ++_tags);
             ForgetOldest(name);
             _version++;
+        }
+    }
+
+    /// <summary>Marks the silo of a peer as Dead. See <see cref="SiloEviction"/>.</summary>
+    public void SetDead(SiloAddress silo)
+    {
+        lock (_lock)
+        {
+            if (_rows.TryGetValue(silo, out var row))
+            {
+                MarkDead(silo, row);
+                _version++;
+            }
         }
     }
 
@@ -121,6 +132,13 @@ internal sealed class EnsembleMembershipTable(ServerId self, EnsembleDirectory e
 
     /// <inheritdoc/>
     public Task UpdateIAmAlive(MembershipEntry entry) => Task.CompletedTask;
+
+    private void MarkDead(SiloAddress silo, Row row)
+    {
+        var dead = Copy(row.Entry);
+        dead.Status = SiloStatus.Dead;
+        _rows[silo] = new Row(dead, ++_tags);
+    }
 
     private void Write(MembershipEntry entry, TableVersion tableVersion)
     {

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Net;
 using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Core.Quorum;
@@ -20,7 +21,7 @@ internal static class HelloHandshake
     public static async Task<HelloIdentity> DialAsync(HelloPipe pipe, HelloAuthenticator role, ServerId peer, CancellationToken cancellationToken)
     {
         var own = role.IdentityFor(peer).Encode();
-        await pipe.WritePrefaceAsync(cancellationToken);
+        await pipe.WritePrefaceAsync(HelloProtocol.Version, cancellationToken);
         await pipe.WriteAsync(HelloFrameType.Hello, own, cancellationToken);
         var body = await ExpectAsync(pipe, HelloFrameType.Welcome, cancellationToken);
         if (body.Length <= HelloProtocol.ProofBytes)
@@ -52,6 +53,33 @@ internal static class HelloHandshake
         return dialer;
     }
 
+    /// <summary>Performs the dialer's side for an Orleans connection to the silo that announces an address.</summary>
+    /// <exception cref="HelloException">The listener is not that silo, or does not know the secret.</exception>
+    public static async Task DialGrainCallsAsync(
+        HelloPipe pipe, HelloAuthenticator role, EndPoint target, CancellationToken cancellationToken)
+    {
+        var nonce = RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes);
+        await pipe.WritePrefaceAsync(HelloProtocol.GrainCalls, cancellationToken);
+        await pipe.WriteAsync(HelloFrameType.Hello, nonce, cancellationToken);
+        var welcome = await ExpectAsync(pipe, HelloFrameType.Welcome, cancellationToken);
+        var (own, theirs) = (ChallengeOf(target, nonce), welcome.Take(HelloProtocol.NonceBytes).ToArray());
+        Verify(welcome.AsSpan(theirs.Length), role.Proof(byDialer: false, own, theirs));
+        await pipe.WriteAsync(HelloFrameType.Proof, role.Proof(byDialer: true, own, theirs), cancellationToken);
+    }
+
+    /// <summary>Performs the listener's side for an Orleans connection, after the preface.</summary>
+    /// <exception cref="HelloException">The dialer does not know the secret.</exception>
+    public static async Task AcceptGrainCallsAsync(
+        HelloPipe pipe, HelloAuthenticator role, CancellationToken cancellationToken)
+    {
+        var theirs = ChallengeOf(role.Silo.Endpoint, await ExpectAsync(pipe, HelloFrameType.Hello, cancellationToken));
+        var own = RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes);
+        byte[] welcome = [.. own, .. role.Proof(byDialer: false, theirs, own)];
+        await pipe.WriteAsync(HelloFrameType.Welcome, welcome, cancellationToken);
+        var proof = await ExpectAsync(pipe, HelloFrameType.Proof, cancellationToken);
+        Verify(proof, role.Proof(byDialer: true, theirs, own));
+    }
+
     /// <summary>
     /// Returns the reason of a refusal. Control characters are replaced, because the text comes from an unverified connection and is
     /// written to the log.
@@ -61,6 +89,10 @@ internal static class HelloHandshake
         var text = Encoding.UTF8.GetString(body.Span[..Math.Min(body.Length, HelloProtocol.MaxReasonBytes)]);
         return string.Concat(text.Select(c => char.IsControl(c) ? ' ' : c));
     }
+
+    // No identity starts with zero, so these proofs are useless in a hello. The target prevents relaying them.
+    private static byte[] ChallengeOf(EndPoint target, byte[] nonce) =>
+        [.. Encoding.ASCII.GetBytes($"\0{target}\0"), .. nonce];
 
     private static async Task<byte[]> ExpectAsync(HelloPipe pipe, HelloFrameType type, CancellationToken cancellationToken)
     {
@@ -122,8 +154,14 @@ internal sealed class HelloAuthenticator(ServerConfiguration configuration, Ense
     /// <summary>Whether all server lists must be equal: there has been no reconfiguration, and none is allowed.</summary>
     public bool ListsAreStatic => ensemble.Text.IsEmpty && !configuration.Replica.Reconfiguration;
 
-    public HelloIdentity IdentityFor(ServerId peer) =>
-        new(configuration.ClusterId, configuration.Self, peer, silo, ListDigest, RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes));
+    public SiloAddress Silo => silo;
+
+    public HelloIdentity IdentityFor(ServerId peer)
+    {
+        var nonce = RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes);
+        HelloProtocol.NonceMark.CopyTo(nonce);
+        return new(configuration.ClusterId, configuration.Self, peer, silo, ListDigest, nonce);
+    }
 
     /// <summary>Verifies that the other side is an acceptable peer.</summary>
     /// <param name="claimed">The identity that it claims.</param>
@@ -141,8 +179,6 @@ internal sealed class HelloAuthenticator(ServerConfiguration configuration, Ense
             _ when claimed.From == Self => $"it is also configured as server {Self}: two processes run with the same id",
             _ when expected is { } id && claimed.From != id => $"it is server {claimed.From}, but was dialed as server {id}",
             _ when entry is null && !configuration.Replica.Reconfiguration => $"server {claimed.From} is not in the server list here",
-            { Silo.Endpoint: var endpoint } when entry is not null && endpoint.Port != entry.SiloPort => $"its silo port is {endpoint.Port}, but the server list here says {entry.SiloPort}",
-            _ when claimed.Silo.Endpoint.Equals(silo.Endpoint) => $"it announces this server's own address {claimed.Silo.Endpoint}",
             _ => null,
         };
         if (wrong is not null)

@@ -3,8 +3,9 @@ using Microsoft.AspNetCore.Connections;
 
 namespace GrainKeeper.Silo.Membership;
 
-/// <summary>Middleware of the silo port. Handles hello connections, and passes all other connections to Orleans unchanged.</summary>
-internal sealed partial class HelloListener(PeerTracker peers, Lazy<HelloAuthenticator> role, ILogger<HelloListener> logger)
+/// <summary>Middleware of the silo port. Separates hello connections from those of Orleans.</summary>
+internal sealed partial class HelloListener(
+    PeerAdmission admission, GrainCallConnections calls, Lazy<HelloAuthenticator> role, ILogger<HelloListener> logger)
 {
     private readonly WarningRateLimiter _warnings = new(maxSubjects: 100);
     private int _handshakes;
@@ -27,16 +28,27 @@ internal sealed partial class HelloListener(PeerTracker peers, Lazy<HelloAuthent
             }
         }
 
-        if (version is null)
+        if (version is null or HelloProtocol.GrainCalls)
         {
-            await next(context);
+            try
+            {
+                await (version is null
+                    ? calls.AcceptWithoutProofAsync(context, next)
+                    : calls.AcceptAsync(context, pipe, next));
+            }
+            catch (Exception e) when (e is HelloException or OperationCanceledException)
+            {
+                Report(context, e is HelloException ? e.Message : "it did not prove the ensemble's secret in time");
+                context.Abort();
+            }
+
             return;
         }
 
         try
         {
             var identity = await AcceptAsync(context, pipe, version.Value);
-            await HelloSession.RunAsync(context, pipe, identity, dialled: false, peers);
+            await admission.RunAsync(context, pipe, identity, dialled: false);
         }
         catch (HelloException e)
         {

@@ -11,11 +11,11 @@ namespace GrainKeeper.Silo.Membership;
 /// </summary>
 internal sealed class HelloPipe(IDuplexPipe transport)
 {
-    public async Task WritePrefaceAsync(CancellationToken cancellationToken)
+    public async Task WritePrefaceAsync(byte version, CancellationToken cancellationToken)
     {
         var span = transport.Output.GetSpan(5);
         HelloProtocol.Magic.CopyTo(span);
-        span[4] = HelloProtocol.Version;
+        span[4] = version;
         transport.Output.Advance(5);
         await transport.Output.FlushAsync(cancellationToken);
     }

@@ -35,6 +35,9 @@ internal static class HelloProtocol
     /// <summary>The flags of this version.</summary>
     public const byte Flags = KnowsKeeperOperations | LogsAttaches | PacksRoles;
 
+    /// <summary>Replaces the version at the start of an Orleans connection that proves the secret.</summary>
+    public const byte GrainCalls = 0x81;
+
     public const int NonceBytes = 32;
 
     public const int ProofBytes = 32;
@@ -66,6 +69,12 @@ internal static class HelloProtocol
     public static readonly TimeSpan LastRedial = TimeSpan.FromMilliseconds(500);
 
     public static ReadOnlySpan<byte> Magic => "GKHL"u8;
+
+    /// <summary>
+    /// Starts the nonce of a server whose Orleans connections prove the secret (since 0.5.0). A flag would arrive too
+    /// late, because silos call each other before they are active.
+    /// </summary>
+    public static ReadOnlySpan<byte> NonceMark => "GKPROVES"u8;
 }
 
 /// <summary>A hello connection cannot be used: the received data is not a valid hello, or one side refuses the other.</summary>
@@ -74,6 +83,9 @@ internal static class HelloProtocol
 internal sealed class HelloException(string message, bool refused = false) : Exception(message)
 {
     public bool Refused { get; } = refused;
+
+    /// <summary>Whether the peer has declared this silo dead.</summary>
+    public bool IsEviction { get; init; }
 }
 
 /// <summary>The types of hello frames.</summary>
@@ -109,6 +121,12 @@ internal enum HelloFrameType : byte
 
     /// <summary>The server list of the last reconfiguration that the sender knows. Sent only if there has been one.</summary>
     ServerList = 8,
+
+    /// <summary>Both silos have the same address. Contains the receiver's address in the sender's list.</summary>
+    Address = 9,
+
+    /// <summary>The sender has declared the receiver's silo dead.</summary>
+    Evicted = 10,
 }
 
 /// <summary>The identity that one side of a hello claims.</summary>
@@ -122,6 +140,9 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
 {
     private const int MaxSiloBytes = 80;
     private const int LongIds = 4;
+
+    /// <summary>Whether the server's Orleans connections prove the secret.</summary>
+    public bool ProvesSecret => Nonce.Span.StartsWith(HelloProtocol.NonceMark);
 
     /// <summary>Returns the bytes that are sent and that the proofs cover.</summary>
     public byte[] Encode()

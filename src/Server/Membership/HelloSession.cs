@@ -38,7 +38,8 @@ internal sealed class HelloSession
         HelloConnection connection;
         try
         {
-            connection = peers.AddConnection(identity, dialled, context.Abort, PeerTlsMiddleware.GetPeerFingerprint(context));
+            var certificate = PeerTlsMiddleware.GetPeerFingerprint(context);
+            connection = peers.AddConnection(identity, dialled, context.Abort, certificate, context.RemoteEndPoint);
         }
         catch (HelloException e)
         {
@@ -118,6 +119,8 @@ internal sealed class HelloSession
                 return null;
             case HelloFrameType.Leaving:
                 return "it is shutting down";
+            case HelloFrameType.Evicted:
+                throw new HelloException("it has declared this silo dead", refused: true) { IsEviction = true };
             case HelloFrameType.Refused:
                 throw new HelloException($"the peer refuses this server: {HelloHandshake.ReadReason(body)}", refused: true);
             default:
@@ -192,4 +195,24 @@ internal sealed class HelloSession
     }
 
     private void Send(HelloFrameType type, ReadOnlySpan<byte> body = default) => _socket.Peer.Send(_socket, (byte)type, body);
+}
+
+/// <summary>Runs the session of an authenticated peer, unless Orleans cannot use its silo.</summary>
+internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict, SiloEviction eviction)
+{
+    /// <exception cref="HelloException">The peer refuses this server, or is refused.</exception>
+    public async Task RunAsync(ConnectionContext context, HelloPipe pipe, HelloIdentity identity, bool dialled)
+    {
+        await conflict.CheckAsync(pipe, identity);
+        await eviction.CheckAsync(pipe, identity);
+        try
+        {
+            await HelloSession.RunAsync(context, pipe, identity, dialled, peers);
+        }
+        catch (HelloException e) when (e.IsEviction)
+        {
+            eviction.OnEvicted(identity.From);
+            throw;
+        }
+    }
 }

@@ -6,7 +6,6 @@ using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Transport;
-using Microsoft.Extensions.Options;
 using Orleans.Configuration;
 
 namespace GrainKeeper.Silo.Membership;
@@ -52,8 +51,12 @@ public static class MembershipExtensions
             configuration.Self, ensemble, s.GetRequiredService<IPeerRegistry>(), s.GetRequiredService<PeerTransport>(), s.GetRequiredService<ILogger<PeerTracker>>()));
         services.AddSingleton<IPeerLiveness>(s => s.GetRequiredService<PeerTracker>());
         services.AddSingleton(s => new Lazy<HelloAuthenticator>(() => new HelloAuthenticator(configuration, ensemble, s.GetRequiredService<ILocalSiloDetails>().SiloAddress)));
-        services.AddSingleton(s => new PeerDialer(
-            s.GetRequiredService<PeerTracker>(), s.GetRequiredService<Lazy<HelloAuthenticator>>(), s.GetRequiredService<IOptions<SiloConnectionOptions>>().Value, s, s.GetRequiredService<ILogger<PeerDialer>>()));
+        services.AddSingleton(s => ActivatorUtilities.CreateInstance<AddressConflict>(s, configuration, ensemble));
+        services.AddSingleton(s => ActivatorUtilities.CreateInstance<GrainCallConnections>(s, configuration));
+        services.AddSingleton(s => ActivatorUtilities.CreateInstance<SiloEviction>(s, configuration));
+        services.AddHostedService(s => s.GetRequiredService<SiloEviction>());
+        services.AddSingleton<PeerAdmission>();
+        services.AddSingleton<PeerDialer>();
         services.AddSingleton<HelloListener>();
         if (configuration.PeerTls is { } tls)
         {
@@ -63,6 +66,7 @@ public static class MembershipExtensions
         services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(s => new PeerLifecycle(
             configuration.Self, s.GetRequiredService<PeerTracker>(), s.GetRequiredService<PeerDialer>()));
         silo.Configure<SiloConnectionOptions>(o => ConfigureConnections(o, configuration.PeerTls, ensemble));
+        services.PostConfigure<SiloConnectionOptions>(AddHandshakes);
         return silo;
     }
 
@@ -130,7 +134,16 @@ public static class MembershipExtensions
             options.ConfigureSiloInboundConnection(b => b.Use(next => context => Middleware(b.ApplicationServices).InboundAsync(context, next)));
             options.ConfigureSiloOutboundConnection(b => b.Use(next => context => Middleware(b.ApplicationServices).OutboundAsync(context, next)));
         }
+    }
 
+    // Runs after the host's own middleware, such as that of UseTls.
+    private static void AddHandshakes(SiloConnectionOptions options)
+    {
+        options.ConfigureSiloOutboundConnection(b =>
+        {
+            var calls = b.ApplicationServices.GetRequiredService<GrainCallConnections>();
+            b.Use(next => context => calls.OutboundAsync(context, next));
+        });
         options.ConfigureSiloInboundConnection(b =>
         {
             var listener = b.ApplicationServices.GetRequiredService<HelloListener>();

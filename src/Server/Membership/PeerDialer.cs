@@ -4,15 +4,23 @@ using GrainKeeper.Contracts.Network;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
+using Microsoft.Extensions.Options;
 using Orleans.Configuration;
 
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>Maintains a hello connection to each peer, and reconnects whenever it ends.</summary>
 internal sealed partial class PeerDialer(
-    PeerTracker peers, Lazy<HelloAuthenticator> role, SiloConnectionOptions connections, IServiceProvider services, ILogger<PeerDialer> logger)
+    PeerAdmission admission,
+    Lazy<HelloAuthenticator> role,
+    IOptions<SiloConnectionOptions> connections,
+    IServiceProvider services,
+    ILogger<PeerDialer> logger)
 {
     private readonly WarningRateLimiter _warnings = new(maxSubjects: 100);
+
+    /// <summary>Whether an outgoing connection is a hello connection.</summary>
+    public static bool IsHello(ConnectionContext context) => context.Items.ContainsKey(typeof(DialAttempt));
 
     /// <summary>Dials a peer until cancelled.</summary>
     public async Task RunAsync(ServerEntry peer, CancellationToken cancellationToken)
@@ -54,7 +62,7 @@ internal sealed partial class PeerDialer(
     private ConnectionDelegate BuildPipeline()
     {
         var builder = new ConnectionBuilder(services);
-        ((SiloConnectionOptions.ISiloConnectionBuilderOptions)connections).ConfigureSiloOutboundBuilder(builder);
+        ((SiloConnectionOptions.ISiloConnectionBuilderOptions)connections.Value).ConfigureSiloOutboundBuilder(builder);
         builder.Run(HandshakeAsync);
         return builder.Build();
     }
@@ -138,7 +146,7 @@ internal sealed partial class PeerDialer(
             }
 
             attempt.Established = true;
-            await HelloSession.RunAsync(context, pipe, identity, dialled: true, peers);
+            await admission.RunAsync(context, pipe, identity, dialled: true);
         }
         catch (Exception e)
         {

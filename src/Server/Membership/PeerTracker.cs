@@ -99,6 +99,18 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     /// <inheritdoc/>
     public ServerId? PeerOfUnknownVersion => FindPeerWithTrees(static flags => flags == 0);
 
+    /// <summary>Whether a connected peer is too old to prove the secret on Orleans' connections.</summary>
+    public bool HasPeerWithoutProof
+    {
+        get
+        {
+            lock (_lock)
+            {
+                return _peers.Values.Any(p => p.Connections.Exists(c => !c.ProvesSecret));
+            }
+        }
+    }
+
     /// <inheritdoc/>
     public bool IsUp(ServerId peer)
     {
@@ -182,9 +194,11 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     /// <param name="dialled">Whether this server dialed the connection.</param>
     /// <param name="abort">Aborts the connection.</param>
     /// <param name="certificate">The fingerprint of the other side's certificate.</param>
+    /// <param name="remote">The address of the other end of the connection.</param>
     /// <exception cref="HelloException">A newer process of that server is already connected.</exception>
     /// <exception cref="OperationCanceledException">This server has closed its connections.</exception>
-    public HelloConnection AddConnection(HelloIdentity identity, bool dialled, Action abort, string? certificate = null)
+    public HelloConnection AddConnection(
+        HelloIdentity identity, bool dialled, Action abort, string? certificate = null, EndPoint? remote = null)
     {
         lock (_lock)
         {
@@ -204,7 +218,22 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
                 throw new HelloException($"a newer process of server {identity.From} is already connected: two processes run with the same id, or this one is obsolete", refused: true);
             }
 
-            var connection = new HelloConnection(identity.From, identity.Silo, dialled, abort, certificate);
+            if (identity.Silo.Equals(peer.Evicted))
+            {
+                throw new HelloException("its silo was declared dead", refused: true);
+            }
+
+            if (FindAt(identity.Silo.Endpoint) is { } other && other.Peer != identity.From)
+            {
+                throw new HelloException($"server {other.Peer} announces {identity.Silo.Endpoint} too", refused: true);
+            }
+
+            var connection = new HelloConnection(identity.From, identity.Silo, dialled, abort, certificate)
+            {
+                ProvesSecret = identity.ProvesSecret,
+                DialledAt = dialled ? remote : null,
+            };
+            peer.Route = dialled || !identity.Silo.Equals(peer.Route?.Silo) ? connection : peer.Route;
             foreach (var older in peer.Connections.Where(c => c.Dialled == dialled).ToArray())
             {
                 Drop(peer, older);
@@ -224,6 +253,46 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         lock (_lock)
         {
             return _peers.Values.SelectMany(p => p.Connections).Where(c => c.Silo.Endpoint.Equals(silo)).OrderBy(c => c.Dialled).ThenByDescending(c => c.Silo.Generation).FirstOrDefault();
+        }
+    }
+
+    /// <summary>
+    /// Returns the last connection to the silo that announces an address, even if it has ended; null if there was none.
+    /// Connections that this server has dialed are preferred.
+    /// </summary>
+    public HelloConnection? FindRoute(EndPoint silo)
+    {
+        lock (_lock)
+        {
+            return _peers.Values.Select(p => p.Route).Where(c => silo.Equals(c?.Silo.Endpoint)).MaxBy(c => c!.Since);
+        }
+    }
+
+    /// <summary>Returns the silos that were up and are disconnected, but not evicted.</summary>
+    public SiloAddress[] FindEvictable()
+    {
+        lock (_lock)
+        {
+            return [.. _peers.Values.Select(p => p.Evictable).OfType<SiloAddress>()];
+        }
+    }
+
+    /// <summary>Refuses all further connections of a silo. Returns false if it has reconnected.</summary>
+    public bool TryEvict(SiloAddress silo)
+    {
+        lock (_lock)
+        {
+            var peer = _peers.Values.FirstOrDefault(p => silo.Equals(p.Evictable));
+            peer?.Evicted = silo;
+            return peer is not null;
+        }
+    }
+
+    public bool IsEvicted(ServerId peer, SiloAddress silo)
+    {
+        lock (_lock)
+        {
+            return silo.Equals(_peers.GetValueOrDefault(peer)?.Evicted);
         }
     }
 
@@ -489,6 +558,16 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
         public Period? Period { get; set; }
 
+        public HelloConnection? Route { get; set; }
+
+        public SiloAddress? Evicted { get; set; }
+
+        // Servers before 0.5.0 would not restart after an eviction.
+        public SiloAddress? Evictable =>
+            Route is { ProvesSecret: true } && !Equals(_last, Evicted) && !Connections.Exists(c => c.Silo.Equals(_last))
+                ? _last
+                : null;
+
         /// <summary>The flags that it has announced last. They remain while it is down.</summary>
         public byte Flags { get; set; }
 
@@ -568,6 +647,12 @@ internal sealed class HelloConnection(ServerId peer, SiloAddress silo, bool dial
 
     /// <summary>The fingerprint of the peer's certificate, if the peer dialed the connection; null without TLS.</summary>
     public string? Certificate => certificate;
+
+    /// <summary>The address at which this server has reached the peer; null if the peer has dialed.</summary>
+    public EndPoint? DialledAt { get; init; }
+
+    /// <inheritdoc cref="HelloIdentity.ProvesSecret"/>
+    public bool ProvesSecret { get; init; }
 
     public bool Active { get; set; }
 

@@ -41,6 +41,12 @@ internal sealed class DirectListenerFactory(
     private const int KeepAliveInterval = 30;
     private const int KeepAliveRetries = 2;
 
+    /// <summary>Returns the configured host of a port, whose further addresses are opened too; or null.</summary>
+    public Func<IPEndPoint, string?>? HostOf { get; init; }
+
+    /// <summary>Chooses the address of outgoing connections; null to use the requested one.</summary>
+    public ConnectionRouter? Route { get; init; }
+
     /// <inheritdoc/>
     public ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default)
     {
@@ -50,13 +56,38 @@ internal sealed class DirectListenerFactory(
             _ = SocketPoller.Senders;
         }
 
-        var listening = new ListeningSocket(endpoint, keepAlive, polled, isForClients?.Invoke(endpoint) ?? false, logger);
-        return ValueTask.FromResult<IConnectionListener>(
-            polled && serves?.Invoke(endpoint) is { } serve ? new PolledListener(listening, serve, logger) : new DirectListener(listening));
+        var serve = polled ? serves?.Invoke(endpoint) : null;
+        List<IConnectionListener> listeners = [Listen(endpoint)];
+        if (endpoint is IPEndPoint first)
+        {
+            foreach (var address in ListenAddress.Beside(HostOf?.Invoke(first), first.Address))
+            {
+                try
+                {
+                    listeners.Add(Listen(new IPEndPoint(address, ((IPEndPoint)listeners[0].EndPoint).Port)));
+                }
+                catch (Exception e) when (e is AddressInUseException or SocketException)
+                {
+                    logger.LogWarning("{First} is not opened at {Address} too: {Reason}", first, address, e.Message);
+                }
+            }
+        }
+
+        return ValueTask.FromResult(listeners is [var only] ? only : new CompositeListener(listeners));
+
+        IConnectionListener Listen(EndPoint address)
+        {
+            var socket = new ListeningSocket(address, keepAlive, polled, isForClients?.Invoke(address) == true, logger);
+            return serve is null ? new DirectListener(socket) : new PolledListener(socket, serve, logger);
+        }
     }
 
     /// <inheritdoc/>
-    public async ValueTask<ConnectionContext> ConnectAsync(EndPoint endpoint, CancellationToken cancellationToken = default)
+    public ValueTask<ConnectionContext> ConnectAsync(
+        EndPoint endpoint, CancellationToken cancellationToken = default) =>
+        Route?.Invoke(endpoint, to => OpenAsync(to, cancellationToken)) ?? OpenAsync(endpoint, cancellationToken);
+
+    private async ValueTask<ConnectionContext> OpenAsync(EndPoint endpoint, CancellationToken cancellationToken)
     {
         var socket = new Socket(endpoint.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
         try
@@ -169,4 +200,46 @@ internal sealed class DirectListener(ListeningSocket listening) : IConnectionLis
 
     /// <inheritdoc/>
     public ValueTask DisposeAsync() => UnbindAsync();
+}
+
+/// <summary>Opens a connection to a target, at an address of its choice.</summary>
+internal delegate ValueTask<ConnectionContext> ConnectionRouter(
+    EndPoint target, Func<EndPoint, ValueTask<ConnectionContext>> connect);
+
+/// <summary>Accepts connections at several addresses. Supports one caller of AcceptAsync at a time.</summary>
+internal sealed class CompositeListener(IReadOnlyList<IConnectionListener> listeners) : IConnectionListener
+{
+    private readonly List<(IConnectionListener Listener, Task<ConnectionContext?> Next)> _accepting = [];
+    private bool _hasBegun;
+
+    public EndPoint EndPoint => listeners[0].EndPoint;
+
+    public async ValueTask<ConnectionContext?> AcceptAsync(CancellationToken cancellationToken = default)
+    {
+        if (!_hasBegun)
+        {
+            _hasBegun = true;
+            _accepting.AddRange(listeners.Select(l => (l, l.AcceptAsync(CancellationToken.None).AsTask())));
+        }
+
+        while (_accepting.Count > 0)
+        {
+            var done = await Task.WhenAny(_accepting.Select(a => a.Next)).WaitAsync(cancellationToken);
+            var entry = _accepting.Find(a => a.Next == done);
+            _accepting.Remove(entry);
+            if (await done is { } connection)
+            {
+                // Added last, so that a busy address cannot starve the others.
+                _accepting.Add((entry.Listener, entry.Listener.AcceptAsync(CancellationToken.None).AsTask()));
+                return connection;
+            }
+        }
+
+        return null;
+    }
+
+    public ValueTask UnbindAsync(CancellationToken cancellationToken = default) =>
+        new(Task.WhenAll(listeners.Select(l => l.UnbindAsync(cancellationToken).AsTask())));
+
+    public ValueTask DisposeAsync() => new(Task.WhenAll(listeners.Select(l => l.DisposeAsync().AsTask())));
 }

@@ -166,10 +166,58 @@ internal static class ListenAddress
     /// </summary>
     public static IPAddress Of(IPAddress address) => address.Equals(IPAddress.Any) || address.Equals(IPAddress.IPv6Any) ? All : address;
 
+    /// <summary>Returns the further addresses to listen on for a host. An IP address has none.</summary>
+    /// <param name="host">The configured host.</param>
+    /// <param name="first">The address that is already used for it.</param>
+    public static IPAddress[] Beside(string? host, IPAddress first)
+    {
+        try
+        {
+            return host is null || first.Equals(All) || IPAddress.TryParse(host, out _)
+                ? []
+                : [.. Beside(Dns.GetHostAddresses(host), first).Where(IsLocal)];
+        }
+        catch (SocketException)
+        {
+            return [];
+        }
+    }
+
+    /// <summary>
+    /// Returns the addresses that are on no wider network (loopback, private, public) than the first. Versions before
+    /// 0.5.0 listen only on the first, and their configurations may rely on that.
+    /// </summary>
+    public static IEnumerable<IPAddress> Beside(IEnumerable<IPAddress> all, IPAddress first) =>
+        all.Except([first, IPAddress.Any, IPAddress.IPv6Any]).Where(a => ScopeOf(a) <= ScopeOf(first));
+
+    /// <summary>Whether this machine can listen on an address.</summary>
+    public static bool IsLocal(IPAddress address)
+    {
+        try
+        {
+            using var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
+            socket.Bind(new IPEndPoint(address, 0));
+            return true;
+        }
+        catch (SocketException)
+        {
+            return false;
+        }
+    }
+
     /// <summary>
     /// Converts IPv4-mapped IPv6 addresses to IPv4. A dual-mode socket reports an IPv4 client as ::ffff:10.0.0.1, which does not match the
     /// notation in ACLs and address lists.
     /// </summary>
     public static EndPoint? MapToIPv4(EndPoint? end) =>
         end is IPEndPoint { Address.IsIPv4MappedToIPv6: true } mapped ? new IPEndPoint(mapped.Address.MapToIPv4(), mapped.Port) : end;
+
+    private static int ScopeOf(IPAddress address) => address.GetAddressBytes() switch
+    {
+        _ when IPAddress.IsLoopback(address) => 0,
+        _ when address.IsIPv6LinkLocal || address.IsIPv6UniqueLocal => 1,
+        [10, _, _, _] or [172, >= 16 and < 32, _, _] or [192, 168, _, _] => 1,
+        [169, 254, _, _] or [100, >= 64 and < 128, _, _] => 1,
+        _ => 2,
+    };
 }

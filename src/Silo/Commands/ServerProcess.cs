@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
+using System.Net;
 using System.Runtime.CompilerServices;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
@@ -7,6 +8,7 @@ using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Supervision;
 
 namespace GrainKeeper.Silo.Commands;
@@ -38,7 +40,12 @@ internal static partial class ServerProcess
                 WitnessRuntime.Apply(configuration);
             }
 
-            return await RunAsync(configuration, level, supervised);
+            while (await RunAsync(configuration, level, supervised) is { } published)
+            {
+                configuration = configuration with { PublishedAddress = published, Warnings = [] };
+            }
+
+            return ExitCodes.Stopped;
         }
         catch (Exception e)
         {
@@ -48,7 +55,8 @@ internal static partial class ServerProcess
         }
     }
 
-    private static async Task<int> RunAsync(ServerConfiguration configuration, LogLevel? level, bool supervised)
+    /// <returns>The address with which the server must restart; null if it was stopped.</returns>
+    private static async Task<IPEndPoint?> RunAsync(ServerConfiguration configuration, LogLevel? level, bool supervised)
     {
         var watch = Stopwatch.StartNew();
         using var held = ServerLock.Take(configuration);
@@ -119,9 +127,19 @@ internal static partial class ServerProcess
             LeaderCodeWarmUp.Begin();
         }
 
-        await WaitForStopAsync(host);
+        var stopped = WaitForStopAsync(host);
+        var published = host.Services.GetRequiredService<AddressConflict>().PublishedAddress;
+        if (await Task.WhenAny(stopped, published) == published)
+        {
+            var address = await published;
+            LogRestarting(logger, address);
+            host.Services.GetRequiredService<IHostApplicationLifetime>().StopApplication();
+        }
+
+        await stopped;
         LogStopped(logger, own.Id);
-        return ExitCodes.Stopped;
+        var isSignalled = ((SignalLifetime)host.Services.GetRequiredService<IHostLifetime>()).IsSignalled;
+        return published.IsCompleted && !isSignalled ? await published : null;
     }
 
     private static async Task WaitForStopAsync(IHost host)
@@ -142,6 +160,9 @@ internal static partial class ServerProcess
     [LoggerMessage(LogLevel.Information, "Server {Self} of {Count} in ensemble {Cluster} runs at {Host}: silo port {Silo}, gateway port {Gateway}, ZooKeeper port {Client}, data in {Data}; started in {Ms} ms, worker threads from {Threads}.")]
     private static partial void LogRunning(
         ILogger logger, ServerId self, int count, string cluster, string host, int silo, int gateway, string client, string data, long ms, int threads);
+
+    [LoggerMessage(LogLevel.Information, "Another server has the same local address. Restarting as {Address}.")]
+    private static partial void LogRestarting(ILogger logger, IPEndPoint address);
 
     [LoggerMessage(LogLevel.Information, "Server {Self} has stopped.")]
     private static partial void LogStopped(ILogger logger, ServerId self);

@@ -20,6 +20,9 @@ internal sealed class SignalLifetime(IHostApplicationLifetime lifetime, bool isS
 
     private readonly List<PosixSignalRegistration> _registrations = [];
 
+    /// <summary>Whether a signal has requested the stop.</summary>
+    public bool IsSignalled { get; private set; }
+
     public Task WaitForStartAsync(CancellationToken cancellationToken)
     {
         _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGTERM, Stop));
@@ -50,6 +53,7 @@ internal sealed class SignalLifetime(IHostApplicationLifetime lifetime, bool isS
     private void Stop(PosixSignalContext context)
     {
         context.Cancel = true;
+        IsSignalled = true;
         lifetime.StopApplication();
     }
 }

@@ -41,6 +41,29 @@ public sealed class DashboardAuthenticationTests
         Assert.Equal(StatusCodes.Status401Unauthorized, request.Response.StatusCode);
     }
 
+    [Theory]
+    [InlineData("ops.example", null, 200, "false")]
+    [InlineData("ops.example", "Bearer a token of this test", 200, "true")]
+    [InlineData("ops.example", "Bearer wrong", 401, "admin.tokenFile")]
+    [InlineData("other.example", null, 421, "admin.hostNames")]
+    public async Task Password_of_a_listed_proxy_is_ignored(string host, string? own, int status, string text)
+    {
+        var usual = AdminServerHarness.Configuration;
+        await using var port = await AdminServerHarness.OpenAsync(
+            usual with { Admin = usual.Admin with { HostNames = ["OPS.example:8443"] } });
+        var headers = port.Client.DefaultRequestHeaders;
+        (headers.Host, headers.Authorization) = (host, new("Basic", "YTpi"));
+        if (own is not null)
+        {
+            headers.Add("X-GrainKeeper-Authorization", own);
+        }
+
+        var answer = await port.GetAsync("/api/who");
+
+        Assert.Equal(status, answer.Status);
+        Assert.Contains(text, answer.Text, StringComparison.Ordinal);
+    }
+
     private static DefaultHttpContext CreateRequest(bool isAuthorized, string? authorization)
     {
         var context = new DefaultHttpContext { Connection = { RemoteIpAddress = IPAddress.Loopback }, Request = { Host = new HostString("localhost"), Headers = { Authorization = authorization } } };

@@ -124,7 +124,20 @@ public static class GrainKeeperClientHosting
         return new GrainKeeperHealthCheck(client, sources);
     }
 
-    private static bool IsBesideServer(IServiceProvider provider) => provider.GetService<CohostedClientDefaults>() is not null;
+    /// <summary>Completes settings without servers with the server in the same host, if it has one.</summary>
+    internal static void UseOwnServer(GrainKeeperClientSettings settings, IServiceProvider provider)
+    {
+        if (settings.Servers.Length == 0 && provider.GetService<CohostedClientDefaults>() is { } own)
+        {
+            (settings.Servers, settings.ClusterId) = (own.ConnectString, own.ClusterId);
+            if (own.PlaintextProblem is { } problem && settings.ToOptions().Tls is null)
+            {
+                throw new InvalidOperationException(problem);
+            }
+        }
+    }
+
+    internal static bool IsBesideServer(IServiceProvider provider) => provider.GetService<CohostedClientDefaults>() is not null;
 
     private static void Settings(IServiceCollection services, string name, Action<GrainKeeperClientSettings>? configure)
     {
@@ -135,13 +148,7 @@ public static class GrainKeeperClientHosting
             settings.Configure(configure);
         }
 
-        settings.PostConfigure<IServiceProvider>(static (settings, provider) =>
-        {
-            if (settings.Servers.Length == 0 && provider.GetService<CohostedClientDefaults>() is { } own)
-            {
-                (settings.Servers, settings.ClusterId) = (own.ConnectString, own.ClusterId);
-            }
-        });
+        settings.PostConfigure<IServiceProvider>(UseOwnServer);
         if (!services.Any(s => s.ImplementationType == typeof(GrainKeeperClientSettingsValidator)))
         {
             services.AddSingleton<IValidateOptions<GrainKeeperClientSettings>, GrainKeeperClientSettingsValidator>();

@@ -32,12 +32,16 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
         }
 
         var address = context.Connection.RemoteIpAddress ?? IPAddress.None;
-        var given = context.Request.Headers.Authorization.ToString();
+        var given = AdminAuthorization.CredentialsOf(context.Request);
         if (given.Length == 0)
         {
             return IsAuthorizedByHost(context) || IsOwnName(context.Request.Host.Host)
                 ? handler(context, Credentials.OfAddress(address))
-                : AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, "This server does not recognize the host name: use the server's address, or send the token.");
+                : AdminResponse.TextAsync(
+                    context,
+                    StatusCodes.Status401Unauthorized,
+                    "This server does not recognize the host name: use the server's address, or send the token. "
+                    + "Add the name of a proxy to admin.hostNames.");
         }
 
         var caller = gate.IsAdministrator(context.Request)
@@ -75,6 +79,7 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
     private bool IsOwnName(string host) =>
         !host.Contains('.', StringComparison.Ordinal)
         || IPAddress.TryParse(host.Trim('[', ']'), out _)
+        || gate.IsListedHost(host)
         || Array.Exists(_ownDomains, d => host.EndsWith(d, StringComparison.OrdinalIgnoreCase))
         || ensemble.List.Servers.Any(s => s.Host.Equals(host, StringComparison.OrdinalIgnoreCase))
         || host.Equals(configuration.Clients.AdminAddress, StringComparison.OrdinalIgnoreCase);

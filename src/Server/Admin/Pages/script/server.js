@@ -11,7 +11,9 @@ export const authorization = () => sessionStorage.getItem(kept);
 export const isAdministrator = () => sessionStorage.getItem(keptRights) === "yes";
 
 // Header values consist of bytes, so the text is encoded in UTF-8.
-const headersOf = text => text ? { Authorization: String.fromCharCode(...new TextEncoder().encode(text)) } : {};
+// Authorization remains free for a proxy.
+const headersOf = text =>
+  text ? { "X-GrainKeeper-Authorization": String.fromCharCode(...new TextEncoder().encode(text)) } : {};
 
 /** The headers of every request. */
 export const headers = () => headersOf(authorization());

@@ -1,0 +1,124 @@
+using System.Net;
+using System.Net.Sockets;
+using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Silo.Membership;
+using GrainKeeper.Silo.Transport;
+using Microsoft.Extensions.DependencyInjection;
+using Orleans.Configuration;
+using Orleans.Runtime;
+
+namespace GrainKeeper.Cluster.Tests.Hosting;
+
+/// <summary>Tests how Orleans' connections between servers are admitted and routed.</summary>
+public sealed class SiloPortTests
+{
+    [Fact]
+    public async Task Connection_without_a_proof_reaches_Orleans_only_while_an_older_server_is_connected()
+    {
+        await using var cluster = new MiniCluster(2);
+        await cluster.StartAsync(1);
+        var peers = cluster[1].Services.GetRequiredService<PeerTracker>();
+        var silo = SiloAddress.New(IPAddress.Loopback, cluster.ConfigurationOf(2).SelfEntry.SiloPort, 1);
+        var older = new HelloIdentity("members", new(2), new(1), silo, 0, new byte[HelloProtocol.NonceBytes]);
+
+        using var refused = await BeginOrleansAsync(cluster[1]);
+        Assert.False(await ReceivesAsync(refused));
+
+        var hello = peers.AddConnection(older, dialled: false, () => { });
+        using var admitted = await BeginOrleansAsync(cluster[1]);
+        Assert.True(await ReceivesAsync(admitted));
+
+        peers.RemoveConnection(hello, "it was upgraded");
+        await Eventually.Is(async () => !await ReceivesAsync(admitted), "the connection is closed");
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Proof_needs_the_same_secret_on_both_sides(bool isSame)
+    {
+        await using var cluster = await MiniCluster.StartAsync(1);
+        var own = cluster[1].Configuration with { Secret = isSame ? MiniCluster.Secret : new byte[16] };
+        var silo = cluster[1].Services.GetRequiredService<ILocalSiloDetails>().SiloAddress;
+        var role = new HelloAuthenticator(own, new EnsembleDirectory(own.Servers, own.Quorum, null), silo);
+        await using var connection = new DirectConnection(await ConnectAsync(cluster[1]));
+        var pipe = new HelloPipe(connection.Transport);
+
+        var error = await Record.ExceptionAsync(
+            () => HelloHandshake.DialGrainCallsAsync(pipe, role, silo.Endpoint, default));
+        if (error is not null)
+        {
+            await pipe.WriteAsync(HelloFrameType.Proof, new byte[HelloProtocol.ProofBytes], default);
+        }
+
+        var isAnswered = !(await connection.Transport.Input.ReadAsync()).Buffer.IsEmpty;
+        Assert.Equal((isSame, isSame), (error is null, isAnswered));
+    }
+
+    [Fact]
+    public async Task Calls_reach_a_peer_at_the_address_of_its_line_and_not_at_the_one_that_it_announces()
+    {
+        var unused = LoopbackPorts.Take(3);
+        await using var cluster = await MiniCluster.StartAsync(
+            2, c => c with { PublishedAddress = new IPEndPoint(IPAddress.Loopback, unused[c.Self.Value]) });
+
+        await Eventually.Is(
+            async () => await Record.ExceptionAsync(() => cluster[1].GetPlacementProbe(2).Server()) is null,
+            () => $"{cluster[1].Log}");
+    }
+
+    [Fact]
+    public async Task Younger_of_two_servers_with_the_same_address_learns_its_published_one()
+    {
+        var same = new IPEndPoint(IPAddress.Loopback, LoopbackPorts.Take());
+        await using var cluster = new MiniCluster(
+            2, configureSilo: silo => silo.Services.Configure<EndpointOptions>(o => o.SiloPort = same.Port));
+        await cluster.StartAsync(1, 2);
+        var younger = cluster.Running.MaxBy(server => server.Generation)!;
+
+        var published = await younger.Services.GetRequiredService<AddressConflict>().PublishedAddress
+            .WaitAsync(TimeSpan.FromMinutes(1));
+
+        Assert.Equal(new IPEndPoint(IPAddress.Loopback, younger.Configuration.SelfEntry.SiloPort), published);
+        Assert.False(cluster[1].IsConnectedTo(2));
+    }
+
+    [Fact]
+    public async Task Evicted_server_is_stopped_when_it_reconnects_and_joins_after_a_restart()
+    {
+        await using var cluster = new MiniCluster(3, c => c with { EvictAfter = 1_000 }, withGrains: true);
+        await cluster.StartAsync(1, 2, 3);
+        await cluster.WaitForFullMeshAsync();
+        int DeadAt(int id) => cluster[id].Members.Members.Values.Count(m => m.Status == SiloStatus.Dead);
+
+        cluster.Network.Kill(3);
+        await Eventually.Is(() => DeadAt(1) == 1 && DeadAt(2) == 1, "the majority evicts server 3");
+        Assert.Equal(0, DeadAt(3));
+        cluster.Network.Revive(3);
+        await Eventually.Is(() => !cluster.FatalErrors.IsEmpty, "server 3 stops");
+        await cluster.KillAsync(3);
+
+        Assert.All(cluster.FatalErrors, e => Assert.Contains("declared this silo dead", e, StringComparison.Ordinal));
+        cluster.FatalErrors.Clear();
+        await cluster.StartAsync(3);
+        await cluster.WaitForFullMeshAsync();
+    }
+
+    private static async Task<Socket> ConnectAsync(MiniServer server)
+    {
+        var socket = new Socket(SocketType.Stream, ProtocolType.Tcp);
+        await socket.ConnectAsync(IPAddress.Loopback, server.Configuration.SelfEntry.SiloPort);
+        return socket;
+    }
+
+    // Sends the length of Orleans' preamble. Orleans sends its own preamble as soon as it gets a connection.
+    private static async Task<Socket> BeginOrleansAsync(MiniServer server)
+    {
+        var socket = await ConnectAsync(server);
+        await socket.SendAsync(new byte[] { 100, 0, 0, 0 });
+        return socket;
+    }
+
+    private static async Task<bool> ReceivesAsync(Socket socket) =>
+        await socket.ReceiveAsync(new byte[1024]).WaitAsync(TimeSpan.FromMinutes(1)) > 0;
+}

@@ -1,0 +1,104 @@
+using System.Net;
+using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Silo.Transport;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Options;
+using Orleans.Configuration;
+
+namespace GrainKeeper.Silo.Tests;
+
+/// <summary>Tests the configuration of the image with the variables of ZooKeeper's images.</summary>
+public sealed class ImageTests : IDisposable
+{
+    private const string Servers = "ZOO_SERVERS=server.1=a:1:2;3 server.2=0.0.0.0:1:2;4\n server.3=c:1:2;5";
+    private readonly TemporaryConfiguration _image = new(Repository.Read("packaging/image/zoo.cfg"));
+
+    public void Dispose() => _image.Dispose();
+
+    [Fact]
+    public void Official_variables_configure_an_ensemble_and_our_own_override_them()
+    {
+        var c = Load(
+            Servers,
+            "ZOO_MY_ID=2",
+            "ZOO_TICK_TIME=1500",
+            "ZOO_CFG_EXTRA=maxCnxns=7 maxTrees=8",
+            "GRAINKEEPER_MAXTREES=9",
+            "JVMFLAGS=-Xmx1g -Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest");
+
+        Assert.Equal(
+            (2, 3, 4, 1500, 7, 9, "digest"),
+            (c.Self.Value, c.Servers.Count, c.Clients.ClientPort, c.Replica.TickTime, c.Clients.MaxConnections,
+                c.MaxTrees, c.Replica.RequiredSchemes.Single()));
+    }
+
+    [Fact]
+    public void Java_flags_require_SASL()
+    {
+        using var jaas = new TemporaryConfiguration(
+            "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"b\"; };");
+
+        var c = Load(
+            $"JVMFLAGS=-Djava.security.auth.login.config={jaas.File}",
+            "SERVER_JVMFLAGS=\"-Dzookeeper.sessionRequireClientSASLAuth=true\"");
+
+        Assert.Equal(["sasl"], c.Replica.RequiredSchemes);
+    }
+
+    [Fact]
+    public void Mounted_file_replaces_the_variables()
+    {
+        using var mounted = new TemporaryConfiguration(TemporaryConfiguration.Servers);
+
+        var c = Load($"ZOO_CONF_DIR={mounted.Directory}", Servers, "ZOO_MY_ID=2");
+
+        Assert.Equal("b", c.SelfEntry.Host);
+        Assert.Contains(c.Warnings, w => w.Key == "ZOO_SERVERS");
+    }
+
+    [Fact]
+    public void Existing_data_keeps_its_directory()
+    {
+        File.WriteAllText(Path.Combine(_image.Directory, "generation"), "1");
+
+        Assert.Equal(_image.Directory, Load("ZOO_DATA_LOG_DIR=/datalog").LogDirectory);
+    }
+
+    [Fact]
+    public void Server_list_of_another_image_is_refused() => Assert.StartsWith(
+        "ZOO_SERVERS: an entry does not have the form key=value",
+        Assert.Throws<ConfigurationException>(() => Load("ZOO_SERVERS=a:2888:3888,b:2888:3888")).Message);
+
+    [Theory]
+    [InlineData(false, Servers)]
+    [InlineData(false, "JVMFLAGS=-Dzookeeper.ssl.keyStore.password=hidden")]
+    [InlineData(true, "ZOO_SERVER_PASSWORDS=hidden")]
+    [InlineData(true, "ZOOKEEPER_SERVERS=a:1:2;b:1:2")]
+    [InlineData(true, "KAFKA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=true")]
+    public void Ignored_variable_is_named_without_its_value(bool isImage, string variable)
+    {
+        var warnings = Load(variable, $"GRAINKEEPER_IMAGEVARIABLES={isImage}").Warnings;
+
+        var warning = Assert.Single(warnings, w => w.Key == variable.Split('=')[0]);
+        Assert.DoesNotContain("hidden", warning.ToString(), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("NOTHING=", true)]
+    [InlineData("GRAINKEEPER_CLIENTPORTADDRESS=127.0.0.1", false)]
+    [InlineData("GRAINKEEPER_CLIENTPORT=", false)]
+    [InlineData("GRAINKEEPER_GATEWAY_FOLLOWCLIENTPORT=", false)]
+    public void Gateway_is_open_only_where_the_client_port_is(string variable, bool isOpen)
+    {
+        using var host = ServerHost.Build(Load(variable), new ServerHostOptions { WithGrains = false });
+
+        var ports = host.Services.GetRequiredService<IOptions<EndpointOptions>>().Value;
+        Assert.Equal(
+            (IPAddress.Loopback, isOpen ? ListenAddress.All : IPAddress.Loopback),
+            (ports.SiloListeningEndpoint!.Address, ports.GatewayListeningEndpoint!.Address));
+    }
+
+    private ServerConfiguration Load(params string[] variables) => _image.Load(
+        [$"dataDir={_image.Directory}"], variables.Select(v => v.Split('=', 2)).ToDictionary(v => v[0], v => v[1]));
+}
