@@ -1,70 +1,26 @@
-using System.Globalization;
-using System.Text;
-using GrainKeeper.Client;
-using GrainKeeper.Client.Errors;
-using GrainKeeper.Client.Recipes;
-using GrainKeeper.Core.Jute;
-using Microsoft.Extensions.Options;
+using GrainKeeper.Client.Hosting;
 
 namespace GrainKeeper.Samples.ElectedService;
 
-/// <summary>
-/// Runs in every instance, but works only in the elected leader, where it writes a greeting into a node. The node contains the fencing token of its last
-/// writer, and each write checks the version that was read. So a leader that is unaware of its replacement cannot overwrite its successor's greeting.
-/// </summary>
-internal sealed class Greeter(GrainKeeperClient client, LeaderElection election, Instance instance, IOptionsMonitor<GreetingSettings> settings, ILogger<Greeter> logger)
+/// <summary>Runs only while this instance is the leader.</summary>
+internal sealed class Greeter(
+    ServiceLeadership leadership, Instance instance, IConfiguration settings, ILogger<Greeter> logger)
     : BackgroundService
 {
-    public const string ElectionPath = "/elected/leader";
-
-    private const string Path = "/elected/greeting";
-
-    protected override Task ExecuteAsync(CancellationToken stoppingToken) => election.RunAsync(Encoding.UTF8.GetBytes(instance.Name), LeadAsync, stoppingToken);
-
-    private async Task LeadAsync(Holding leadership, CancellationToken ends)
+    protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
-        logger.LogInformation("{Instance} leads, by token {Token:x}", instance.Name, leadership.FencingToken);
-        instance.Leadership = leadership;
+        instance.Leadership = leadership.Holding;
         try
         {
-            await CreateAsync(ends);
-            while (await GreetAsync(leadership.FencingToken, ends))
+            while (true)
             {
-                await Task.Delay(settings.CurrentValue.Interval, ends);
+                logger.LogInformation("{Text} from {Instance}", settings["Greeting:Text"], instance.Name);
+                await Task.Delay(TimeSpan.FromSeconds(5), stoppingToken);
             }
         }
         finally
         {
             instance.Leadership = null;
-            logger.LogInformation("{Instance} is no longer the leader", instance.Name);
         }
-    }
-
-    private async Task CreateAsync(CancellationToken ends)
-    {
-        try
-        {
-            await client.CreateAsync(Path, "0 nobody"u8.ToArray(), CreateMode.Persistent, cancellationToken: ends);
-        }
-        catch (NodeExistsException)
-        {
-            // An earlier leader has created the node.
-        }
-    }
-
-    private async Task<bool> GreetAsync(long token, CancellationToken ends)
-    {
-        var node = await client.GetDataAsync(Path, cancellationToken: ends);
-        var last = long.Parse(Encoding.UTF8.GetString(node.Data.Span).Split(' ')[0], NumberStyles.HexNumber, CultureInfo.InvariantCulture);
-        if (last > token)
-        {
-            logger.LogWarning("{Instance} was replaced by the leader with token {Token:x}", instance.Name, last);
-            return false;
-        }
-
-        var text = string.Create(CultureInfo.InvariantCulture, $"{token:x} {settings.CurrentValue.Text}, says {instance.Name}");
-        await client.SetDataAsync(Path, Encoding.UTF8.GetBytes(text), node.Stat.Version, ends);
-        logger.LogInformation("{Text}", text);
-        return true;
     }
 }

@@ -7,4 +7,8 @@ public interface IPageGrain : IGrainWithStringKey
     /// <returns>The number of visits.</returns>
     [Alias("Visit")]
     Task<int> VisitAsync();
+
+    /// <summary>Registers a reminder that logs the number of visits, unless it exists.</summary>
+    [Alias("ReportEveryMinute")]
+    Task ReportEveryMinuteAsync();
 }

@@ -1,5 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Hosting;
+using GrainKeeper.Orleans;
 using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Hosting;
 
@@ -16,7 +17,12 @@ public static class Site
     {
         var builder = WebApplication.CreateBuilder(args);
         builder.AddGrainKeeperServer();
-        builder.UseOrleans(silo => silo.AddMemoryGrainStorageAsDefault());
+        builder.UseOrleans(silo => silo
+            .AddGrainKeeperGrainDirectory()
+            .AddGrainKeeperGrainStorageAsDefault(options => options.EnforceSingleActivation = true)
+            .UseGrainKeeperReminders()
+            .AddStartupTask((services, _) =>
+                services.GetRequiredService<IGrainFactory>().GetGrain<IPageGrain>("home").ReportEveryMinuteAsync()));
         builder.AddGrainKeeperClient();
         builder.Services.AddHealthChecks().AddGrainKeeperServer();
 

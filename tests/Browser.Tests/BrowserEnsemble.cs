@@ -31,6 +31,7 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
         File.WriteAllLines(
             Path.Combine(_directory.Path, "zoo.cfg"),
             [
+                "admin.hostNames=ops.example.com",
                 "clusterId=shop", "secret=a secret of the browser tests", "admin.tokenFile=" + Path.Combine(_directory.Path, "token"),
                 .. Enumerable.Range(1, 3).Select(n => string.Create(CultureInfo.InvariantCulture, $"server.{n}=127.0.0.1:{Port(n, 0)}:{Port(n, 1)};127.0.0.1:{Port(n, 2)}")),
             ]);
@@ -44,7 +45,16 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
         _playwright = await Playwright.CreateAsync();
 
         // Chromium has no sandbox when it runs as root. The resolver rules restrict the browser to this machine.
-        _browser = await _playwright.Chromium.LaunchAsync(new() { ExecutablePath = Chromium, Args = ["--no-sandbox", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"] });
+        _browser = await _playwright.Chromium.LaunchAsync(new()
+        {
+            ExecutablePath = Chromium,
+            Args =
+            [
+                "--no-sandbox",
+                "--no-proxy-server",
+                "--host-resolver-rules=MAP ops.example.com 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+            ],
+        });
         await Task.WhenAll(Enumerable.Range(1, 3).Select(ServesAsync));
     }
 
@@ -71,6 +81,14 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
         var page = await _browser!.NewPageAsync(new() { BaseURL = AddressOf(server), ViewportSize = new() { Width = width, Height = 800 }, ColorScheme = scheme, ReducedMotion = ReducedMotion.Reduce });
         page.SetDefaultTimeout(30_000);
         await page.GotoAsync("/#/" + path);
+        return page;
+    }
+
+    /// <summary>Opens a page through a proxy that asks for a password.</summary>
+    public async Task<IPage> OpenAsync(Uri address, HttpCredentials credentials)
+    {
+        var page = await _browser!.NewPageAsync(new() { HttpCredentials = credentials });
+        await page.GotoAsync(address.AbsoluteUri);
         return page;
     }
 

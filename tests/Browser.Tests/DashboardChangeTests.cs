@@ -54,6 +54,39 @@ public sealed class DashboardChangeTests(BrowserEnsemble ensemble)
         await page.CloseAsync();
     }
 
+    [Theory]
+    [InlineData("$http_host")]
+    [InlineData("$proxy_host")]
+    public async Task Dashboard_works_behind_nginx_with_a_password_another_name_and_a_prefix(string host)
+    {
+        using var directory = new TemporaryDirectory();
+        var port = LoopbackPorts.Take();
+        var location = Repository.Read("docs/use/security.md").Split("```nginx")[1].Split("```")[0]
+            .Replace("/etc/nginx", directory.Path, StringComparison.Ordinal)
+            .Replace("$http_host", host, StringComparison.Ordinal)
+            .Replace("http://127.0.0.1:8080/", ensemble.AddressOf(2), StringComparison.Ordinal);
+        await File.WriteAllTextAsync(directory.Below("keeper.passwd"), "ann:{PLAIN}tea\n");
+        await File.WriteAllTextAsync(directory.Below("nginx.conf"), $$"""
+            daemon off; master_process off; pid pid; events {}
+            http { access_log off; server { listen 127.0.0.1:{{port}}; {{location}} } }
+            """);
+        using var nginx = ChildProcess.Start("/usr/sbin/nginx", ["-p", directory.Path, "-c", "nginx.conf"]);
+        await Eventually.Is(() => File.Exists(directory.Below("pid")), () => nginx.Output);
+
+        var page = await ensemble.OpenAsync(
+            new Uri($"http://ops.example.com:{port}/keeper/#/nodes"), new() { Username = "ann", Password = "tea" });
+        await Expect(page.GetByRole(AriaRole.Link, new() { Name = "zookeeper" })).ToBeVisibleAsync();
+        await SignInAsync(page);
+        await PressAsync(page, "New child");
+        await page.GetByLabel("Name", new() { Exact = true }).FillAsync("proxied");
+        await PressAsync(page, "Create");
+
+        await Expect(page.Locator(".path [aria-current]")).ToHaveTextAsync("proxied");
+        await page.CloseAsync();
+        await using var client = await ensemble.ConnectAsync();
+        await client.DeleteAsync("/proxied");
+    }
+
     [Fact]
     public async Task Edit_does_not_overwrite_a_concurrent_change()
     {

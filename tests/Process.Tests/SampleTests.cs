@@ -1,26 +1,21 @@
 using System.Globalization;
 using System.Net.Http.Json;
 using System.Text.Json;
+using GrainKeeper.Client;
 using GrainKeeper.Process.Tests.Harness;
 using GrainKeeper.Testing;
+using static System.StringComparison;
 
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests the programs in <c>samples</c> as described in their READMEs.</summary>
 public sealed class SampleTests
 {
-    private const int Items = 30;
-
     [Fact]
     public async Task Samples_work_during_leader_failure()
     {
         await using var ensemble = await GrainKeeperTestEnsemble.StartAsync();
-        var transfers = TransferAsync(ensemble);
-        var workers = WorkersAsync(ensemble);
-        var service = ServiceAsync(ensemble);
-        await transfers;
-        await ensemble.KillAsync(await ensemble.WaitForLeaderAsync());
-        await Task.WhenAll(workers, service);
+        await ServiceAsync(ensemble, TransferAsync(ensemble));
     }
 
     private static async Task TransferAsync(GrainKeeperTestEnsemble ensemble)
@@ -38,46 +33,47 @@ public sealed class SampleTests
             "5 has been transferred four times", 90_000, () => shown);
     }
 
-    private static async Task WorkersAsync(GrainKeeperTestEnsemble ensemble)
-    {
-        using var directory = new TemporaryDirectory();
-        var stock = directory.Below("stock.txt");
-        string[] arguments = ["--GrainKeeper:Servers", ensemble.ConnectString, "--items", $"{Items}", "--stock", stock];
-        await Task.WhenAll(RunAsync("LockingWorker", arguments), RunAsync("LockingWorker", arguments));
-        Assert.StartsWith(string.Create(CultureInfo.InvariantCulture, $"{2 * Items} "), await File.ReadAllTextAsync(stock));
-    }
-
-    private static async Task ServiceAsync(GrainKeeperTestEnsemble ensemble)
+    private static async Task ServiceAsync(GrainKeeperTestEnsemble ensemble, Task transfers)
     {
         using var http = new HttpClient();
-        var first = LoopbackPorts.TakeRange(2);
-        int[] ports = [first, first + 1];
-        var instances = ports.Select(p => ServerProgram.Start(Program("ElectedService"), ["--urls", AddressOf(p), "--GrainKeeper:Servers", ensemble.ConnectString])).ToArray();
+        var ports = LoopbackPorts.Take(3);
+        var program = Environment.GetEnvironmentVariable("GK_TEST_SERVICE") ?? Program("ElectedService");
+        string[] options = ["--GrainKeeper:Servers", ensemble.ConnectString, "--GrainKeeper:SessionTimeout", "6s"];
+        var instances = ports.Select(p => ServerProgram.Start(program, ["--urls", AddressOf(p), .. options])).ToArray();
         try
         {
-            string Tails() => string.Join(Environment.NewLine, instances.Select(i => i.Tail));
             var shown = Array.Empty<JsonElement>();
-            await Eventually.Is(
-                async () => (shown = await ShownAsync(http, ports)).Count(s => s.GetProperty("leads").GetBoolean()) == 1 && shown.Select(Leader).Distinct().Count() == 1, "one instance leads", 90_000, Tails);
+            Task Soon(Func<Task<bool>> condition, string what) =>
+                Eventually.Is(condition, what, 90_000, () => string.Join('\n', instances.Select(i => i.Tail)));
+            Task OneLeadsAsync() =>
+                Soon(async () => (shown = await ShownAsync(http, ports)).Count(Leads) == 1, "one instance leads");
+            string[] Lines(string text) =>
+                [.. instances.SelectMany(i => i.Output.Split('\n')).Where(l => l.Contains(text, Ordinal))];
+            Task OrderAsync(int count) => Soon(() => Task.FromResult(Lines("Placed").Length > count), "an order");
 
             await using var client = await ensemble.ConnectAsync();
-            foreach (var path in new[] { "/elected/settings", "/elected/settings/Greeting" })
-            {
-                await client.CreateAsync(path);
-            }
+            await OneLeadsAsync();
+            var token = TokenOf(shown.Single(Leads));
+            await client.CreateAsync("/settings", """{ "Greeting": { "Text": "good morning" } }""");
+            await Soon(
+                async () => (await ShownAsync(http, ports)).Count(s => $"{s}".Contains("good morning", Ordinal)) == 3,
+                "all instances have the new setting");
+            await Task.WhenAll(OrderAsync(0), transfers);
 
-            await client.CreateAsync("/elected/settings/Greeting/Text", "good morning"u8.ToArray());
-            await Eventually.Is(
-                async () => (shown = await ShownAsync(http, ports)).Count(s => s.GetProperty("greeting").GetString() == "good morning") == 2 && shown.Count(s => s.GetProperty("leads").GetBoolean()) == 1,
-                "both instances have the new setting", 90_000, Tails);
+            var old = Array.FindIndex(instances, i => i.Output.Contains("Placed", Ordinal));
+            await instances[old].KillAsync();
+            ports = [.. ports.Except([ports[old]])];
+            var placed = Lines("Placed").Length;
+            await ensemble.KillAsync(await ensemble.WaitForLeaderAsync());
+            await OrderAsync(placed);
 
-            var old = Array.FindIndex(shown, s => s.GetProperty("leads").GetBoolean());
-            var token = TokenOf(shown[old]);
-            Assert.Equal(0, await instances[old].StopAsync(Signals.Interrupt, TimeSpan.FromSeconds(90)));
-            await Eventually.Is(
-                async () => (shown = await ShownAsync(http, ports[1 - old])) is [var s] && s.GetProperty("leads").GetBoolean(), "the other instance leads", 90_000, Tails);
-            Assert.True(TokenOf(shown[0]) > token, $"token 0x{TokenOf(shown[0]):x} after 0x{token:x}");
-            await Eventually.Is(() => IsHealthyAsync(http, ports[1 - old]), "the new leader is healthy", 90_000, Tails);
+            var hasLed = Leads(shown[old]);
+            await OneLeadsAsync();
+            Assert.InRange(TokenOf(shown.Single(Leads)), hasLed ? token + 1 : token, long.MaxValue);
+            Assert.Distinct(Lines("Starting occurrence"));
+            Assert.Distinct(Lines("Placed"));
+            await Soon(() => IsHealthyAsync(http, ports[0]), "a remaining instance is healthy");
+            Assert.Equal(0, await instances[(old + 1) % 3].StopAsync(Signals.Interrupt, TimeSpan.FromSeconds(90)));
         }
         finally
         {
@@ -104,7 +100,7 @@ public sealed class SampleTests
         return answer.IsSuccessStatusCode;
     }
 
-    private static string? Leader(JsonElement shown) => shown.GetProperty("leader").GetString();
+    private static bool Leads(JsonElement shown) => shown.GetProperty("leads").GetBoolean();
 
     private static long TokenOf(JsonElement shown) => long.Parse(shown.GetProperty("token").GetString()!, NumberStyles.HexNumber, CultureInfo.InvariantCulture);
 

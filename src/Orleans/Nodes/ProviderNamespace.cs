@@ -59,7 +59,8 @@ internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string 
             try
             {
                 // Ancestors of the root get an open ACL, because other clusters and services share them.
-                await Client.CreateAsync(path, default, CreateMode.Persistent, path.Length < root.Length ? AclList.Open : await AclAsync(cancellationToken), null, cancellationToken);
+                var access = path.Length < root.Length ? AclList.Open : await AclAsync(cancellationToken);
+                await Client.CreateAsync(path, default, CreateMode.Persistent, access, null, cancellationToken);
                 return;
             }
             catch (NodeExistsException)

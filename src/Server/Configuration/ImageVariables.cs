@@ -119,7 +119,7 @@ internal sealed class ImageVariables(
     private static string WhereOf(string name) => $"environment variable {name}";
 
     // Compose keeps the quotation marks of a list entry such as NAME="a b".
-    private static IEnumerable<string> WordsOf(string? text) =>
+    private static string[] WordsOf(string? text) =>
         (text is ['"', .. var inner, '"'] ? inner : text ?? string.Empty)
             .Split(default(char[]), StringSplitOptions.RemoveEmptyEntries);
 

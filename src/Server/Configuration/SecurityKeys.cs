@@ -50,7 +50,9 @@ internal static class SecurityKeys
         (c, on) => c with { RequireSecret = on }) { Default = "true with `clustering=static`" };
 
     public static readonly KeyTable Table = new(
-        "Security", [SecretFile, Secret, RequireSecret, SkipAcl, ExistsRequiresRead, SuperDigest, OrleansClients], Read);
+        "Security",
+        [SecretFile, Secret, RequireSecret, SkipAcl, ExistsRequiresRead, SuperDigest, OrleansClients],
+        Read);
 
     private static ServerConfiguration Read(ServerConfiguration configuration, ValueReader values)
     {

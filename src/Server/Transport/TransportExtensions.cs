@@ -35,8 +35,8 @@ internal static class TransportExtensions
         foreach (var orleans in silo.Services.Where(IsOrleansTransport).ToArray())
         {
             silo.Services.Remove(orleans);
-            silo.Services.Add(ServiceDescriptor.KeyedSingleton(orleans.ServiceType, orleans.ServiceKey, (s, _) => Factory(
-                s, s.GetRequiredService<IOptions<EndpointOptions>>().Value.IsGateway, hostOf, route?.Invoke(s))));
+            silo.Services.AddKeyedSingleton(orleans.ServiceType, orleans.ServiceKey, (s, _) => Factory(
+                s, s.GetRequiredService<IOptions<EndpointOptions>>().Value.IsGateway, hostOf, route?.Invoke(s)));
         }
 
         return silo;

@@ -3,11 +3,17 @@ using System.Net.Sockets;
 using System.Text;
 using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Membership;
 
 namespace GrainKeeper.Silo.Supervision;
 
 /// <summary>Reports the server's health to systemd, from before the server loads its data until it has stopped.</summary>
-internal sealed class SystemdStatusReporter(SystemdNotifySocket systemd, HealthProbe probe, IHostApplicationLifetime lifetime, ServerConfiguration configuration) : IHostedLifecycleService, IDisposable
+internal sealed class SystemdStatusReporter(
+    SystemdNotifySocket systemd,
+    HealthProbe probe,
+    IHostApplicationLifetime lifetime,
+    ServerConfiguration configuration,
+    AddressConflict conflict) : IHostedLifecycleService, IDisposable
 {
     private static readonly TimeSpan WhileStarting = TimeSpan.FromMilliseconds(500);
 
@@ -19,7 +25,15 @@ internal sealed class SystemdStatusReporter(SystemdNotifySocket systemd, HealthP
 
     public Task StartingAsync(CancellationToken cancellationToken)
     {
-        _stopping = lifetime.ApplicationStopping.Register(() => systemd.Send(SystemdNotification.FormatStopping(TimeSpan.FromMilliseconds(configuration.ShutdownTimeout) + TimeSpan.FromSeconds(10))));
+        _stopping = lifetime.ApplicationStopping.Register(() =>
+        {
+            // systemd would end a process that announces a stop, and then only restarts its host.
+            if (!conflict.PublishedAddress.IsCompleted)
+            {
+                var limit = TimeSpan.FromMilliseconds(configuration.ShutdownTimeout) + TimeSpan.FromSeconds(10);
+                systemd.Send(SystemdNotification.FormatStopping(limit));
+            }
+        });
         _reports = Task.Run(ReportAsync, CancellationToken.None);
         return Task.CompletedTask;
     }

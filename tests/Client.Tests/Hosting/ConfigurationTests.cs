@@ -132,6 +132,48 @@ public sealed class ConfigurationTests : IAsyncLifetime
         Assert.Equal(areUsed ? 1 : 0, GrainKeeperConfigurationExtensions.OptionsFor("a:1", host).Credentials.Count);
     }
 
+    [Theory]
+    [InlineData("{}")]
+    [InlineData("\uFEFF{ \"a\": 1.50, /* note */ \"b\": true, }")]
+    [InlineData("""{ "a": { "b": [1, { "c": null }, []], "d": {} }, "e:f": "\u00fc", "": { "": "" } }""")]
+    public void Json_has_the_same_keys_as_in_a_file(string text)
+    {
+        var json = System.Text.Encoding.UTF8.GetBytes(text);
+        var keys = new Dictionary<string, string?>();
+
+        Assert.Null(JsonKeys.Read(json, keys));
+
+        Assert.Equal(
+            new ConfigurationBuilder().AddJsonStream(new MemoryStream(json)).Build().AsEnumerable(),
+            new ConfigurationBuilder().AddInMemoryCollection(keys).Build().AsEnumerable());
+    }
+
+    [Theory]
+    [InlineData("{ \"a\": 2,\n \"b\": topsecret }", "invalid JSON in line 2")]
+    [InlineData("", "invalid JSON in line 1")]
+    [InlineData("[]", "not a JSON object")]
+    [InlineData("""{ "a": 2, "A": 2 }""", "twice")]
+    [InlineData("""{ "a": "\ud800" }""", "Unicode")]
+    public async Task Invalid_json_keeps_the_last_values_is_reported_and_fails_a_start(string json, string problem)
+    {
+        await using var writer = await _replica.ConnectAsync();
+        await writer.CreateAsync("/app", """{ "a": 1 }""");
+        GrainKeeperConfigurationProvider Create() => new(
+            new() { Client = LoopbackReplica.Options(), Path = "/app", IsJson = true, ReloadDelay = TimeSpan.Zero },
+            options => GrainKeeperClient.Start(options, _replica, new Random(1)));
+        using var provider = Create();
+        provider.Load();
+
+        await writer.SetDataAsync("/app", json);
+
+        await Eventually.Is(() => provider.Problem?.Contains(problem, StringComparison.Ordinal) == true, problem);
+        var refusal = Assert.Throws<FormatException>(Create().Load);
+        Assert.DoesNotContain("secret", refusal.Message, StringComparison.Ordinal);
+        Assert.Equal((true, "1"), (provider.TryGet("a", out var kept), kept));
+        await writer.SetDataAsync("/app", """{ "a": 3 }""");
+        await Eventually.Is(() => provider.TryGet("a", out var a) && a == "3" && provider.Problem is null, "a reload");
+    }
+
     private GrainKeeperConfigurationProvider Provider(string path, bool optional = false, int max = 100, Action<Exception>? failed = null) => new(
         new GrainKeeperConfigurationSource
         {

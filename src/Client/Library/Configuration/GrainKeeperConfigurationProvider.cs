@@ -86,6 +86,11 @@ internal sealed partial class GrainKeeperConfigurationProvider(
             throw new NoAuthException(Describe(snapshot)!, path);
         }
 
+        if (ReadJson(snapshot, NewKeys()) is { } invalid)
+        {
+            throw new FormatException($"the configuration node {source.Path} cannot be used: {invalid}; correct it");
+        }
+
         return snapshot.Nodes.Count > 0 ? snapshot : throw new InvalidOperationException(
             $"the configuration node {source.Path} does not exist: create it, or make the source optional");
     }
@@ -148,8 +153,13 @@ internal sealed partial class GrainKeeperConfigurationProvider(
             return false;
         }
 
-        var data = new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase);
-        foreach (var node in snapshot.Set.Below(_path).Where(node => node.Data.Length > 0))
+        var data = NewKeys();
+        if (ReadJson(snapshot, data) is not null)
+        {
+            return false;
+        }
+
+        foreach (var node in snapshot.Set.Below(_path).Where(node => !source.IsJson && node.Data.Length > 0))
         {
             data[node.Path[_path.Length..].TrimStart('/').Replace('/', ':')] = node.GetText();
         }
@@ -158,6 +168,12 @@ internal sealed partial class GrainKeeperConfigurationProvider(
         (Data, _loaded) = (data, snapshot);
         return !isSame;
     }
+
+    private static Dictionary<string, string?> NewKeys() => new(StringComparer.OrdinalIgnoreCase);
+
+    /// <inheritdoc cref="JsonKeys.Read"/>
+    private string? ReadJson(SubtreeSnapshot snapshot, Dictionary<string, string?> keys) =>
+        source.IsJson && snapshot.Find(_path) is { } node ? JsonKeys.Read(node.Data, keys) : null;
 
     /// <summary>Returns a node in use that has become unreadable. New values might not fit its old one.</summary>
     private string? FindWithdrawn(SubtreeSnapshot snapshot) =>
@@ -173,6 +189,8 @@ internal sealed partial class GrainKeeperConfigurationProvider(
             { Problem: { } problem } => $"the configuration {_path} is stale: {problem.Message}",
             _ when FindWithdrawn(snapshot) is { } path =>
                 $"the configuration {_path} is stale because of {path}: {Remedy}",
+            _ when ReadJson(snapshot, NewKeys()) is { } invalid =>
+                $"the configuration {_path} is stale: {invalid}; the last values stay in effect until it is corrected",
             { Unreadable: [var path, ..] } => $"the configuration {_path} lacks {path}: {Remedy}",
             { Nodes.Count: 0 } when _loaded is not null =>
                 $"the configuration {_path} is stale: its node was deleted, and the last values stay in effect",

@@ -14,6 +14,12 @@ public sealed class GrainKeeperConfigurationSource : IConfigurationSource
     public required string Path { get; init; }
 
     /// <summary>
+    /// Whether the node itself contains all keys, as <c>appsettings.json</c> does. Invalid JSON fails the start unless
+    /// the source is optional. Later it is reported, and the last values stay in effect. Default false.
+    /// </summary>
+    public bool IsJson { get; init; }
+
+    /// <summary>
     /// Whether the program may start without this configuration, which is then loaded as soon as it is available. The
     /// start waits for a connection at most <see cref="GrainKeeperClientOptions.AttemptTimeout"/>, and not at all if
     /// every server refuses it. Default false: the start fails.

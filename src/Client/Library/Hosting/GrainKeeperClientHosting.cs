@@ -83,13 +83,35 @@ public static class GrainKeeperClientHosting
         string path,
         bool optional = false,
         string section = DefaultSection,
-        Action<GrainKeeperClientSettings>? configure = null)
+        Action<GrainKeeperClientSettings>? configure = null) =>
+        AddConfiguration(builder, path, optional, isJson: false, section, configure);
+
+    /// <summary>
+    /// Adds a node that contains JSON, as <c>appsettings.json</c> does, as configuration. It is reloaded when the node
+    /// changes. After invalid JSON the last values stay in effect, and the log and the health check report it.
+    /// </summary>
+    /// <inheritdoc cref="AddGrainKeeperConfiguration" path="/param"/>
+    public static IHostApplicationBuilder AddGrainKeeperJsonConfiguration(
+        this IHostApplicationBuilder builder,
+        string path,
+        bool optional = false,
+        string section = DefaultSection,
+        Action<GrainKeeperClientSettings>? configure = null) =>
+        AddConfiguration(builder, path, optional, isJson: true, section, configure);
+
+    private static IHostApplicationBuilder AddConfiguration(
+        IHostApplicationBuilder builder,
+        string path,
+        bool optional,
+        bool isJson,
+        string section,
+        Action<GrainKeeperClientSettings>? configure)
     {
         var settings = ReadSettings(builder.Configuration, section);
         configure?.Invoke(settings);
         var client = settings.ToOptions() with { Description = builder.Environment.ApplicationName };
-        var source = new GrainKeeperConfigurationSource { Client = client, Path = path, Optional = optional };
-        builder.Configuration.Add(source);
+        builder.Configuration.Add(
+            new GrainKeeperConfigurationSource { Client = client, Path = path, Optional = optional, IsJson = isJson });
         builder.Services.AddHostedService<ConfigurationLogging>();
         return builder;
     }
@@ -137,7 +159,8 @@ public static class GrainKeeperClientHosting
         }
     }
 
-    internal static bool IsBesideServer(IServiceProvider provider) => provider.GetService<CohostedClientDefaults>() is not null;
+    internal static bool IsBesideServer(IServiceProvider provider) =>
+        provider.GetService<CohostedClientDefaults>() is not null;
 
     private static void Settings(IServiceCollection services, string name, Action<GrainKeeperClientSettings>? configure)
     {

@@ -18,6 +18,9 @@ namespace GrainKeeper.Client.Recipes;
 /// <param name="kind">The part of the name before the sequence number.</param>
 internal sealed class Contender(RecipeCall call, string parent, string kind = "lock-")
 {
+    /// <summary>Longer timeouts exceed the range of timers, and count as infinite.</summary>
+    private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(49);
+
     internal ReadOnlyMemory<byte> Data { get; init; }
 
     /// <summary>Selects the earlier entries that count.</summary>
@@ -31,6 +34,48 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
 
     /// <summary>Waits until no entry blocks this one.</summary>
     internal async Task<Holding> AcquireAsync() => new(call.Client, (await EnterAsync())!);
+
+    /// <summary>Waits for other holders for a limited time. Returns null if they remain.</summary>
+    /// <param name="timeout">May be zero or infinite.</param>
+    /// <param name="queue">A queue to wait in first, so that only one client watches several permits; or null.</param>
+    /// <exception cref="ConnectionLossException">No server has answered whether there are other holders.</exception>
+    internal async Task<Holding?> TryAcquireAsync(TimeSpan timeout, Contender? queue = null)
+    {
+        var isLimited = timeout != Timeout.InfiniteTimeSpan && timeout <= MaxTimeout;
+        GivesUp = isLimited && timeout <= TimeSpan.Zero;
+        using var busy = GivesUp || !isLimited ? null : call.After(timeout, () =>
+        {
+            GivesUp = true;
+            queue?.GivesUp = true;
+            call.Signal();
+        });
+        var limit = (busy is null ? TimeSpan.Zero : timeout) + call.Session.Options.AttemptTimeout;
+        using var unreachable = !isLimited ? null : call.After(limit, () => call.Abort(new ConnectionLossException(
+            $"no server has answered within {limit.TotalSeconds:0.###} s whether the lock {parent} is free "
+                + $"({call.Client.ConnectFailures ?? "the server is silent"}): check the servers, and try again",
+            parent)));
+
+        // A permit can be free although the queue is not empty, so the last attempt needs no turn.
+        var turn = queue is null || GivesUp ? null : await queue.EnterAsync();
+        try
+        {
+            if (await EnterAsync() is { } entry)
+            {
+                return new Holding(call.Client, entry);
+            }
+        }
+        finally
+        {
+            if (turn is not null)
+            {
+                call.Abandon(turn);
+            }
+        }
+
+        // Other clients would take the abandoned entry for a holder.
+        await call.WaitForCleanupAsync();
+        return null;
+    }
 
     /// <summary>Waits until no entry blocks this one. Enters again at the end if the session is renewed.</summary>
     /// <returns>The entry, which the caller must remove; null if the contender has given up.</returns>

@@ -18,9 +18,6 @@ namespace GrainKeeper.Client.Recipes;
 /// <param name="path">The lock's node; created if it is missing, and deleted by the servers some time after its last use.</param>
 public sealed class DistributedLock(GrainKeeperClient client, string path)
 {
-    /// <summary>Longer timeouts exceed the range of timers, and count as infinite.</summary>
-    private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(49);
-
     private readonly string _path = Chroot.Node(path);
 
     /// <summary>Uses the session of an injected client.</summary>
@@ -63,32 +60,6 @@ public sealed class DistributedLock(GrainKeeperClient client, string path)
     public Task<Holding?> TryAcquireAsync(TimeSpan timeout, CancellationToken cancellationToken) =>
         TryAcquireAsync(timeout, default, cancellationToken);
 
-    private async Task<Holding?> TryAsync(RecipeCall call, TimeSpan timeout, ReadOnlyMemory<byte> data)
-    {
-        var contender = new Contender(call, _path) { Data = data };
-        if (timeout == Timeout.InfiniteTimeSpan || timeout > MaxTimeout)
-        {
-            return await contender.AcquireAsync();
-        }
-
-        contender.GivesUp = timeout <= TimeSpan.Zero;
-        using var busy = contender.GivesUp ? null : call.After(timeout, () =>
-        {
-            contender.GivesUp = true;
-            call.Signal();
-        });
-        var limit = (contender.GivesUp ? TimeSpan.Zero : timeout) + call.Session.Options.AttemptTimeout;
-        using var unreachable = call.After(limit, () => call.Abort(new ConnectionLossException(
-            $"no server has answered within {limit.TotalSeconds:0.###} s whether the lock {_path} is free "
-                + $"({client.ConnectFailures ?? "the server is silent"}): check the servers, and try again",
-            _path)));
-        if (await contender.EnterAsync() is { } entry)
-        {
-            return new Holding(client, entry);
-        }
-
-        // Other clients would take the abandoned entry for a holder.
-        await call.WaitForCleanupAsync();
-        return null;
-    }
+    private Task<Holding?> TryAsync(RecipeCall call, TimeSpan timeout, ReadOnlyMemory<byte> data) =>
+        new Contender(call, _path) { Data = data }.TryAcquireAsync(timeout);
 }

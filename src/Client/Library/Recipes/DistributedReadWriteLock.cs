@@ -25,16 +25,18 @@ public sealed class DistributedReadWriteLock(GrainKeeperClient client, string pa
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="LockLostException">The place in the queue was lost.</exception>
     public Task<Holding> AcquireReadAsync(CancellationToken cancellationToken = default) =>
-        RecipeCall.RunAsync(client, "Lock.AcquireRead", _path, ContendToReadAsync, cancellationToken);
+        RecipeCall.RunAsync(client, "Lock.AcquireRead", _path, c => Reader(c, _path).AcquireAsync(), cancellationToken);
 
     /// <summary>Waits until no other client is ahead in the queue.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="LockLostException">The place in the queue was lost.</exception>
     public Task<Holding> AcquireWriteAsync(CancellationToken cancellationToken = default) => RecipeCall.RunAsync(
-        client, "Lock.AcquireWrite", _path, c => new Contender(c, _path, Write).AcquireAsync(), cancellationToken);
+        client, "Lock.AcquireWrite", _path, c => Writer(c, _path).AcquireAsync(), cancellationToken);
 
-    private Task<Holding> ContendToReadAsync(RecipeCall call) => new Contender(call, _path, Read)
+    internal static Contender Writer(RecipeCall call, string path) => new(call, path, Write);
+
+    internal static Contender Reader(RecipeCall call, string path) => new(call, path, Read)
     {
         Conflicts = static name => name.Contains(Write, StringComparison.Ordinal),
-    }.AcquireAsync();
+    };
 }

@@ -1,0 +1,90 @@
+using Cronos;
+using GrainKeeper.Client.Recipes;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
+using Microsoft.Extensions.Hosting;
+
+namespace GrainKeeper.Client.Hosting;
+
+/// <summary>Registers services that run on a schedule, on only one instance of a program.</summary>
+public static class ScheduledServiceHosting
+{
+    /// <summary>
+    /// Runs a new <typeparamref name="TService"/> for each occurrence, in a new scope that provides the
+    /// <see cref="ScheduledOccurrence"/> and the <see cref="ServiceLeadership"/>. An occurrence starts at most once in
+    /// the cluster, so a failed or interrupted one is not repeated. Of several missed ones, only the latest runs.
+    /// </summary>
+    /// <typeparam name="TService">The service. Its token is cancelled when the leadership is lost.</typeparam>
+    /// <param name="services">The host's services, with a GrainKeeper client.</param>
+    /// <param name="name">Any text. All instances with this name share the node <c>/schedules/NAME</c>.</param>
+    /// <param name="cron">A cron expression of five fields, or of six with the seconds first.</param>
+    /// <param name="options">The time zone and the policy for missed occurrences; null for the defaults.</param>
+    /// <exception cref="FormatException">The expression is invalid, or never occurs.</exception>
+    public static IServiceCollection AddScheduledService<TService>(
+        this IServiceCollection services, string name, string cron, ScheduleOptions? options = null)
+        where TService : BackgroundService
+    {
+        var schedule = new CronSchedule(cron, options ?? new());
+        var path = $"/schedules/{RecipeName.Of(name)}";
+        services.TryAddScoped<TService>();
+        services.AddScopeValue<ScheduledOccurrence>();
+        return services.AddLeaderWork($"{path}/leader", (provider, leadership, end) =>
+            new ScheduleRunner(provider, typeof(TService), schedule, path, leadership).RunAsync(end));
+    }
+}
+
+/// <summary>The options of a schedule.</summary>
+public sealed record ScheduleOptions
+{
+    /// <summary>The time zone of the cron expression. Default UTC.</summary>
+    public TimeZoneInfo TimeZone { get; init; } = TimeZoneInfo.Utc;
+
+    /// <summary>How late an occurrence may start before it is skipped; at least 1 s. Default null: no limit.</summary>
+    public TimeSpan? MaxDelay { get; init; }
+}
+
+/// <summary>The occurrence for which a scheduled service runs.</summary>
+/// <param name="Time">Its scheduled time.</param>
+/// <param name="LastCompleted">
+/// The time of the last occurrence that is known to have completed; null if none has. A service can use it to do the
+/// work of missed, failed and interrupted ones.
+/// </param>
+public sealed record ScheduledOccurrence(DateTimeOffset Time, DateTimeOffset? LastCompleted);
+
+/// <summary>Computes the occurrences of a cron expression.</summary>
+internal sealed class CronSchedule
+{
+    private readonly CronExpression _expression;
+
+    public CronSchedule(string cron, ScheduleOptions options)
+    {
+        ArgumentNullException.ThrowIfNull(cron);
+        ArgumentOutOfRangeException.ThrowIfLessThan(
+            options.MaxDelay ?? TimeSpan.MaxValue, TimeSpan.FromSeconds(1), nameof(options.MaxDelay));
+        var fields = cron.Split(default(char[]), StringSplitOptions.RemoveEmptyEntries).Length;
+        _expression = CronExpression.Parse(cron, fields == 6 ? CronFormat.IncludeSeconds : CronFormat.Standard);
+        Options = options;
+        if (After(DateTimeOffset.UnixEpoch) == DateTimeOffset.MaxValue)
+        {
+            throw new FormatException($"the cron expression '{cron}' never occurs: correct its day and month");
+        }
+    }
+
+    public ScheduleOptions Options { get; }
+
+    /// <summary>Returns the first occurrence after a time; the maximum value if none follows.</summary>
+    public DateTimeOffset After(DateTimeOffset time) =>
+        _expression.GetNextOccurrence(time, Options.TimeZone) ?? DateTimeOffset.MaxValue;
+
+    /// <summary>Returns the last occurrence up to now, given an earlier one. Bisects, as millions may be due.</summary>
+    public DateTimeOffset Latest(DateTimeOffset due, DateTimeOffset now)
+    {
+        for (var end = now; After(due) <= now;)
+        {
+            var middle = due + ((end - due) / 2);
+            (due, end) = After(middle) is var next && next <= now ? (next, end) : (due, middle);
+        }
+
+        return due;
+    }
+}
