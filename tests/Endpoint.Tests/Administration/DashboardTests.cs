@@ -35,7 +35,8 @@ public sealed class DashboardTests
     [InlineData("localhost", null, "same-site", 403, null)]
     [InlineData("localhost", "Bearer another token", null, 401, null)]
     [InlineData("localhost", "digest joe:secret", null, 200, "ip:127.0.0.1 digest:joe:oesAybBun9icKJjQSTRN8OBueSc=")]
-    [InlineData("localhost", "Basic am9lOnNlY3JldA==", null, 401, null)]
+    [InlineData("localhost", "Basic am9lOnNlY3JldA==", null, 200, "ip:127.0.0.1")]
+    [InlineData("localhost", "Other am9lOnNlY3JldA==", null, 401, null)]
     public async Task Node_API_authenticates_callers_and_rejects_cross_site_requests(string host, string? authorization, string? site, int status, string? who)
     {
         // If an address is configured, requests to any host name are answered.
