@@ -29,7 +29,8 @@
   - { name: Install, href: install.md }
   - { name: First ensemble, href: first-ensemble.md }
   - { name: Kubernetes, href: kubernetes.md }
-  - { name: Start and upgrade, href: run.md }
+  - { name: Start and stop, href: run.md }
+  - { name: Upgrade, href: upgrade.md }
   - { name: Monitoring, href: monitoring.md }
   - { name: Operations, href: operations.md }
   - { name: Recovery, href: recovery.md }
