@@ -76,6 +76,22 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     }
 
     [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Holding_that_was_reported_as_lost_aborts_although_its_node_exists(bool enlists)
+    {
+        var held = await AcquireAsync("lock", workers.Client);
+        await workers.Client.CreateAsync(Queue + "/keep");
+        await workers.Client.DeleteAsync(held.Path);
+        await Eventually.Is(() => held.Lost.IsCancellationRequested, "the loss");
+        await held.DisposeAsync();
+        await workers.Client.CreateAsync(held.Path);
+        await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held);
+        _ = enlists ? transaction.Enlist(new SlowDatabase(() => Task.CompletedTask)) : transaction.Tree("root");
+        Assert.Matches($"^Aborted.*{held.Path}", $"{await transaction.CommitAsync()}");
+    }
+
+    [Theory]
     [InlineData("lock")]
     [InlineData("writer")]
     [InlineData("semaphore")]

@@ -548,8 +548,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private TransactionNo Explain(MultiResult result, IReadOnlyList<TreeOperation> operations)
     {
         var error = result.Results[result.FailedAt].Error;
-        if (error == Core.Jute.ErrorCode.NoNode && operations[result.FailedAt] is TreeOperation.Check check
-            && Required.Paths.Contains(check.Path))
+        if (error is Core.Jute.ErrorCode.NoNode or Core.Jute.ErrorCode.BadVersion
+            && operations[result.FailedAt] is TreeOperation.Check check && Required.Paths.Contains(check.Path))
         {
             return new TransactionNo(
                 "tree." + client.Tree, $"the required lock {check.Path} is not held in this tree: acquire it again");

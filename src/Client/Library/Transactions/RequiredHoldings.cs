@@ -6,33 +6,33 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class RequiredHoldings
 {
     private const int MaxCount = 64;
-    private readonly List<string> _paths = [];
+
+    // Makes a check fail. The servers must abort, because an earlier submission may have committed.
+    private const int ImpossibleVersion = int.MaxValue;
+    private readonly Dictionary<string, CancellationToken> _lost = new(StringComparer.Ordinal);
     private CommitBarrier[] _barriers = [];
 
     /// <summary>The nodes of the holders.</summary>
-    public IReadOnlyList<string> Paths => _paths;
+    public IReadOnlyCollection<string> Paths => _lost.Keys;
 
     /// <summary>The paths of the barriers; null without any.</summary>
     public IReadOnlyList<string>? Barriers => _barriers.Length > 0 ? [.. _barriers.Select(b => b.Path)] : null;
 
     /// <summary>The operations that must be part of the decision.</summary>
     public IEnumerable<TreeOperation> Operations =>
-        [.. _paths.Select(p => new TreeOperation.Check(p, -1)), .. _barriers.Select(b => b.Create())];
+    [
+        .. _lost.Select(h => new TreeOperation.Check(h.Key, h.Value.IsCancellationRequested ? ImpossibleVersion : -1)),
+        .. _barriers.Select(b => b.Create()),
+    ];
 
     /// <summary>Adds a holding. The name of its node is unique, so the node exists only while it is held.</summary>
-    public void Add(Holding held)
-    {
-        if (!_paths.Contains(held.Path))
-        {
-            _paths.Add(_paths.Count < MaxCount
-                ? held.Path
-                : throw new ArgumentException($"a transaction requires at most {MaxCount} locks: split it"));
-        }
-    }
+    public void Add(Holding held) => _lost[held.Path] = _lost.Count < MaxCount || _lost.ContainsKey(held.Path)
+        ? held.Lost
+        : throw new ArgumentException($"a transaction requires at most {MaxCount} locks: split it");
 
     /// <summary>Adds a <see cref="CommitBarrier"/> for each holding, for changes outside of their tree.</summary>
     public void UseBarriers(string? record, string? transaction) =>
-        _barriers = [.. _paths.Select(p => CommitBarrier.Beside(p, record, transaction))];
+        _barriers = [.. Paths.Select(p => CommitBarrier.Beside(p, record, transaction))];
 
     /// <summary>
     /// Waits for the servers' participants, and begins to delete the barriers. Call it when the program's own
