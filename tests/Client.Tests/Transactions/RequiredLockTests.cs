@@ -124,6 +124,52 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         await using var acquired = await next.WaitAsync(Limit);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Transaction_aborts_if_it_began_before_a_commit_of_its_holding_was_visible(bool enlists)
+    {
+        var client = workers.Client;
+        await using var held = await AcquireAsync("lock", client);
+        await using var first = await client.Transactions.BeginAsync();
+        first.Require(held).Enlist(new SlowDatabase(() => throw new IOException("it is down")));
+        Assert.IsType<TransactionOutcome.Committed>(await first.CommitAsync());
+        var early = await client.Transactions.BeginAsync();
+        Assert.Matches("^Aborted.*old values", $"{await CommitAsync()}");
+
+        var found = await client.EnlistedTransactions.ListAsync().SingleAsync(t => t.Record.Transaction == first.Id);
+        await client.EnlistedTransactions.WriteAsync(found.Id, found.Record with { Databases = [] });
+        await Eventually.Is(async () => await CommitAsync() is TransactionOutcome.Committed, "a later commit");
+        Assert.Matches("^Aborted.*old values", $"{await CommitAsync(early)}");
+        Assert.IsType<TransactionOutcome.Committed>(await CommitAsync());
+
+        async Task<TransactionOutcome> CommitAsync(TransactionBuilder? begun = null)
+        {
+            await using var next = (begun ?? await client.Transactions.BeginAsync()).Require(held);
+            _ = enlists ? next.Enlist(new SlowDatabase(() => Task.CompletedTask)) : next.Tree("root");
+            return await next.CommitAsync();
+        }
+    }
+
+    [Fact]
+    public async Task Consecutive_scopes_of_a_holding_commit_and_leave_no_barrier()
+    {
+        await using var held = await AcquireAsync("lock", workers.Client);
+        await using var orders = await shop.Orders.OpenConnectionAsync();
+        for (var i = 0; i < 3; i++)
+        {
+            using (var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+            {
+                await workers.Client.Transactions.EnlistScopeAsync([orders]);
+                Transaction.Current!.Require(held);
+                await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({shop.NextOrder()})");
+                scope.Complete();
+            }
+
+            Assert.False(await HasBarrierAsync(Queue));
+        }
+    }
+
     [Fact]
     public async Task Disposal_of_the_client_waits_for_a_decided_commit_and_deletes_its_barrier()
     {

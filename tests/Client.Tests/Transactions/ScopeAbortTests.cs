@@ -344,6 +344,34 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
         Assert.Equal((0, (commits, commits)), (await shop.CountPreparedAsync(), await shop.FindAsync(_order)));
     }
 
+    [Theory]
+    [InlineData("opened before")]
+    [InlineData("never enlists")]
+    [InlineData("savepoint")]
+    public async Task Error_that_rolls_back_no_session_of_the_scope_does_not_abort_it(string kind)
+    {
+        var client = await ConnectAsync();
+        var text = $"{shop.TextOfPrimary("gk")};Enlist={kind != "never enlists"}";
+        await using var source = new NpgsqlDataSourceBuilder(text) { Name = "audit" }
+            .ConfigureTracing(t => t.ConfigureCommandFilter(c => c.CommandText != "SELECT 1")).Build();
+        await using var orders = await shop.Orders.OpenConnectionAsync();
+        await using var stock = await source.OpenConnectionAsync();
+        var isPassed = kind == "savepoint";
+        using (var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync(isPassed ? [orders, stock] : [orders]);
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
+            await ShopDatabases.RunAsync(stock, "SELECT 1");
+            await TakeAsync(stock);
+            await (isPassed ? ShopDatabases.RunAsync(stock, "SAVEPOINT s") : Task.CompletedTask);
+            await Assert.ThrowsAsync<PostgresException>(() => TakeAsync(stock));
+            await (isPassed ? ShopDatabases.RunAsync(stock, "ROLLBACK TO s") : Task.CompletedTask);
+            scope.Complete();
+        }
+
+        Assert.Equal((0, (true, true)), (await shop.CountPreparedAsync(), await shop.FindAsync(_order)));
+    }
+
     [Fact]
     public async Task Connection_that_never_enlists_can_write_in_an_aborted_scope()
     {

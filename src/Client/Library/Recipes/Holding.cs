@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Client.Transactions;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -53,6 +54,12 @@ public sealed class Holding : IAsyncDisposable
             return _lost;
         }
     }
+
+    /// <summary>The commits under this holding whose changes may not be visible yet.</summary>
+    internal UnfinishedCommits Unfinished { get; } = new();
+
+    /// <summary>Whether it was released or lost.</summary>
+    internal bool HasEnded => Volatile.Read(ref _isReleased) || _lost.IsCancellationRequested;
 
     private ClientSession Session => _monitor.Session;
 

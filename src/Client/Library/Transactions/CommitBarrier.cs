@@ -91,6 +91,22 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
     public TreeOperation Create() => new TreeOperation.Create(
         Path, JsonSerializer.SerializeToUtf8Bytes(this, CommitBarrierJson.Default.CommitBarrier));
 
+    /// <summary>Waits until its committed transaction has finished, or the wait is needless. Never throws.</summary>
+    public async Task WaitUntilFinishedAsync(IProgramSession session, Func<bool> isNeedless)
+    {
+        while (!session.IsSessionEnded && !isNeedless())
+        {
+            await session.PauseAsync(Interval, CancellationToken.None)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            var check = IsFinishedAsync(session.Client, Path, CancellationToken.None);
+            await ((Task)check).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (check is { IsCompletedSuccessfully: true, Result: true })
+            {
+                return;
+            }
+        }
+    }
+
     private async Task<bool> IsFinishedAsync(IGrainKeeperClient client, string path, CancellationToken token)
     {
         // A client with another chroot would not find the record, although it exists.

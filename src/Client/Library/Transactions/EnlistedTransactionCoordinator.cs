@@ -134,6 +134,9 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         return transaction is null ? _committing : WaitAsync(_committing, cancellationToken);
     }
 
+    /// <inheritdoc cref="RequiredHoldings.NoteIfUnfinished"/>
+    public void NoteIfUnfinished() => Required.NoteIfUnfinished(client);
+
     /// <summary>Rolls back what is not committed.</summary>
     public async ValueTask DisposeAsync()
     {
@@ -227,6 +230,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             return await AbortAsync([new TransactionNo("tree." + client.Tree, e.Message)], isPrepared: false).ConfigureAwait(false);
         }
 
+        _refusal ??= Required.Objection is { } stale ? new TransactionNo("tree." + client.Tree, stale) : null;
         if (_refusal is not null)
         {
             return await AbortAsync([_refusal], isPrepared: transaction is null).ConfigureAwait(false);
@@ -380,6 +384,11 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     {
         _trace?.Enter("Commit");
         await UnlessScopeAsync(FinishAllAsync).ConfigureAwait(false);
+        if (transaction is not null)
+        {
+            NoteIfUnfinished();
+        }
+
         return new TransactionOutcome.Committed(Id);
 
         async Task FinishAllAsync()

@@ -218,9 +218,12 @@ public sealed class TransactionBuilder : IAsyncDisposable
         if (outcome is TransactionOutcome.Committed)
         {
             await _required.ClearBarriersAsync(_client.Session!, _settings.Timeout, token).ConfigureAwait(false);
+            _required.NoteIfUnfinished(_client.Session!);
         }
 
-        return outcome;
+        return outcome is TransactionOutcome.Aborted aborted && _required.Objection is { } objection
+            ? new TransactionOutcome.Aborted(Id, aborted.Votes, objection)
+            : outcome;
     }
 
     private async Task<TransactionOutcome> CommitOnServersAsync(CancellationToken cancellationToken)

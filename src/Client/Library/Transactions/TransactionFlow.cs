@@ -15,14 +15,10 @@ internal sealed class TransactionFlow
     /// <summary>Whether the caller belongs to the flow.</summary>
     public bool IsCurrent => _current.Value?.Contains(this) == true;
 
-    /// <summary>Marks the caller. The mark is lost when the nearest async method returns.</summary>
+    /// <summary>Marks the caller of <c>BeginAsync</c>, until the nearest async method returns.</summary>
     public TransactionFlow Enter()
     {
-        if (!IsCurrent)
-        {
-            _current.Value = [.. (_current.Value ?? []).Where(f => !f._hasEnded).TakeLast(MaxOpen), this];
-        }
-
+        _current.Value = [.. (_current.Value ?? []).Where(f => !f._hasEnded).TakeLast(MaxOpen), this];
         return this;
     }
 

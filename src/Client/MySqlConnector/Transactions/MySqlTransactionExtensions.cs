@@ -37,7 +37,6 @@ public static class MySqlTransactionExtensions
     {
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
-        transaction.Flow.Enter();
         return BeginAsync(transaction, connection, isolation, hasLocal: false, cancellationToken);
     }
 
@@ -60,7 +59,6 @@ public static class MySqlTransactionExtensions
     {
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
-        transaction.Flow.Enter();
         return BeginAsync(transaction, connection, isolation, hasLocal: true, cancellationToken)!;
     }
 

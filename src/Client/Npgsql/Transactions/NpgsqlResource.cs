@@ -6,6 +6,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>A PostgreSQL connection in a transaction.</summary>
 internal sealed class NpgsqlResource : ITransactionResource
 {
+    private const int MaxAttempts = 20;
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
     private static readonly string _beforePrepare =
         $"SELECT pg_current_xact_id()::text, {PreparedTransactionCommands.TransactionStart}, "
         + $"{PreparedTransactionCommands.HasStandby}, {PreparedTransactionCommands.DurableSettings(isLocal: true)}";
@@ -93,25 +95,17 @@ internal sealed class NpgsqlResource : ITransactionResource
     {
         if (!IsSameSession)
         {
-            throw new InvalidOperationException("the connection was closed before the commit was complete");
+            await CommitSeparatelyAsync(branch, cancellationToken).ConfigureAwait(false);
+            return;
         }
 
         try
         {
-            // PostgreSQL always flushes this commit. The session's settings affect only the wait for a standby.
-            await (_hasStandby
-                ? PreparedTransactionCommands.CommitAsync(_connection, branch, cancellationToken)
-                : PreparedTransactionCommands.FinishAsync(
-                    _connection, branch, [$"COMMIT PREPARED '{branch}'"], cancellationToken)).ConfigureAwait(false);
+            await CommitOnAsync(_connection, branch, cancellationToken).ConfigureAwait(false);
         }
-        catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
+        catch (NpgsqlException) when (!IsSameSession)
         {
-            // A worker has committed the transaction first, or it was ended manually. The worker may not have waited for the standby, so wait for it here.
-            await PreparedTransactionCommands.ConfirmAsync(_connection, cancellationToken).ConfigureAwait(false);
-            if (_xid is null || await PreparedTransactionCommands.FindUncommittedAsync(_connection, [_xid], cancellationToken).ConfigureAwait(false) is not null)
-            {
-                throw;
-            }
+            await CommitSeparatelyAsync(branch, cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -138,6 +132,63 @@ internal sealed class NpgsqlResource : ITransactionResource
         // ROLLBACK ends the transaction if it could not be prepared. If it was prepared, ROLLBACK only causes a warning.
         await PreparedTransactionCommands.RunAsync(_connection, "ROLLBACK", cancellationToken).ConfigureAwait(false);
         await PreparedTransactionCommands.RollbackAsync(_connection, branch, cancellationToken).ConfigureAwait(false);
+    }
+
+    private async Task CommitOnAsync(NpgsqlConnection connection, string branch, CancellationToken token)
+    {
+        try
+        {
+            // PostgreSQL always flushes this commit. The session's settings affect only the wait for a standby.
+            await (_hasStandby
+                ? PreparedTransactionCommands.CommitAsync(connection, branch, token)
+                : PreparedTransactionCommands.FinishAsync(
+                    connection, branch, [$"COMMIT PREPARED '{branch}'"], token)).ConfigureAwait(false);
+        }
+        catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
+        {
+            // A worker has committed the transaction first, or it was ended manually. The worker may not have waited for the standby, so wait for it here.
+            await PreparedTransactionCommands.ConfirmAsync(connection, token).ConfigureAwait(false);
+            if (_xid is null || await PreparedTransactionCommands.FindUncommittedAsync(connection, [_xid], token)
+                .ConfigureAwait(false) is not null)
+            {
+                throw;
+            }
+        }
+    }
+
+    private async Task CommitSeparatelyAsync(string branch, CancellationToken token)
+    {
+        using var original = (NpgsqlConnection)((ICloneable)_connection).Clone();
+        var separate = new SeparateConnections(original, ScopeSettings.Of(original).OfObservers);
+        for (var attempt = 1; ; attempt++)
+        {
+            try
+            {
+                await separate.UseAsync(IdentifyAndCommitAsync, token).ConfigureAwait(false);
+                return;
+            }
+            catch (PostgresException e)
+                when (e.SqlState == PostgresErrorCodes.ObjectNotInPrerequisiteState && attempt < MaxAttempts)
+            {
+                // The old session or a worker is still committing it.
+                await Task.Delay(Pause, token).ConfigureAwait(false);
+            }
+        }
+
+        async Task<bool> IdentifyAndCommitAsync(NpgsqlConnection connection)
+        {
+            var (id, _, hasStandby) = await PreparedTransactionCommands
+                .IdentifyAsync(connection, $"({PreparedTransactionCommands.HasStandby})::text", token)
+                .ConfigureAwait(false);
+            if (id != DatabaseId)
+            {
+                throw new InvalidOperationException("the connection was lost, and a new one reaches another database");
+            }
+
+            _hasStandby = bool.Parse(hasStandby);
+            await CommitOnAsync(connection, branch, token).ConfigureAwait(false);
+            return true;
+        }
     }
 
     // The statements of a new session would commit by themselves, although the transaction aborts. A TransactionScope

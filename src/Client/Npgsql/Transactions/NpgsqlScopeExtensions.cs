@@ -273,7 +273,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         {
             // .NET notifies this enlistment after those of Npgsql.
             _transaction.EnlistVolatile(
-                new ScopeNotification(() => { }, EndFinishing, EndFinishing), EnlistmentOptions.None);
+                new ScopeNotification(() => { }, EndCommitting, EndFinishing), EnlistmentOptions.None);
         }
         catch (TransactionException)
         {
@@ -291,6 +291,11 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     /// <summary>Finds sessions that were not passed, and for which Npgsql has prepared nothing.</summary>
     private async Task<string?> CheckOtherSessionsAsync(CancellationToken token)
     {
+        if (Statements.HasUnexplainedError)
+        {
+            await Task.WhenAll(_resources.Select(r => r.FindForeignSessionsAsync(_id, token))).ConfigureAwait(false);
+        }
+
         var isLost = Statements.HasUnexplainedError;
         if (!isLost && Statements.HasUnpreparedSessions)
         {
@@ -306,12 +311,18 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 
     private void BeginFinishing() => ScopeGuard.BeginFinishing(Statements);
 
+    private void EndCommitting()
+    {
+        EndFinishing();
+        _coordinator.NoteIfUnfinished();
+    }
+
     // The program expects that its changes are visible, and its locks released, when the scope has ended.
     private void EndFinishing()
     {
         Statements.HasEnded = true;
         _outside?.Dispose();
-        if (Statements.IsLeftPrepared)
+        if (Statements.IsLeftPrepared || _coordinator.Required.Barriers is not null)
         {
             Task.WaitAny([WaitAsync()], FinishLimit);
         }

@@ -98,6 +98,23 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         return results[0].Count > 0;
     }
 
+    /// <summary>
+    /// Notes the sessions of this server that are certainly not enlisted: their last statement is visible, and is not
+    /// Npgsql's PREPARE TRANSACTION. A pooler reports process ids of its own, so nothing is known behind one.
+    /// </summary>
+    public Task FindForeignSessionsAsync(Guid id, CancellationToken token) => _observers.UseAsync(
+        async observer =>
+        {
+            var query = "SELECT datname::text, pid FROM pg_stat_activity WHERE datname IS NOT NULL "
+                + $"AND state <> 'disabled' AND NOT starts_with(query, 'PREPARE TRANSACTION ''{id}/') "
+                + string.Create(CultureInfo.InvariantCulture, $"AND pg_backend_pid() = {observer.ProcessID}");
+            var results = await PreparedTransactionCommands.QueryAsync(observer, [query], token).ConfigureAwait(false);
+            _named.Statements.AddForeign(results[0].Select(
+                row => (ScopeStatements.AddressOf(observer.Host, observer.Port, (string)row[0]), (int)row[1])));
+            return true;
+        },
+        token);
+
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)
     {
         // A standby must confirm each scope. Otherwise a second check follows, because the first may run at once.

@@ -26,21 +26,11 @@ public static class NpgsqlTransactionExtensions
     /// <returns>The connection's transaction, for <c>UseTransaction</c> of EF Core.</returns>
     /// <exception cref="InvalidOperationException">The connection already has a transaction, or <paramref name="transaction"/> was already submitted.</exception>
     /// <exception cref="NpgsqlException">The database is not available.</exception>
-    public static Task<NpgsqlTransaction> EnlistAsync(
+    public static async Task<NpgsqlTransaction> EnlistAsync(
         this TransactionBuilder transaction, NpgsqlConnection connection, IsolationLevel isolation = IsolationLevel.Unspecified, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
-        transaction.Flow.Enter();
-        return BeginAsync(transaction, connection, isolation, cancellationToken);
-    }
-
-    private static async Task<NpgsqlTransaction> BeginAsync(
-        TransactionBuilder transaction,
-        NpgsqlConnection connection,
-        IsolationLevel isolation,
-        CancellationToken cancellationToken)
-    {
         if (connection.State == ConnectionState.Closed)
         {
             await connection.OpenAsync(cancellationToken).ConfigureAwait(false);

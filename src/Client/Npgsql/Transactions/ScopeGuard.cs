@@ -137,6 +137,10 @@ internal static class ScopeGuard
                 activity.GetTagItem("server.port") as int? ?? Npgsql.NpgsqlConnection.DefaultPort,
                 activity.GetTagItem("db.namespace") as string);
             statements.AddTrace(pool, database, session, !IsCopy(activity.GetTagItem("db.operation.name") as string));
+            if (activity.GetTagItem("db.response.status_code") is not null)
+            {
+                statements.AttributeError(pool, database, session);
+            }
         }
     }
 
