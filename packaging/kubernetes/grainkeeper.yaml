@@ -107,7 +107,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: grainkeeper }
       containers:
         - name: grainkeeper
-          image: grainkeeper:0.4.0
+          image: grainkeeper:0.5.0
           command: [/usr/bin/grainkeeper, serve]
           envFrom:
             - configMapRef: { name: grainkeeper }
