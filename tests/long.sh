@@ -1,0 +1,114 @@
+# Sourced by ./check --long. Each part runs alone, and builds what it needs.
+parts=(tests portable browser samples clickhouse tutorial regions packages seeds combined client broken faults)
+
+# run_long [MINUTES] [PART...]: runs the parts, and prints the result and the time of each.
+run_long() {
+  local minutes=60 part from failed summary=() status=0
+  [[ ! ${1:-} =~ ^[0-9]+$ ]] || { minutes=$1 && shift; }
+  [ $# -gt 0 ] || set -- "${parts[@]}"
+  for part; do
+    declare -F "long_$part" >/dev/null || refuse "There is no part '$part'. The parts: ${parts[*]}"
+  done
+
+  export GRAINKEEPER_LONG=1 GK_FUZZ_SECONDS=60 ZAB_SEEDS=1000 GRAINKEEPER_LOAD_SECONDS=600 GK_HANG_LIMIT=7200
+  for part; do
+    from=$SECONDS failed=0
+    if ("long_$part" && exit $failed); then
+      summary+=("$part: passed in $((SECONDS - from)) s")
+    else
+      summary+=("$part: FAILED after $((SECONDS - from)) s") status=1
+    fi
+  done
+  printf '%s\n' "${summary[@]}"
+  return $status
+}
+
+# step COMMAND...: if it fails, the part continues, and fails at its end.
+step() { "$@" || failed=1; }
+
+built() { build "$1" || refuse "$1 cannot be built."; }
+
+needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part needs $1: apt-get install $1"; }
+
+# All tests at full depth. This version must replace servers of the last release, and open the data of the first.
+long_tests() {
+  local release program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
+  needs patroni
+  earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
+  for release in a5b30a88 4f6844a; do
+    mkdir "$earlier/$release"
+    git archive $release | tar -x -C "$earlier/$release" || refuse "$release is missing: run git fetch --unshallow"
+    CI=true built "$earlier/$release/src/Silo"
+  done
+  export GRAINKEEPER_EARLIER=$earlier/a5b30a88/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
+  CheckTrimming=true ./test
+}
+
+# The code for Windows and macOS.
+long_portable() {
+  for project in Endpoint Client Console; do
+    GK_TEST_PORTABLE=1 step dotnet test tests/$project.Tests -c Release --filter 'Needs!=Linux'
+  done
+}
+
+# Playwright downloads 900 MB.
+long_browser() {
+  needs chromium
+  needs nginx
+  dotnet test tests/Browser.Tests -c Release
+}
+
+long_samples() {
+  built Orleans.sln
+  step build samples/Aspire
+  step samples/Orders/run 30
+}
+
+# ClickHouse's current engine has 550 MB.
+long_clickhouse() { built Orleans.sln && tests/ClickHouse/try; }
+
+# Builds a new clone.
+long_tutorial() { tests/Tutorial/try; }
+
+# Two regions in network namespaces. Needs root.
+long_regions() {
+  built Orleans.sln
+  step bench/apart/regions
+  step bench/apart/regions --secure
+}
+
+# The released artifacts, each in its own root file system. Needs root and mmdebstrap.
+long_packages() {
+  ./release 0.0.0 packages linux-x64 || return
+  step packaging/try artifacts/0.0.0
+  step packaging/guide artifacts/0.0.0/grainkeeper_0.0.0_amd64.deb
+  step packaging/kubernetes/try artifacts/0.0.0/grainkeeper-0.0.0-linux-x64.tar.gz
+}
+
+long_seeds() {
+  built tests/Simulation
+  step simulate --seeds 20000
+  step simulate --bare --seeds 20000
+  step simulate --damage --seeds 5000
+  step simulate --bare --damage --seeds 5000
+  step simulate --bare --witness --damage --seeds 5000
+  step simulate --liveness --seeds 5000
+  for protocol in TwoPhase ThreePhase PaxosCommit; do
+    step simulate --commit $protocol --seeds 20000
+  done
+}
+
+long_combined() { built tests/Simulation && simulate --combined --seeds 5000; }
+
+long_client() { built tests/Simulation && simulate --client --seeds 5000; }
+
+long_broken() { tests/BrokenRules/run; }
+
+# Random faults: half of the time in the simulator, and half on real servers.
+long_faults() {
+  local tests=tests/Process.Tests/bin/Release/net10.0/GrainKeeper.Process.Tests.dll
+  built Orleans.sln
+  step simulate --minutes $((minutes / 2))
+  GRAINKEEPER_KILLS=1000 step dotnet test $tests --filter ExactlyOnceWriteTests --logger 'console;verbosity=detailed'
+  GRAINKEEPER_JEPSEN_MINUTES=$((minutes - minutes / 2)) step dotnet test $tests --filter JepsenTests
+}
