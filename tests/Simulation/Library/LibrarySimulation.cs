@@ -92,7 +92,7 @@ public sealed class LibrarySimulation : IServerListener
 
     private void Disturb()
     {
-        Await("the servers start", () => _world.Servers.Where(s => s.Replica?.Status.Serving != true).Select(s => s.Name));
+        Await("the servers start", () => _world.Servers.Where(s => s.Status?.Serving != true).Select(s => s.Name));
 
         // A few themes for each seed make the programs meet at the same nodes.
         int[] themes = [.. Enumerable.Range(0, _random.Between(1, 4)).Select(_ => _random.Below(1_000))];
