@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Diagnostics;
 using System.Net;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Cluster.Tests.Hosting;
@@ -36,12 +37,27 @@ public sealed class GrainCallTests(ITestOutputHelper output)
         Assert.True(client.TryPost([Bytes(w => new ConnectRequest(0, 0, 30_000, 0, new byte[16], false).Write(w))]));
         await sink.AnswersAsync(1, limit.Token);
 
+        // After a start, servers ask each other about once a second until they know that they have one history.
+        var (counted, quiet) = (calls.Total, Stopwatch.StartNew());
+        await Eventually.Is(IsQuiet, "the end of the servers' own calls");
+
         var alone = await CallsOfAsync(200, () => OneByOneAsync(200));
         var together = await CallsOfAsync(200 * Batch, () => ManyAsync(200));
         var reads = await CallsOfAsync(200, () => ReadsAsync(200));
 
         Assert.Equal((0, 0, 0), (alone, together, reads));
         client.Close();
+
+        bool IsQuiet()
+        {
+            if (counted != calls.Total)
+            {
+                counted = calls.Total;
+                quiet.Restart();
+            }
+
+            return quiet.Elapsed > TimeSpan.FromSeconds(3);
+        }
 
         async Task OneByOneAsync(int count)
         {
