@@ -88,6 +88,7 @@ public sealed class CutOffLearnerTests
             _ensemble.Cut(leader, follower);
             _ensemble.Heal(leader, follower);
             follower.Step(new ReplicaInput.Zab(new ZabInput.Elected(leader.Id)));
+            _ensemble.Run();
             _ensemble.Advance(3_000);
             Assert.True(follower.Core.Status.Serving);
         }
