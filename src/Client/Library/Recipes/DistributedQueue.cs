@@ -38,7 +38,10 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     public Task EnqueueAsync(ReadOnlyMemory<byte> item, CancellationToken cancellationToken = default) =>
         RecipeCall.RunAsync(client, "Queue.Enqueue", _path, call => AddAsync(call, item), cancellationToken);
 
-    /// <summary>Waits for an item and removes it, so that no other consumer receives it. If the consumer fails afterwards, the item is lost; see <see cref="ProcessAsync"/>.</summary>
+    /// <summary>
+    /// Waits for an item and removes it, so that no other consumer receives it. If the consumer fails afterwards, the
+    /// item is lost; see <see cref="ProcessAsync"/>.
+    /// </summary>
     /// <param name="cancellationToken">
     /// Cancels the wait. Once the removal of an item has begun, the call returns that item. If no server answers, the
     /// client puts the item back later instead.
@@ -46,10 +49,17 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     public Task<ReadOnlyMemory<byte>> DequeueAsync(CancellationToken cancellationToken = default) =>
         RecipeCall.RunAsync(client, "Queue.Dequeue", _path, TakeAsync, cancellationToken);
 
-    /// <summary>Waits for an item, processes it, and then removes it. If the consumer fails before that, the next one processes the item again: delivery is at least once.</summary>
-    /// <param name="process">Processes an item. It receives the item and a token that is cancelled when another consumer may start to process it. If it throws, the item remains in the queue, and the caller receives the exception.</param>
+    /// <summary>
+    /// Waits for an item, processes it, and then removes it. If the consumer fails before that, the next one processes
+    /// the item again: delivery is at least once.
+    /// </summary>
+    /// <param name="process">
+    /// Processes an item. It receives the item and a token that is cancelled when another consumer may start to process
+    /// it. If it throws, the item remains in the queue, and the caller receives the exception.
+    /// </param>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    public async Task ProcessAsync(Func<ReadOnlyMemory<byte>, CancellationToken, Task> process, CancellationToken cancellationToken = default)
+    public async Task ProcessAsync(
+        Func<ReadOnlyMemory<byte>, CancellationToken, Task> process, CancellationToken cancellationToken = default)
     {
         var caller = CallerScheduler.Capture();
         while (true)

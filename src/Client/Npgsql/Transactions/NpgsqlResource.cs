@@ -146,7 +146,8 @@ internal sealed class NpgsqlResource : ITransactionResource
         }
         catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
         {
-            // A worker has committed the transaction first, or it was ended manually. The worker may not have waited for the standby, so wait for it here.
+            // A worker has committed the transaction first, or it was ended manually.
+            // The worker may not have waited for the standby, so wait for it here.
             await PreparedTransactionCommands.ConfirmAsync(connection, token).ConfigureAwait(false);
             if (_xid is null || await PreparedTransactionCommands.FindUncommittedAsync(connection, [_xid], token)
                 .ConfigureAwait(false) is not null)
