@@ -566,8 +566,9 @@ public sealed class ReplicaCore : IZabApplication
             case ReplicaInput.ServerAddressesChanged servers:
                 _host.Addresses.Set(servers.Addresses);
                 break;
-            case ReplicaInput.OutdatedServersChanged outdated:
-                _host.OutdatedServers = outdated.Servers;
+            case ReplicaInput.PeersChanged(var features):
+                _host.Peers = features;
+                _clients.Hold.IsEnabled = features.Allows(PeerFeature.LoggedAttaches);
                 break;
             case ReplicaInput.ServerListChanged(var list):
                 AdoptServerList(list, effects);
@@ -605,9 +606,6 @@ public sealed class ReplicaCore : IZabApplication
                 break;
             case ReplicaInput.ContinueSnapshot continued:
                 _snapshots.Continue(effects, continued.IsAbandoned);
-                break;
-            case ReplicaInput.HoldSupportChanged support:
-                _clients.Hold.IsEnabled = support.IsSupported;
                 break;
             case ReplicaInput.DrainClients:
                 _clients.Drain();

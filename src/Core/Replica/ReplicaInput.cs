@@ -83,11 +83,11 @@ public abstract record ReplicaInput
     public sealed record ServerAddressesChanged(IReadOnlyDictionary<ServerId, IPAddress> Addresses) : ReplicaInput;
 
     /// <summary>
-    /// The connected servers whose version does not support the operations of ClickHouse Keeper. This server offers these operations to ClickHouse only if
-    /// the list is empty. It is empty before the first such input.
+    /// The features of the other servers. Before the first such input, no server lacks a feature, but no connection is
+    /// held during an election.
     /// </summary>
-    /// <param name="Servers">The servers; not changed afterwards.</param>
-    public sealed record OutdatedServersChanged(IReadOnlyCollection<ServerId> Servers) : ReplicaInput;
+    /// <param name="Features">The features.</param>
+    public sealed record PeersChanged(PeerFeatures Features) : ReplicaInput;
 
     /// <summary>
     /// For a tree other than the root tree: the host has learned and stored a committed reconfiguration. It must be on
@@ -181,13 +181,6 @@ public abstract record ReplicaInput
         /// <summary>Whether storage has abandoned the snapshot, for example because the log was truncated.</summary>
         public bool IsAbandoned { get; init; }
     }
-
-    /// <summary>
-    /// Whether connections may be held while the leader changes. It needs servers that all log attached sessions, which
-    /// version 0.3.0 does not do. False before the first such input.
-    /// </summary>
-    /// <param name="IsSupported">Whether all servers do.</param>
-    public sealed record HoldSupportChanged(bool IsSupported) : ReplicaInput;
 
     /// <summary>
     /// Accept no further clients or requests, because a <see cref="ShutDown"/> follows. Accepted requests are answered;

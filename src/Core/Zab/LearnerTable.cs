@@ -50,7 +50,7 @@ internal sealed class LearnerTable(ZabPeer peer)
             Configurations.IsParticipant(l.Id) ? new Zxid(Math.Max(0, Durable[l.ServerIndex])) : l.Sent)
         {
             IsWitness = l.IsWitness,
-            IsOutdated = l.Origin is null && peer.Options.ChecksOrigin,
+            LacksOrigin = l.Origin is null && peer.Options.ChecksOrigin,
         }),
     ];
 
@@ -261,5 +261,5 @@ public readonly record struct LearnerPosition(ServerId Server, bool IsSynchroniz
     public bool IsWitness { get; init; }
 
     /// <summary>Whether it runs 0.3.0 or earlier: it has reported no origin to a leader that checks origins.</summary>
-    internal bool IsOutdated { get; init; }
+    internal bool LacksOrigin { get; init; }
 }

@@ -302,9 +302,7 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         private Task StartAsync(CancellationToken cancellationToken)
         {
             capacity.Records.LimitForEarlierRelease(
-                options.Limits.GetRolesOfEarlierRelease(options.Replica),
-                () => liveness.PeerWithoutPackedRoles,
-                () => liveness.PeerOfUnknownVersion);
+                options.Limits.GetRolesOfEarlierRelease(options.Replica), () => liveness.Features);
             capacity.MeasureNow = Measure;
             _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Measure(), null, TimeSpan.Zero, _interval);
             return Task.CompletedTask;

@@ -19,16 +19,14 @@ internal sealed class RecordLimits(DiskCapacity disk)
     private int _treesAboveBegin;
     private int _treesAboveVote;
     private volatile bool _isFull;
-    private volatile EarlierRelease _earlier = new(int.MaxValue, static () => null, static () => null);
+    private volatile EarlierRelease _earlier = new(int.MaxValue, static () => PeerFeatures.Complete);
 
     private long SnapshotBytes => Volatile.Read(ref _snapshotBytes);
 
     /// <summary>Sets the limit that applies while a server runs version 0.3.0.</summary>
     /// <param name="roles">The number of roles in a tree at which no new transaction begins.</param>
-    /// <param name="findServer">Returns such a server, or null.</param>
-    /// <param name="findUnknown">Returns a server that may be such a server, or null.</param>
-    public void LimitForEarlierRelease(int roles, Func<ServerId?> findServer, Func<ServerId?> findUnknown) =>
-        _earlier = new(roles, findServer, findUnknown);
+    /// <param name="peers">Returns the present features of the peers.</param>
+    public void LimitForEarlierRelease(int roles, Func<PeerFeatures> peers) => _earlier = new(roles, peers);
 
     /// <summary>Sets the bytes by which the data of a quorum of the servers may still grow.</summary>
     public void SetCapacity(long bytes) => _isFull = bytes <= 0 && SnapshotBytes > disk.Reserve / PartsOfReserve;
@@ -53,7 +51,9 @@ internal sealed class RecordLimits(DiskCapacity disk)
             return null;
         }
 
-        if (_earlier.FindServer() is { } server)
+        var peers = _earlier.Peers();
+        var lacking = peers.Lacking(PeerFeature.PackedRoles);
+        if (lacking.Where(peers.IsKnown).ToList() is [var server, ..])
         {
             return $"a tree has reached {_earlier.Roles} roles of transactions, the limit while server {server} runs "
                 + "version 0.3.0: try again later, or upgrade that server";
@@ -61,7 +61,7 @@ internal sealed class RecordLimits(DiskCapacity disk)
 
         // A tree grows far beyond the limit only after all servers have announced a later version. A restart must not
         // stop the transactions of such an ensemble.
-        return Volatile.Read(ref _treesAboveVote) == 0 && _earlier.FindUnknown() is { } unknown
+        return Volatile.Read(ref _treesAboveVote) == 0 && lacking is [var unknown, ..]
             ? $"a tree has reached {_earlier.Roles} roles of transactions, the limit while server {unknown} may run "
                 + "version 0.3.0: try again later, or start or remove that server"
             : null;
@@ -96,5 +96,5 @@ internal sealed class RecordLimits(DiskCapacity disk)
         }
     }
 
-    private sealed record EarlierRelease(int Roles, Func<ServerId?> FindServer, Func<ServerId?> FindUnknown);
+    private sealed record EarlierRelease(int Roles, Func<PeerFeatures> Peers);
 }

@@ -164,9 +164,9 @@ internal sealed class MigrationManager(
         }
 
         Array.ForEach(request.Source, address => ZooKeeperConnector.Split(address));
-        if (await FindEarlierVersionAsync() is { } outdated)
+        if (liveness.Features.Lacking(PeerFeature.Extensions) is [var earlier, ..])
         {
-            return outdated;
+            return $"server {earlier} cannot follow ZooKeeper: run this version on all servers";
         }
 
         var before = store.Record;
@@ -249,24 +249,6 @@ internal sealed class MigrationManager(
             : !replaces && (status.Nodes > SystemNodes || status.Sessions > 0)
                 ? $"this ensemble has {status.Nodes - SystemNodes} nodes and {status.Sessions} sessions of its own: add --replace to replace them"
             : null;
-    }
-
-    /// <summary>Finds a server that runs an earlier version, and so cannot follow ZooKeeper. It would keep the old tree, and could not exchange messages with the others.</summary>
-    private async Task<string?> FindEarlierVersionAsync()
-    {
-        foreach (var peer in ensemble.Quorum.Members.Where(m => m.Id != options.Self && liveness.IsUp(m.Id)))
-        {
-            try
-            {
-                await grains.GetGrain<IServerMonitorGrain>(ServerGrainKey.Format(TreeName.Root, peer.Id)).ExchangeMigration(signer.Create(peer.Id, Credentials.Server), null).WaitAsync(CallTimeout, _stopping.Token);
-            }
-            catch (Exception e) when (e is not (TimeoutException or OperationCanceledException))
-            {
-                return $"server {peer.Id} cannot follow ZooKeeper: run this version on all servers ({e.Message})";
-            }
-        }
-
-        return null;
     }
 
     private async Task<string> JoinAsync()

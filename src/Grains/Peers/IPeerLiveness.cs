@@ -18,23 +18,8 @@ public interface IPeerLiveness
     /// <summary>The connection to a peer is gone, or the peer has restarted. The <see cref="DownToken"/> for the period in which it was up is already cancelled.</summary>
     event Action<PeerLivenessChange>? PeerDown;
 
-    /// <summary>The peers that are up and do not know the operations of ClickHouse Keeper, because they run an earlier version.</summary>
-    IReadOnlyCollection<ServerId> OutdatedPeers => [];
-
-    /// <summary>
-    /// Whether every server that can have clients has announced that it logs attached sessions. For a server that is
-    /// down, its last announcement counts.
-    /// </summary>
-    bool AllLogAttaches => true;
-
-    /// <summary>
-    /// A server with trees that does not pack finished transaction roles, or null. For a server that is down, its last
-    /// announcement counts, because it will receive the roles when it returns.
-    /// </summary>
-    ServerId? PeerWithoutPackedRoles => null;
-
-    /// <summary>A server with trees that has announced no features since this server started, or null.</summary>
-    ServerId? PeerOfUnknownVersion => null;
+    /// <summary>The features that the peers have announced so far.</summary>
+    PeerFeatures Features => PeerFeatures.Complete;
 
     /// <summary>Whether the peer is up now. Always true for this server itself, false for an unknown server.</summary>
     bool IsUp(ServerId peer);

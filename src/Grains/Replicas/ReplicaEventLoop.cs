@@ -646,8 +646,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             case ReplicaEvent.PeersChanged:
                 _surveyor!.OnPeersChanged();
                 Step(new ReplicaInput.ServerAddressesChanged(_context.Silos.All.ToDictionary(s => s.Key, s => s.Value.Endpoint.Address)));
-                Step(new ReplicaInput.OutdatedServersChanged(_context.Liveness.OutdatedPeers));
-                Step(new ReplicaInput.HoldSupportChanged(_context.Liveness.AllLogAttaches));
+                Step(new ReplicaInput.PeersChanged(_context.Liveness.Features));
                 break;
             case ReplicaEvent.ShutdownRequested(var done):
                 Step(new ReplicaInput.ShutDown());

@@ -349,7 +349,7 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
         Post(new ReplicaInput.Tick());
         if (HoldsConnections)
         {
-            Post(new ReplicaInput.HoldSupportChanged(true));
+            Post(new ReplicaInput.PeersChanged(PeerFeatures.Complete));
         }
     }
 

@@ -23,18 +23,6 @@ internal static class HelloProtocol
     /// </summary>
     public const byte Version = 2;
 
-    /// <summary>A flag in <see cref="HelloFrameType.Active"/>: the server supports witnesses and the operations of ClickHouse Keeper.</summary>
-    public const byte KnowsKeeperOperations = 1;
-
-    /// <summary>A flag in <see cref="HelloFrameType.Active"/>: the server logs each attach of a session.</summary>
-    public const byte LogsAttaches = 2;
-
-    /// <summary>A flag in <see cref="HelloFrameType.Active"/>: the server packs finished transaction roles.</summary>
-    public const byte PacksRoles = 4;
-
-    /// <summary>The flags of this version.</summary>
-    public const byte Flags = KnowsKeeperOperations | LogsAttaches | PacksRoles;
-
     /// <summary>Replaces the version at the start of an Orleans connection that proves the secret.</summary>
     public const byte GrainCalls = 0x81;
 
@@ -102,7 +90,7 @@ internal enum HelloFrameType : byte
 
     /// <summary>
     /// The sender's silo is active and accepts calls. The first byte of the body is the version of the streams between replicas; servers of version
-    /// 0.1.0 omit it and are refused. The second byte contains flags such as <see cref="HelloProtocol.KnowsKeeperOperations"/>; servers of version
+    /// 0.1.0 omit it and are refused. The second byte contains the <see cref="PeerFeature"/>s; servers of version
     /// 0.2.0 omit it.
     /// </summary>
     Active = 4,

@@ -98,15 +98,15 @@ internal sealed class HelloSession
         switch ((HelloFrameType)type)
         {
             case HelloFrameType.Active when body.Span is [>= PeerTransport.Version, .. var rest]:
-                var flags = rest.IsEmpty ? default : rest[0];
-                var isUpToDate = (flags & HelloProtocol.KnowsKeeperOperations) != 0;
-                if (!isUpToDate && _peers.Ensemble.Quorum.Members.Any(m => m.Role == MemberRole.Witness))
+                var features = rest.IsEmpty ? PeerFeature.None : (PeerFeature)rest[0];
+                if (!features.HasFlag(PeerFeature.Extensions)
+                    && _peers.Ensemble.Quorum.Members.Any(m => m.Role == MemberRole.Witness))
                 {
                     throw Refuse(KnowsNoWitness);
                 }
 
                 _socket.Peer.SetActive(_socket, isPeer: true);
-                _peers.SetPeerActive(_connection, flags);
+                _peers.SetPeerActive(_connection, features);
                 return null;
             case HelloFrameType.Active:
                 throw Refuse(TooOld);
@@ -164,7 +164,7 @@ internal sealed class HelloSession
 
                 if (!isActive && _peers.SelfActive.IsCompleted)
                 {
-                    Send(HelloFrameType.Active, [PeerTransport.Version, HelloProtocol.Flags]);
+                    Send(HelloFrameType.Active, [PeerTransport.Version, (byte)PeerFeature.All]);
                     _socket.Peer.SetActive(_socket, isPeer: false);
                     isActive = true;
                 }

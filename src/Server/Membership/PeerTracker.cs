@@ -65,39 +65,21 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     public Task Leaving => _leaving.Task;
 
     /// <inheritdoc/>
-    public IReadOnlyCollection<ServerId> OutdatedPeers
+    public PeerFeatures Features
     {
         get
         {
+            var roles = Ensemble.Quorum.Members.ToDictionary(m => m.Id, m => (MemberRole?)m.Role);
             lock (_lock)
             {
-                return [.. _peers.Values.Where(p => p.Period is not null && p.Connections.Exists(c => c is { Active: true, KnowsKeeperOperations: false })).Select(p => p.Id)];
+                return new(
+                    from id in roles.Keys.Union(_peers.Keys).Except([_self])
+                    let peer = _peers.GetValueOrDefault(id)
+                    let isUp = peer?.Period is not null
+                    select new PeerFeatures.Peer(id, peer?.Announced, roles.GetValueOrDefault(id), isUp));
             }
         }
     }
-
-    /// <inheritdoc/>
-    public bool AllLogAttaches
-    {
-        get
-        {
-            var quorum = Ensemble.Quorum;
-            lock (_lock)
-            {
-                // A witness has no clients. A server that is not listed may have some while it is up.
-                return quorum.Members.Select(m => m.Id).Concat(_peers.Keys.Where(id => _peers[id].Period is not null))
-                    .Where(id => id != _self && !quorum.IsWitness(id))
-                    .All(id => _peers.TryGetValue(id, out var peer) && (peer.Flags & HelloProtocol.LogsAttaches) != 0);
-            }
-        }
-    }
-
-    /// <inheritdoc/>
-    public ServerId? PeerWithoutPackedRoles =>
-        FindPeerWithTrees(static flags => flags != 0 && (flags & HelloProtocol.PacksRoles) == 0);
-
-    /// <inheritdoc/>
-    public ServerId? PeerOfUnknownVersion => FindPeerWithTrees(static flags => flags == 0);
 
     /// <summary>Whether a connected peer is too old to prove the secret on Orleans' connections.</summary>
     public bool HasPeerWithoutProof
@@ -297,7 +279,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
     }
 
     /// <summary>Records that the peer's silo is active.</summary>
-    public void SetPeerActive(HelloConnection connection, byte flags)
+    public void SetPeerActive(HelloConnection connection, PeerFeature features)
     {
         lock (_lock)
         {
@@ -307,8 +289,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
             }
 
             connection.Active = true;
-            connection.KnowsKeeperOperations = (flags & HelloProtocol.KnowsKeeperOperations) != 0;
-            _peers[connection.Peer].Flags = flags;
+            _peers[connection.Peer].Announced = features;
             Evaluate(_peers[connection.Peer], connection.Dialled ? "it has responded" : "it has connected");
         }
     }
@@ -495,16 +476,6 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         }
     }
 
-    private ServerId? FindPeerWithTrees(Func<byte, bool> hasFlags)
-    {
-        var members = Ensemble.Quorum.Members;
-        lock (_lock)
-        {
-            return members.Where(m => m.Id != _self && m.Role != MemberRole.Witness).Select(m => (ServerId?)m.Id)
-                .FirstOrDefault(id => hasFlags(_peers.GetValueOrDefault(id!.Value)?.Flags ?? 0));
-        }
-    }
-
     private static void Raise(Action<PeerLivenessChange>? handlers, PeerLivenessChange change) => handlers?.Invoke(change);
 
     [LoggerMessage(LogLevel.Information, "Server {Peer} is up as {Silo}: {Reason}.")]
@@ -568,8 +539,8 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
                 ? _last
                 : null;
 
-        /// <summary>The flags that it has announced last. They remain while it is down.</summary>
-        public byte Flags { get; set; }
+        /// <summary>The features that it has announced last. They remain while it is down.</summary>
+        public PeerFeature? Announced { get; set; }
 
         public int NewestLive => Connections.Where(c => c.Active).Select(c => c.Silo.Generation).DefaultIfEmpty(int.MinValue).Max();
 
@@ -655,9 +626,6 @@ internal sealed class HelloConnection(ServerId peer, SiloAddress silo, bool dial
     public bool ProvesSecret { get; init; }
 
     public bool Active { get; set; }
-
-    /// <summary>Whether the peer knows the operations of ClickHouse Keeper; valid once it is active.</summary>
-    public bool KnowsKeeperOperations { get; set; }
 
     public bool Closed { get; set; }
 

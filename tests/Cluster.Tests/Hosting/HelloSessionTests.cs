@@ -40,50 +40,53 @@ public sealed class HelloSessionTests
     }
 
     [Theory]
-    [InlineData(HelloProtocol.KnowsKeeperOperations, 2)]
-    [InlineData(HelloProtocol.Flags, null)]
+    [InlineData((byte)PeerFeature.Extensions, 2)]
+    [InlineData((byte)PeerFeature.All, null)]
     public async Task Peer_that_does_not_pack_roles_is_remembered_while_it_is_down(byte flags, int? expected)
     {
         await using var peers = Peers();
         var (up, down) = Observe(peers);
         peers.SetSelfActive();
         var (session, peer, sent) = StartSession(peers);
-        Assert.Equal((null, 2), (peers.PeerWithoutPackedRoles?.Value, peers.PeerOfUnknownVersion?.Value));
+        Assert.Equal((null, 2), (Lacking(isKnown: true), Lacking(isKnown: false)));
 
         await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version, flags }, CancellationToken.None);
         await up.Task.WaitAsync(Timeout);
         await sent.CompleteAsync();
         await down.Task.WaitAsync(Timeout);
 
-        Assert.Equal((expected, 3), (peers.PeerWithoutPackedRoles?.Value, peers.PeerOfUnknownVersion?.Value));
+        Assert.Equal((expected, 3), (Lacking(isKnown: true), Lacking(isKnown: false)));
         await session.WaitAsync(Timeout);
+
+        int? Lacking(bool isKnown) => peers.Features.Lacking(PeerFeature.PackedRoles)
+            .Where(server => peers.Features.IsKnown(server) == isKnown).Min(server => (int?)server.Value);
     }
 
     [Theory]
-    [InlineData(HelloProtocol.KnowsKeeperOperations, false)]
-    [InlineData(HelloProtocol.Flags, true)]
+    [InlineData((byte)PeerFeature.Extensions, false)]
+    [InlineData((byte)PeerFeature.All, true)]
     public async Task Connections_may_be_held_only_after_every_server_has_announced_it(byte flags, bool mayHold)
     {
         await using var peers = Peers(MemberRole.Witness);
         var (up, down) = Observe(peers);
         peers.SetSelfActive();
         var (session, peer, sent) = StartSession(peers);
-        Assert.False(peers.AllLogAttaches);
+        Assert.False(peers.Features.Allows(PeerFeature.LoggedAttaches));
 
         await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version, flags }, CancellationToken.None);
         await up.Task.WaitAsync(Timeout);
-        Assert.Equal(mayHold, peers.AllLogAttaches);
+        Assert.Equal(mayHold, peers.Features.Allows(PeerFeature.LoggedAttaches));
 
         await sent.CompleteAsync();
         await down.Task.WaitAsync(Timeout);
-        Assert.Equal(mayHold, peers.AllLogAttaches);
+        Assert.Equal(mayHold, peers.Features.Allows(PeerFeature.LoggedAttaches));
         await session.WaitAsync(Timeout);
     }
 
     [Theory]
     [InlineData(new byte[] { PeerTransport.Version }, true)]
     [InlineData(new byte[] { PeerTransport.Version, 0 }, true)]
-    [InlineData(new byte[] { PeerTransport.Version, HelloProtocol.KnowsKeeperOperations, 7 }, false)]
+    [InlineData(new byte[] { PeerTransport.Version, (byte)PeerFeature.Extensions, 7 }, false)]
     public async Task Peer_that_does_not_announce_ClickHouse_Keepers_operations_is_outdated_while_it_is_up(byte[] announcement, bool isOutdated)
     {
         await using var peers = Peers();
@@ -95,11 +98,11 @@ public sealed class HelloSessionTests
 
         await peer.WriteAsync(HelloFrameType.Active, announcement, CancellationToken.None);
         await up.Task.WaitAsync(Timeout);
-        Assert.Equal(isOutdated ? [new ServerId(2)] : [], peers.OutdatedPeers);
+        Assert.Equal(isOutdated ? [new ServerId(2)] : [], peers.Features.Lacking(PeerFeature.Extensions));
 
         await sent.CompleteAsync();
         await down.Task.WaitAsync(Timeout);
-        Assert.Empty(peers.OutdatedPeers);
+        Assert.Empty(peers.Features.Lacking(PeerFeature.Extensions));
         await session.WaitAsync(Timeout);
     }
 

@@ -93,17 +93,16 @@ public sealed class DataCapacityTests
     public void Limit_of_roles_of_the_earlier_release_applies_until_its_last_server_is_upgraded(
         long heap, int? configured, int roles)
     {
-        var (replica, tree, earlier) = (new ReplicaOptions(), NewTree(), (ServerId?)new ServerId(2));
+        var (replica, tree, features) = (new ReplicaOptions(), NewTree(), PeerFeature.Extensions);
         var limits = new ServerLimits { Heap = heap * Megabyte };
         _capacity.Transactions.Records!.LimitForEarlierRelease(
             limits.GetRolesOfEarlierRelease(replica with { MaxCommits = configured ?? replica.MaxCommits }),
-            () => earlier,
-            () => null);
+            () => new(new PeerFeatures.Peer(new ServerId(2), features)));
         TransactionStage[] stages = [TransactionStage.Begin, TransactionStage.Vote, TransactionStage.Finish];
 
         Assert.Equal([0, 1, 2, 0, 2], new[] { roles - 1, roles, roles / 4 * 5, 0, 2 * roles }.Select(CountRefused));
         Assert.Matches($"{roles} roles .* while server 2 runs version 0.3.0", Shortage(TransactionStage.Begin));
-        earlier = null;
+        features = PeerFeature.All;
         Assert.Equal(0, CountRefused(2 * roles));
 
         int CountRefused(int present)
@@ -116,13 +115,13 @@ public sealed class DataCapacityTests
     [Fact]
     public void Server_of_unknown_version_limits_the_roles_unless_a_tree_is_already_far_above_the_limit()
     {
-        var (tree, unknown) = (NewTree(), (ServerId?)new ServerId(3));
-        _capacity.Transactions.Records!.LimitForEarlierRelease(1_000, () => null, () => unknown);
+        var (tree, peers) = (NewTree(), new PeerFeatures(new PeerFeatures.Peer(new ServerId(3), Announced: null)));
+        _capacity.Transactions.Records!.LimitForEarlierRelease(1_000, () => peers);
 
         Assert.Equal((null, null), (ShortageAt(999), ShortageAt(1_250)));
         Assert.Matches("1000 roles .* while server 3 may run version 0.3.0", ShortageAt(1_000));
         Assert.Null(Shortage(TransactionStage.Vote));
-        unknown = null;
+        peers = PeerFeatures.Complete;
         Assert.Null(ShortageAt(1_000));
 
         string? ShortageAt(int roles)

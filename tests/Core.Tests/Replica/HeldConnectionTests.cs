@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Tests.Replica.Transactions;
 using GrainKeeper.Core.Tree;
@@ -293,7 +294,7 @@ public sealed class HeldConnectionTests
             KillLeader();
         }
 
-        _ensemble[1].Step(new ReplicaInput.HoldSupportChanged(false));
+        _ensemble[1].Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(2), PeerFeature.Extensions))));
         KillLeader();
 
         Assert.Equal("this server has lost its leader", client.CloseReason);
@@ -317,7 +318,7 @@ public sealed class HeldConnectionTests
     public void Unlisted_server_holds_no_connection()
     {
         var unlisted = _ensemble.AddUnconfiguredServer();
-        unlisted.Step(new ReplicaInput.HoldSupportChanged(true));
+        unlisted.Step(new ReplicaInput.PeersChanged(PeerFeatures.Complete));
         var client = Connect(4);
 
         KillLeader();
@@ -348,7 +349,7 @@ public sealed class HeldConnectionTests
     private static TestEnsemble Start(ReplicaOptions options)
     {
         var ensemble = new TestEnsemble(3, options);
-        ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.HoldSupportChanged(true)));
+        ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.PeersChanged(PeerFeatures.Complete)));
         return ensemble;
     }
 

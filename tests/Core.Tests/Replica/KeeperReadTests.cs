@@ -38,12 +38,12 @@ public class KeeperReadTests
     [Fact]
     public void Features_are_not_offered_while_a_server_of_an_earlier_version_is_connected()
     {
-        _ensemble.Follower.Step(new ReplicaInput.OutdatedServersChanged([new ServerId(3)]));
+        _ensemble.Follower.Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(3), PeerFeature.None))));
         Assert.Null(ReadFlags(_client));
         Assert.Equal(ErrorCode.NoNode, _client.Get("/keeper/api_version").Error);
         Assert.Equal("not every server supports them; upgrade server 3", _ensemble.Follower.Core.Status.KeeperFeaturesObstacle);
 
-        _ensemble.Follower.Step(new ReplicaInput.OutdatedServersChanged([]));
+        _ensemble.Follower.Step(new ReplicaInput.PeersChanged(PeerFeatures.Complete));
         Assert.NotNull(ReadFlags(_client));
     }
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 
@@ -20,7 +21,8 @@ internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, b
     private static ReadOnlySpan<byte> VersionPath => "/keeper/api_version"u8;
 
     /// <summary>Why the features are not offered, with the remedy; null if they are.</summary>
-    public string? Obstacle => host.OutdatedServers.Count > 0 ? $"not every server supports them; upgrade server {string.Join(", ", host.OutdatedServers.Order())}"
+    public string? Obstacle => host.Peers.Lacking(PeerFeature.Extensions) is [_, ..] lacking
+        ? $"not every server supports them; upgrade server {string.Join(", ", lacking)}"
         : state.Tree.TryFind(Top, out _) ? "the tree has a node /keeper, where ClickHouse looks for the feature flags; delete it if no program uses it"
         : null;
 

@@ -420,7 +420,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             return;
         }
 
-        if (held.Refusal == ErrorCode.Ok && _host.OutdatedServers.Count > 0 && held.Origin is { } origin && _host.OutdatedServers.Contains(origin) && KeeperReplies.IsNeeded(request.Type, request.Body.Span))
+        if (held.Refusal == ErrorCode.Ok && !_host.Peers.Allows(PeerFeature.Extensions) && held.Origin is { } origin
+            && _host.Peers.Lacking(PeerFeature.Extensions).Contains(origin)
+            && KeeperReplies.IsNeeded(request.Type, request.Body.Span))
         {
             // The client's server runs an older version, which could not build the reply to a ClickHouse Keeper operation.
             held = held with { Refusal = ErrorCode.MarshallingError };

@@ -14,8 +14,8 @@ internal sealed class ReplicaHostInfo
     /// <summary>The addresses of the servers.</summary>
     public ServerAddresses Addresses { get; } = new();
 
-    /// <summary>The connected servers that do not know the operations of ClickHouse Keeper.</summary>
-    public IReadOnlyCollection<ServerId> OutdatedServers { get; set; } = [];
+    /// <summary>The features of the other servers.</summary>
+    public PeerFeatures Peers { get; set; } = PeerFeatures.Complete;
 
     /// <summary>In a tree other than the root tree: the server list, if it has changed since the load.</summary>
     public ReadOnlyMemory<byte> AdoptedList { get; private set; }

@@ -100,7 +100,7 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
 
     private Refusal? FindUnsupported(QuorumConfiguration next)
     {
-        if (peer.Learners.Where(l => l.IsOutdated).Select(l => l.Server).ToList() is { Count: > 0 } outdated)
+        if (peer.Learners.Where(l => l.LacksOrigin).Select(l => l.Server).ToList() is { Count: > 0 } outdated)
         {
             return Refusal.Unsupported(
                 $"server {string.Join(", ", outdated)} runs 0.3.0 or earlier, and cannot follow: upgrade or stop it");

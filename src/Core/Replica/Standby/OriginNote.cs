@@ -32,7 +32,7 @@ internal static class OriginNote
     /// <summary>On the leader: returns the field that its learners of 0.3.0 need; null if the tree has it.</summary>
     public static string? FindMissing(ReplicaState state, ZabPeer peer)
     {
-        if (!peer.HistoryId.IsOriginal || peer.Learners.Where(l => l.IsOutdated).ToList() is not [_, ..] outdated)
+        if (!peer.HistoryId.IsOriginal || peer.Learners.Where(l => l.LacksOrigin).ToList() is not [_, ..] outdated)
         {
             return null;
         }

@@ -42,9 +42,9 @@ internal sealed class PairRoleMachine(
             return CommandResult.Refused(problem);
         }
 
-        if (host.OutdatedServers.Count > 0)
+        if (host.Peers.Lacking(PeerFeature.Extensions) is [_, ..] lacking)
         {
-            var outdated = string.Join(", ", host.OutdatedServers.Order());
+            var outdated = string.Join(", ", lacking);
             return CommandResult.Refused($"server {outdated} could not read the record of a pair: upgrade it first");
         }
 
