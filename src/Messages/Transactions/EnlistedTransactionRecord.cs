@@ -44,6 +44,10 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>The nodes that keep the next holders of locks waiting until it has finished, or null.</summary>
     public IReadOnlyList<string>? Barriers { get; init; }
 
+    /// <summary>Whether a scope may be prepared in further databases, which need the decision.</summary>
+    [JsonPropertyName("unlisted")]
+    public bool HasUnlistedDatabases { get; init; }
+
     /// <summary>The databases in which the transaction is or may be prepared, and may therefore hold locks.</summary>
     [JsonIgnore]
     public IEnumerable<EnlistedDatabase> Unfinished => Databases.Where(d => !d.IsFinished);

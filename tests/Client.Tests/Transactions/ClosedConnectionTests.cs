@@ -11,24 +11,27 @@ public sealed class ClosedConnectionTests(ShopDatabases shop, ShopWorkers worker
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Caller_cannot_reopen_a_connection_that_another_method_has_enlisted_and_closed(bool isMySql)
+    public async Task Caller_cannot_reopen_a_connection_of_a_transaction_that_a_method_has_returned(bool isMySql)
     {
-        var client = workers.Client;
         await using var postgres = shop.Orders.CreateConnection();
         await using var mysql = new MySqlConnection(shop.MySql.TextOf("stock"));
         DbConnection connection = isMySql ? mysql : postgres;
-        await using var transaction = await BeginAsync();
-        await EnlistAndCloseAsync();
+        await using var transaction = await BeginAndCloseAsync();
         var refusal = await Assert.ThrowsAsync<InvalidOperationException>(connection.OpenAsync);
         Assert.Contains("closed within a transaction", refusal.Message, StringComparison.Ordinal);
+
+        // Another request waits for the end of the transaction.
+        var opening = Bystanders.RunApartAsync(connection.OpenAsync);
+        await Eventually.Is(() => connection.State != System.Data.ConnectionState.Closed, "the attempt");
         Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        await opening;
 
-        async Task<TransactionBuilder> BeginAsync() => await client.Transactions.BeginAsync();
-
-        async Task EnlistAndCloseAsync()
+        async Task<TransactionBuilder> BeginAndCloseAsync()
         {
-            await (isMySql ? transaction.EnlistAsync(mysql) : transaction.EnlistAsync(postgres));
+            var begun = await workers.Client.Transactions.BeginAsync();
+            await (isMySql ? begun.EnlistAsync(mysql) : begun.EnlistAsync(postgres));
             await connection.CloseAsync();
+            return begun;
         }
     }
 

@@ -109,6 +109,7 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
             await SaveAsync(false, async (context, connection) =>
                 await context.Database.UseTransactionAsync(await transaction.EnlistAsync(connection)));
             await Bystanders.RunApartAsync(() => SaveAsync(true));
+            await Task.Run(() => SaveAsync(true));
             Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
         }
 

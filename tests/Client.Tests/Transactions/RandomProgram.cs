@@ -90,6 +90,13 @@ internal sealed class RandomProgram(
 
                 await (_random.Next(2) == 0 ? CommitAsync(default) : Task.CompletedTask);
                 break;
+            case 3:
+                var index = _random.Next(databases.Count);
+                await FaultAsync($"lent {index}", _connections[index].CloseAsync);
+                await Task.WhenAll(
+                    Bystanders.RunApartAsync(() => bystanders.WriteAsync(databases[index], _connections[index], null)),
+                    CommitAsync(default));
+                break;
             default:
                 await CommitAsync(default);
                 break;
@@ -184,10 +191,10 @@ internal sealed class RandomProgram(
                 }),
                 4 => FaultAsync("session ended", () => client.DisposeAsync().AsTask()),
                 < 8 => stepOfTheWay(),
-                < 10 => FaultAsync($"lent {index} with scope '{option}'", async () =>
+                < 10 when Transaction.Current is not null => FaultAsync($"lent {index}: '{option}'", async () =>
                 {
                     await connection.CloseAsync();
-                    await (option is not null && Transaction.Current is not null
+                    await (option is not null
                         ? bystanders.WriteAsync(database, connection, option)
                         : Bystanders.RunApartAsync(() => bystanders.WriteAsync(database, connection, option)));
                 }),

@@ -152,6 +152,54 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     }
 
     [Fact]
+    public async Task Next_holder_waits_until_a_prepared_transaction_is_rolled_back()
+    {
+        await using var client = await ConnectAsync();
+        await using var orders = await shop.Orders.OpenConnectionAsync();
+        var held = await AcquireAsync("lock", client);
+        await using var transaction = await client.Transactions.BeginAsync();
+        await transaction.Require(held).EnlistAsync(orders);
+        await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
+        var prepared = -1L;
+        transaction.Enlist(new SlowDatabase(() => Task.CompletedTask, OvertakeAsync)
+        {
+            DatabaseId = (await PreparedTransactionCommands.IdentifyAsync(orders, "''", default)).DatabaseId,
+            Server = (await PreparedTransactionCommands.IdentifyAsync(orders, "''", default)).Server,
+        });
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        Assert.Equal((0, (false, false)), (prepared, await shop.FindAsync(_order)));
+
+        async Task OvertakeAsync()
+        {
+            await Eventually.Is(async () => await shop.CountPreparedAsync() == 1, "the preparation");
+            await client.DisposeAsync();
+            await using var next = await AcquireAsync("lock", workers.Client).WaitAsync(Limit);
+            prepared = await shop.CountPreparedAsync();
+        }
+    }
+
+    [Fact]
+    public async Task Transaction_aborts_while_the_outcome_of_an_earlier_one_of_its_holding_is_unknown()
+    {
+        var client = workers.Client;
+        using var cancel = new CancellationTokenSource();
+        await using var held = await AcquireAsync("lock", client);
+        await using var first = await client.Transactions.BeginAsync();
+        var vote = new TaskCompletionSource();
+        first.Require(held).Enlist(new SlowDatabase(() => Task.CompletedTask, () => vote.Task));
+        var waiting = first.CommitAsync(cancel.Token);
+        await cancel.CancelAsync();
+        vote.SetResult();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => waiting);
+        Assert.Matches("^Aborted.*old values", $"{await CommitAsync()}");
+        Assert.IsType<TransactionOutcome.Committed>(await first.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await CommitAsync());
+
+        async Task<TransactionOutcome> CommitAsync() =>
+            await (await client.Transactions.BeginAsync()).Require(held).Tree("root").CommitAsync();
+    }
+
+    [Fact]
     public async Task Consecutive_scopes_of_a_holding_commit_and_leave_no_barrier()
     {
         await using var held = await AcquireAsync("lock", workers.Client);
@@ -209,12 +257,6 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             Assert.InRange(reported, 1, commits);
             Assert.Equal(requires, postgres == commits && mysql == commits);
         }
-
-        async Task<long> QueryAsync(string query)
-        {
-            await using var command = shop.Orders.CreateCommand(query);
-            return (long)(await command.ExecuteScalarAsync())!;
-        }
     }
 
     /// <summary>A holder loses the lock after its reads, and the next one increments. Returns the commits.</summary>
@@ -261,9 +303,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
                     program.Signal(Signals.Stop);
                     var holder = line.Split(": ")[1];
                     await Eventually.Is(async () => await workers.Client.ExistsAsync(holder) is null, "the expiry");
-
-                    // The suspension lasts while the next holder works.
-                    await Task.Delay(500);
+                    await WaitForNextHolderAsync(requires);
                     program.Signal(Signals.Continue);
                     await program.WriteLineAsync("continue");
                 }
@@ -274,6 +314,28 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             }
         }));
         return commits;
+    }
+
+    /// <summary>Waits until a later holder has committed, waits for a suspended one, or none is left.</summary>
+    private async Task WaitForNextHolderAsync(bool requires)
+    {
+        var count = $"SELECT count(*) FROM increments WHERE guarded = {requires}";
+        var blocked = "SELECT count(*) FROM pg_stat_activity "
+            + $"WHERE wait_event_type = 'Lock' AND query LIKE '%guarded = {requires}%'";
+        var before = await QueryAsync(count);
+        await Eventually.Is(
+            async () => await QueryAsync(count) > before || await QueryAsync(blocked) > 0
+                || await shop.MySql.CountAsync(
+                    "SELECT count(*) FROM information_schema.processlist "
+                    + $"WHERE time > 0 AND info LIKE 'UPDATE%guarded = {requires}'") > 0
+                || await workers.Client.ExistsAsync($"/counter-{requires}") is null or { NumChildren: 0 },
+            "the next holder");
+    }
+
+    private async Task<long> QueryAsync(string query)
+    {
+        await using var command = shop.Orders.CreateCommand(query);
+        return (long)(await command.ExecuteScalarAsync())!;
     }
 
     private Task<GrainKeeperClient> ConnectAsync() => GrainKeeperClient.ConnectAsync(workers.Server.ClientOptions);
@@ -300,14 +362,19 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         }
     }
 
-    private sealed class SlowDatabase(Func<Task> commit) : ITransactionResource
+    private sealed class SlowDatabase(Func<Task> commit, Func<Task>? prepare = null) : ITransactionResource
     {
         public string Name => "slow";
 
-        public string DatabaseId => Name;
+        public string DatabaseId { get; init; } = "slow";
 
-        public Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken) =>
-            Task.FromResult<string?>(null);
+        public string? Server { get; init; }
+
+        public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
+        {
+            await (prepare?.Invoke() ?? Task.CompletedTask);
+            return null;
+        }
 
         public Task CommitAsync(string branch, CancellationToken cancellationToken) => commit();
 

@@ -319,6 +319,10 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
     [InlineData("ROLLBACK", false, false)]
     [InlineData("ROLLBACK", true, false)]
     [InlineData("SAVEPOINT s|SELECT 1 / 0|ROLLBACK TO s", false, true)]
+    [InlineData("SAVEPOINT s|SELECT 1 / 0|ROLLBACK TO s", true, true)]
+    [InlineData("rollback; begin", false, false)]
+    [InlineData("SELECT 1; ROLLBACK AND CHAIN", false, false)]
+    [InlineData("SELECT '; rollback;', $a$; abort;$a$ -- ; rollback", false, true)]
     public async Task Scope_commits_all_or_nothing_although_a_repository_ignores_errors(
         string statements, bool filtersTraces, bool commits)
     {
@@ -389,6 +393,102 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
         Assert.Equal((false, true), await shop.FindAsync(_order));
     }
 
+    [Theory]
+    [InlineData("named pool", false)]
+    [InlineData("other pool", false)]
+    [InlineData("same pool", false)]
+    [InlineData("same pool", true)]
+    public async Task Connection_that_was_opened_before_the_scope_can_write_after_its_abort(string kind, bool closes)
+    {
+        var (client, lost) = (await ConnectAsync(), shop.NextOrder());
+        await using var other = new NpgsqlDataSourceBuilder(shop.TextOfPrimary("gk") + ";Application Name=audit")
+        {
+            Name = kind == "named pool" ? "audit" : null,
+        }.Build();
+        await using var log = await (kind == "same pool" ? shop.Stock : other).OpenConnectionAsync();
+        await using var stock = shop.Stock.CreateConnection();
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock]);
+            await stock.OpenAsync();
+            await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({lost})");
+            await (closes ? stock.DisposeAsync() : default);
+            Transaction.Current!.Rollback();
+            await TakeAsync(log);
+            Assert.Equal(TransactionStatus.Aborted, Transaction.Current.TransactionInformation.Status);
+        }
+
+        Assert.Equal(((false, true), (false, false)), (await shop.FindAsync(_order), await shop.FindAsync(lost)));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Abort_stops_a_COPY_without_a_trace_on_a_connection_that_was_not_passed(bool enlists)
+    {
+        var client = await ConnectAsync();
+        await using var source = new NpgsqlDataSourceBuilder($"{shop.TextOfPrimary("gk")};Enlist={enlists}")
+            .ConfigureTracing(t => t.ConfigureCopyOperationFilter(_ => false)).Build();
+        await using NpgsqlConnection passed = shop.Stock.CreateConnection(), own = source.CreateConnection();
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([passed]);
+            await own.OpenAsync();
+            own.EnlistTransaction(Transaction.Current);
+            await RollBackWithoutContextAsync(null);
+            await Assert.ThrowsAsync<TransactionAbortedException>(() => TakeAsync(own));
+            Assert.NotNull(await Record.ExceptionAsync(() => CopyAsync(own)));
+        }
+
+        Assert.Equal((false, false), await shop.FindAsync(_order));
+        await CopyAsync(own);
+        Assert.Equal((false, true), await shop.FindAsync(_order));
+    }
+
+    [Theory]
+    [InlineData(TransactionScopeOption.Suppress, false)]
+    [InlineData(TransactionScopeOption.Suppress, true)]
+    [InlineData(TransactionScopeOption.RequiresNew, false)]
+    public async Task Write_of_an_independent_scope_on_an_open_connection_of_the_outer_one_is_refused(
+        TransactionScopeOption option, bool copies)
+    {
+        var client = await ConnectAsync();
+        await using var stock = await shop.Stock.OpenConnectionAsync();
+        using var outer = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+        await client.Transactions.EnlistScopeAsync([stock]);
+        using (Bystanders.Scope(option))
+        {
+            await ShopDatabases.RunAsync(stock, "SELECT 'insert into' FROM taken WHERE false FOR UPDATE");
+            var refusal = await Assert.ThrowsAsync<InvalidOperationException>(
+                () => copies ? CopyAsync(stock) : TakeAsync(stock));
+            Assert.Contains("open another connection", refusal.Message, StringComparison.Ordinal);
+        }
+
+        outer.Complete();
+        Assert.Equal(copies ? null : typeof(TransactionAbortedException), Record.Exception(outer.Dispose)?.GetType());
+        Assert.Equal((0, (false, false)), (await shop.CountPreparedAsync(), await shop.FindAsync(_order)));
+        await TakeAsync(stock);
+    }
+
+    [Fact]
+    public async Task Suppressed_writes_on_other_connections_stay_although_the_scope_has_an_open_reader()
+    {
+        var client = await ConnectAsync();
+        await using var stock = await shop.Stock.OpenConnectionAsync();
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([stock]);
+            await using var query = new NpgsqlCommand("SELECT 1", stock);
+            await using var reader = await query.ExecuteReaderAsync();
+            using var outside = Bystanders.Scope(TransactionScopeOption.Suppress);
+            await using var other = await shop.Stock.OpenConnectionAsync();
+            await ShopDatabases.RunAsync(shop.Orders, $"INSERT INTO orders VALUES ({_order})");
+            await CopyAsync(other);
+        }
+
+        Assert.Equal((true, true), await shop.FindAsync(_order));
+    }
+
     [Fact]
     public async Task Abort_closes_an_open_reader_and_discards_its_session()
     {
@@ -444,6 +544,13 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
         {
             return Task.Run(() => transaction.Rollback(cause));
         }
+    }
+
+    private async Task CopyAsync(NpgsqlConnection stock)
+    {
+        await using var import = await stock.BeginBinaryImportAsync("COPY taken FROM STDIN (FORMAT BINARY)");
+        await import.WriteRowAsync(default, _order);
+        await import.CompleteAsync();
     }
 
     private Task TakeAsync(NpgsqlConnection stock) =>

@@ -1,6 +1,7 @@
 using System.Transactions;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.Logging.Abstractions;
 using Npgsql;
 
 namespace GrainKeeper.Client.Tests.Transactions;
@@ -179,6 +180,53 @@ public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
         foreach (var order in numbers)
         {
             await AssertOutcomeAsync(order, isCommitted: order != numbers[0]);
+        }
+    }
+
+    [Fact]
+    public async Task Decision_is_kept_for_a_database_that_was_not_passed_and_is_down()
+    {
+        var client = await ConnectAsync();
+        var store = client.EnlistedTransactions;
+        using var server = await ExternalStoreProcess.StartPostgresAsync(["max_prepared_transactions=5"]);
+        await using var source = NpgsqlDataSource.Create(
+            $"Host=127.0.0.1:{server.Port};Username=gk;Database=postgres;Gss Encryption Mode=Disable;Pooling=false");
+        var kept = await CommitAsync("down", server.Kill);
+        await server.StartAgainAsync();
+        var complete = await CommitAsync("up", () => { });
+        await Eventually.Is(
+            async () =>
+            {
+                Replica.Clock.Advance(TimeSpan.FromSeconds(1));
+                return await store.ReadAsync(complete, default) is null;
+            },
+            "the deletion of the complete scope's record");
+
+        Replica.Ahead = TimeSpan.FromDays(1);
+        await store.CreateAsync(new());
+        var worker = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        await using NpgsqlRecoverableDatabase passed = new(shop.Orders), other = new(source);
+        await worker.RecoverAsync(passed, [], default);
+        await Eventually.Is(
+            async () =>
+            {
+                await worker.RecoverAsync(other, [], default);
+                return (await other.ListAsync(kept, default)).Branches.Count == 0;
+            },
+            "the recovery");
+        await ShopDatabases.RunAsync(source, "SELECT FROM down, up");
+
+        async Task<string> CommitAsync(string table, Action afterDecision)
+        {
+            await using var orders = await shop.Orders.OpenConnectionAsync();
+            using var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled);
+            await client.Transactions.EnlistScopeAsync([orders]);
+            var transaction = Transaction.Current!;
+            transaction.EnlistVolatile(new ScopeNotification(() => { }, afterDecision), EnlistmentOptions.None);
+            await using var own = await source.OpenConnectionAsync();
+            await ShopDatabases.RunAsync(own, $"CREATE TABLE {table} ()");
+            scope.Complete();
+            return transaction.TransactionInformation.DistributedIdentifier.ToString();
         }
     }
 

@@ -9,9 +9,9 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// A persistent node in the queue of a lock, with the kind and the sequence number of the holder's node. The decision
-/// to commit creates it, and it is deleted when all participants have committed. So later contenders wait for the
-/// changes even if the holder's session ends, and that end waits for no database.
+/// A persistent node in the queue of a lock, with the kind and the sequence number of the holder's node. It is created
+/// before the program prepares its connections, or else by the decision, and is deleted when all participants have
+/// finished. So later contenders wait for them even if the holder's session ends, and that end waits for no database.
 /// </summary>
 /// <param name="Path">Its path below the chroot of the program.</param>
 /// <param name="Record">The record of the program's own connections; null without any.</param>
@@ -88,8 +88,10 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
     }
 
     /// <summary>Returns the operation that creates it.</summary>
-    public TreeOperation Create() => new TreeOperation.Create(
-        Path, JsonSerializer.SerializeToUtf8Bytes(this, CommitBarrierJson.Default.CommitBarrier));
+    public TreeOperation Create() => new TreeOperation.Create(Path, Encode());
+
+    /// <summary>Returns the operation that replaces its data.</summary>
+    public TreeOperation Update() => new TreeOperation.SetData(Path, Encode());
 
     /// <summary>Waits until its committed transaction has finished, or the wait is needless. Never throws.</summary>
     public async Task WaitUntilFinishedAsync(IProgramSession session, Func<bool> isNeedless)
@@ -106,6 +108,8 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
             }
         }
     }
+
+    private byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, CommitBarrierJson.Default.CommitBarrier);
 
     private async Task<bool> IsFinishedAsync(IGrainKeeperClient client, string path, CancellationToken token)
     {

@@ -31,6 +31,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     // Measured: scopes gain nothing from groups, because they wait for the creation of their record.
     private readonly RecordWriteGroups? _groups = transaction is null ? null : client.WriteGroups;
     private Task<string>? _creating;
+    private volatile string? _sentId;
+    private Task<TransactionNo?>? _storing;
     private Task _creationGroup = Task.CompletedTask;
     private int _storedDatabases;
     private Task _writing = Task.CompletedTask;
@@ -53,6 +55,9 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
     /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
     public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
+
+    /// <summary>Whether a scope may have a prepared transaction in a database that was not enlisted.</summary>
+    public bool HasUnlistedDatabases { get; set; }
 
     /// <summary>The commit or rollback of the databases, once the outcome is known.</summary>
     public Task Finishing { get; private set; } = Task.CompletedTask;
@@ -134,6 +139,10 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         return transaction is null ? _committing : WaitAsync(_committing, cancellationToken);
     }
 
+    /// <summary>Stores all that must exist before a connection is prepared: the record and the barriers.</summary>
+    /// <returns>The reason for an abort, or null.</returns>
+    public Task<TransactionNo?> StoreAsync() => _storing ??= StoreOnceAsync();
+
     /// <inheritdoc cref="RequiredHoldings.NoteIfUnfinished"/>
     public void NoteIfUnfinished() => Required.NoteIfUnfinished(client);
 
@@ -174,6 +183,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         finally
         {
             await _gate.CloseAsync().ConfigureAwait(false);
+            Required.NoteWaitEnded();
         }
     }
 
@@ -200,13 +210,25 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         await _creationGroup.ConfigureAwait(false);
         var record = _record;
         _storedDatabases = record.Databases.Count;
-        return await _store.CreateAsync(record).ConfigureAwait(false);
+        return await _store.CreateAsync(record, id => _sentId = id).ConfigureAwait(false);
     }
 
     /// <summary>Adds the databases that the stored record lacks.</summary>
     private async Task WriteAsync(Task<string> creating, Task before)
     {
         await before.ConfigureAwait(false);
+        if (!creating.IsCompleted && _sentId is { } sent)
+        {
+            // The session executes this after the creation. If that is repeated with another id, so is this write.
+            var early = _record;
+            var writing = _store.WriteAsync(sent, early, version: 0);
+            await writing.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (await creating.ConfigureAwait(false) == sent && writing.IsCompletedSuccessfully)
+            {
+                _storedDatabases = early.Databases.Count;
+            }
+        }
+
         var id = await creating.ConfigureAwait(false);
         if (_record is var record && record.Databases.Count > _storedDatabases)
         {
@@ -215,27 +237,40 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
     }
 
-    private async Task<TransactionOutcome> PrepareAndDecideAsync(IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
+    private async Task<TransactionNo?> StoreOnceAsync()
     {
-        _trace?.Enter("Prepare");
-        string id;
         try
         {
             _ = _groups?.Block(_creationGroup);
-            id = await _creating!.ConfigureAwait(false);
+            var id = await _creating!.ConfigureAwait(false);
             await _writing.ConfigureAwait(false);
+            _refusal ??= Required.Objection is { } stale ? new TransactionNo("tree." + client.Tree, stale) : null;
+            if (_refusal is not null || Required.Paths.Count == 0)
+            {
+                return _refusal;
+            }
+
+            Required.UseBarriers(id, null);
+            _record = _record with { Barriers = Required.Barriers };
+            TreeOperation[] all = [.. EnlistedTransactionStore.Amend(id, _record), .. Required.Operations];
+            var result = await client.Client.MultiAsync(all).ConfigureAwait(false);
+            return result.Succeeded ? null : Explain(result, all);
         }
         catch (Exception e) when (e is GrainKeeperException or FormatException or ObjectDisposedException)
         {
-            return await AbortAsync([new TransactionNo("tree." + client.Tree, e.Message)], isPrepared: false).ConfigureAwait(false);
+            return new TransactionNo("tree." + client.Tree, e.Message);
         }
+    }
 
-        _refusal ??= Required.Objection is { } stale ? new TransactionNo("tree." + client.Tree, stale) : null;
-        if (_refusal is not null)
+    private async Task<TransactionOutcome> PrepareAndDecideAsync(IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
+    {
+        _trace?.Enter("Prepare");
+        if (await StoreAsync().ConfigureAwait(false) is { } refusal)
         {
-            return await AbortAsync([_refusal], isPrepared: transaction is null).ConfigureAwait(false);
+            return await AbortAsync([refusal], isPrepared: transaction is null).ConfigureAwait(false);
         }
 
+        var id = await _creating!.ConfigureAwait(false);
         var votes = await _gate.RunAsync(async () =>
         {
             using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
@@ -259,10 +294,9 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             return await AbortAsync(refusals, isPrepared: true).ConfigureAwait(false);
         }
 
-        Required.UseBarriers(id, submit is null ? null : transaction);
         _record = _record with
         {
-            Barriers = Required.Barriers,
+            HasUnlistedDatabases = HasUnlistedDatabases,
             Databases = [.. _record.Databases.Select(d => d with { Xids = [.. _resources.Zip(votes).Where(r => r.First.DatabaseId == d.Id && r.Second.Xid is not null).Select(r => r.Second.Xid!)] })],
         };
         _decidedAt = _time.GetTimestamp();
@@ -314,8 +348,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
     private async Task<TransactionOutcome> DecideAsync(string id, IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit, bool isRepeated)
     {
-        IReadOnlyList<TreeOperation> all =
-            [.. EnlistedTransactionStore.Commit(id, _record), .. Required.Operations, .. operations];
+        var required = Required.Decide(submit is null ? null : transaction);
+        TreeOperation[] all = [.. EnlistedTransactionStore.Commit(id, _record), .. required, .. operations];
         try
         {
             if (submit is null)
@@ -410,6 +444,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     {
         var id = _creating is { IsCompletedSuccessfully: true } ? _creating.Result : null;
         _trace?.Enter("Rollback");
+        Required.NoteFinished();
         await UnlessScopeAsync(AbortAllAsync).ConfigureAwait(false);
         return new TransactionOutcome.Aborted(
             Id, votes, votes.Count > 0 ? string.Join("; ", votes.Select(v => $"{v.Participant}: {v.Reason}")) : "the transaction was disposed of");
@@ -423,6 +458,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             EndTrace(nameof(TransactionOutcome.Aborted));
             if (isFinished && _creating is not null)
             {
+                await (_storing ?? Task.CompletedTask).ConfigureAwait(false);
+                Required.DeleteBarriers(client);
                 _ = CleanAsync(_creating, (store, ended, token) => store.RemoveAsync(ended, token));
             }
 
@@ -487,9 +524,13 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private async Task DeleteLaterAsync(string id)
     {
         var finished = _record with { Decision = EnlistedTransactionRecord.Commit, Databases = [.. _record.Databases.Select(d => d with { IsFinished = true })] };
+        finished = finished with { HasUnlistedDatabases = HasUnlistedDatabases };
         await client.TransactionCleaner.RunAsync(id, (store, ended, token) => store.ReplaceAsync(ended, finished, token)).ConfigureAwait(false);
         await client.DelayAsync(ScopeLifetime).ConfigureAwait(false);
-        await client.TransactionCleaner.RunAsync(id, DeleteAsync).ConfigureAwait(false);
+        if (!HasUnlistedDatabases)
+        {
+            await client.TransactionCleaner.RunAsync(id, DeleteAsync).ConfigureAwait(false);
+        }
     }
 
     private async Task DeleteInGroupAsync(string id)

@@ -29,6 +29,9 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     // TransactionScope: the program does not delete the scope's record, and its own worker stops before OutcomeLifetime has passed.
     private static readonly TimeSpan RecordLifetime = TimeSpan.FromHours(1);
 
+    // The same for a scope with a database that its record does not list: no worker can know when that has finished.
+    private static readonly TimeSpan UnlistedLifetime = TimeSpan.FromDays(30);
+
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1.5);
 
     // Workers skip transactions that were prepared less than this long ago, because a running program finishes them itself.
@@ -178,6 +181,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var latest = all.Select(t => t.Changed).DefaultIfEmpty().Max();
         var outdated = finished.Where(t => t.State == EnlistedTransactionState.Aborted || latest - t.Changed > RecordLifetime
             || (_finished.TryGetValue(t.Id, out var known) && _time.GetElapsedTime(known.Since) > OutcomeLifetime));
+        outdated = outdated.Where(t => !t.Record.HasUnlistedDatabases || latest - t.Changed > UnlistedLifetime);
         foreach (var some in outdated.Chunk(DeleteBatchSize))
         {
             await Task.WhenAll(some.Select(t => _store.DeleteAsync(t.Id, t.Version, cancellationToken))).ConfigureAwait(false);
@@ -391,6 +395,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         if (!isCommitted && record.Databases.All(d => d.IsFinished))
         {
             await _store.DeleteAsync(transaction.Id, transaction.Version, cancellationToken).ConfigureAwait(false);
+            await TryClearBarriersAsync(transaction, cancellationToken).ConfigureAwait(false);
             return;
         }
 

@@ -43,10 +43,11 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
     /// <summary>Creates the record and the owner node of a new transaction.</summary>
     /// <param name="record">The content.</param>
+    /// <param name="sent">Receives the id of each attempt when its request is queued.</param>
     /// <returns>The transaction's id.</returns>
     /// <exception cref="GrainKeeperException">The record cannot be created.</exception>
     /// <remarks>It cannot be cancelled, because the caller has to remove the record.</remarks>
-    public async Task<string> CreateAsync(EnlistedTransactionRecord record)
+    public async Task<string> CreateAsync(EnlistedTransactionRecord record, Action<string>? sent = null)
     {
         if (cleaner?.IsFull == true)
         {
@@ -62,6 +63,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
             // This request runs after the multi. Its reply shows whether the parent still has the ACL and the prefix that the multi used.
             var checking = client.ExistsAsync(Root, null, ReadConsistency.Sequential);
+            sent?.Invoke(id);
             MultiResult created;
             Stat? stat;
             try
@@ -110,6 +112,10 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             return;
         }
     }
+
+    /// <summary>Returns the operations that replace the content of a record while the transaction is open.</summary>
+    public static IReadOnlyList<TreeOperation> Amend(string id, EnlistedTransactionRecord record) =>
+        [new TreeOperation.Check($"{PathOf(id)}/{Owner}", -1), new TreeOperation.SetData(PathOf(id), record.Encode())];
 
     /// <summary>Returns the operations that commit the transaction, if they succeed together with the transaction's other operations.</summary>
     public static IReadOnlyList<TreeOperation> Commit(string id, EnlistedTransactionRecord record) =>

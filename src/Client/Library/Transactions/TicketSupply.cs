@@ -8,7 +8,7 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 internal sealed class TicketSupply(TimeProvider time)
 {
-    /// <summary>A client that begins fewer transactions within <see cref="Lifetime"/> requests no spare ids.</summary>
+    /// <summary>A client that begins fewer transactions within <see cref="Lifetime"/> is not busy.</summary>
     public const int MinDemand = 12;
 
     private static readonly TimeSpan Lifetime = TimeSpan.FromMilliseconds(TransactionAnswer.SpareIdLifetime);
@@ -20,6 +20,13 @@ internal sealed class TicketSupply(TimeProvider time)
     private int _calls;
     private bool _isBusy;
     private bool _isRefilling;
+    private volatile bool _needsCoordinator = true;
+
+    /// <summary>
+    /// Notes the kind of the latest commit. Without a coordinator on the servers an id is only a name, and that of a
+    /// former leader does no harm. So a single caller with such transactions gets spare ids too.
+    /// </summary>
+    public void NoteCommit(bool needsCoordinator) => _needsCoordinator = needsCoordinator;
 
     /// <summary>Returns a spare id, or null if the caller must allocate one and call <see cref="EndCall"/>.</summary>
     /// <param name="wanted">The number of spare ids to request.</param>
@@ -42,6 +49,11 @@ internal sealed class TicketSupply(TimeProvider time)
             var batch = Math.Min(_lastDemand / 2, TransactionAnswer.MaxSpareIds);
             _isBusy = _lastDemand >= MinDemand && (_isBusy || _calls > 0);
             wanted = _isBusy && !_isRefilling && _spare.Count <= batch / 2 ? batch : 0;
+            if (!_needsCoordinator && !_isBusy && !_isRefilling && _spare.Count == 0)
+            {
+                wanted = Math.Min(_lastDemand, TransactionAnswer.MaxSpareIds);
+            }
+
             if (wanted == 0 && _spare.TryDequeue(out var next))
             {
                 return next.Answer;

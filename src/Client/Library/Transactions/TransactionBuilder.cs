@@ -174,6 +174,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
 
         _submitted = true;
         Flow.End();
+        _client.NoteCommit(_settings.Home, needsCoordinator: _enlisted is null || HasOtherParticipants);
         if (_enlisted is null)
         {
             return _required.Paths.Count == 0
@@ -214,16 +215,29 @@ public sealed class TransactionBuilder : IAsyncDisposable
         }
 
         _participants[OwnTree] = Encode(_client.Tree, [.. _required.Operations, .. _ownOperations]);
-        var outcome = await CommitOnServersAsync(token).ConfigureAwait(false);
-        if (outcome is TransactionOutcome.Committed)
+        try
         {
-            await _required.ClearBarriersAsync(_client.Session!, _settings.Timeout, token).ConfigureAwait(false);
-            _required.NoteIfUnfinished(_client.Session!);
-        }
+            var outcome = await CommitOnServersAsync(token).ConfigureAwait(false);
+            if (outcome is TransactionOutcome.Committed)
+            {
+                await _required.ClearBarriersAsync(_client.Session!, _settings.Timeout, token).ConfigureAwait(false);
+                _required.NoteIfUnfinished(_client.Session!);
+            }
+            else if (outcome is TransactionOutcome.Aborted aborted)
+            {
+                _required.NoteFinished();
+                return new TransactionOutcome.Aborted(Id, aborted.Votes, _required.Objection ?? aborted.Reason);
+            }
 
-        return outcome is TransactionOutcome.Aborted aborted && _required.Objection is { } objection
-            ? new TransactionOutcome.Aborted(Id, aborted.Votes, objection)
-            : outcome;
+            return outcome;
+        }
+        finally
+        {
+            if (_mayRun)
+            {
+                _required.NoteWaitEnded();
+            }
+        }
     }
 
     private async Task<TransactionOutcome> CommitOnServersAsync(CancellationToken cancellationToken)

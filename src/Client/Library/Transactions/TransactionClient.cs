@@ -238,6 +238,10 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         }
     }
 
+    /// <inheritdoc cref="TicketSupply.NoteCommit"/>
+    internal void NoteCommit(string home, bool needsCoordinator) =>
+        _supplies.GetValueOrDefault(home)?.NoteCommit(needsCoordinator);
+
     private async Task<TransactionBuilder> BeginInFlowAsync(
         TransactionFlow flow, TransactionSettings? settings, CancellationToken cancellationToken)
     {

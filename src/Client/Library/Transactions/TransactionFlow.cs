@@ -10,7 +10,10 @@ internal sealed class TransactionFlow
     // A flow may begin transactions that it never ends.
     private const int MaxOpen = 64;
     private static readonly AsyncLocal<TransactionFlow[]?> _current = new();
-    private volatile bool _hasEnded;
+    private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    /// <summary>Completes when the transaction gets no further statements.</summary>
+    public Task Ended => _ended.Task;
 
     /// <summary>Whether the caller belongs to the flow.</summary>
     public bool IsCurrent => _current.Value?.Contains(this) == true;
@@ -18,31 +21,32 @@ internal sealed class TransactionFlow
     /// <summary>Marks the caller of <c>BeginAsync</c>, until the nearest async method returns.</summary>
     public TransactionFlow Enter()
     {
-        _current.Value = [.. (_current.Value ?? []).Where(f => !f._hasEnded).TakeLast(MaxOpen), this];
+        _current.Value = [.. (_current.Value ?? []).Where(f => !f.Ended.IsCompleted).TakeLast(MaxOpen), this];
         return this;
     }
 
     /// <summary>Notes that the transaction gets no further statements.</summary>
-    public void End() => _hasEnded = true;
+    public void End() => _ended.TrySetResult();
 }
 
 /// <summary>Decides whether an enlisted connection may be opened again before its transaction has ended.</summary>
 /// <param name="flow">The flow of the transaction; null if it is unknown.</param>
 internal sealed class ReopeningRule(TransactionFlow? flow)
 {
-    private bool? _wasClosedInFlow;
+    private static readonly TimeSpan WaitLimit = TimeSpan.FromSeconds(2);
 
-    /// <summary>
-    /// Whether the caller is another request. A missing mark proves that only if the code that has closed the
-    /// connection had the mark.
-    /// </summary>
-    public bool IsNextUser => _wasClosedInFlow == true && !flow!.IsCurrent;
+    /// <summary>Returns whether a pool has passed the connection to another user; null if that is unknown.</summary>
+    public Func<bool>? HasNextUser { get; set; }
 
-    /// <summary>Returns the error for all other callers.</summary>
+    /// <summary>Returns the error for callers that are not admitted.</summary>
     public static InvalidOperationException Refusal(string database) => new(
         $"the connection to {database} was closed within a transaction, which cannot commit any longer: "
         + "dispose of the transaction before you open the connection again");
 
-    /// <summary>Notes that the caller has closed the connection.</summary>
-    public void OnClosed() => _wasClosedInFlow ??= flow?.IsCurrent == true;
+    /// <summary>
+    /// Returns whether the caller may open the connection. A caller without the flow's mark may be another request, or
+    /// the owner of the transaction, so it is blocked until the transaction ends, for at most two seconds.
+    /// </summary>
+    public bool Admit() =>
+        HasNextUser?.Invoke() == true || (flow is { IsCurrent: false } && flow.Ended.Wait(WaitLimit));
 }

@@ -1,7 +1,7 @@
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Counts the transactions of one holding that were reported as committed before all their changes were visible. Their
+/// Counts the transactions of one holding whose changes can become visible after their commit has returned. Their
 /// barriers stop other contenders, but the holder itself could read old values. Thread-safe.
 /// </summary>
 internal sealed class UnfinishedCommits

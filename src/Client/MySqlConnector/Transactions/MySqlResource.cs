@@ -64,6 +64,7 @@ internal sealed class MySqlResource(
             {
                 // The driver creates its object only with a local transaction, which the branch then replaces.
                 Local = await connection.BeginTransactionAsync(local, token).ConfigureAwait(false);
+                PooledContexts.Observe(Local, Reopening);
                 begin = "ROLLBACK; " + begin;
             }
 
@@ -236,7 +237,7 @@ internal sealed class MySqlResource(
 
     private void Observe(object sender, StateChangeEventArgs change)
     {
-        if (change.CurrentState == ConnectionState.Connecting && !Reopening.IsNextUser)
+        if (change.CurrentState == ConnectionState.Connecting && !Reopening.Admit())
         {
             // The statements of a new session would commit by themselves, although the transaction aborts.
             connection.Close();
@@ -246,7 +247,6 @@ internal sealed class MySqlResource(
         if (_hasSession)
         {
             _hasSession = false;
-            Reopening.OnClosed();
 
             // The driver keeps this object if its ROLLBACK has failed, and would refuse all later commands.
             Local?.Dispose();

@@ -197,11 +197,8 @@ internal sealed class NpgsqlResource : ITransactionResource
     private void Observe(object sender, StateChangeEventArgs change)
     {
         _wasClosed = true;
-        if (change.CurrentState != ConnectionState.Open)
-        {
-            Reopening.OnClosed();
-        }
-        else if (!Reopening.IsNextUser && System.Transactions.Transaction.Current is null)
+        if (change.CurrentState == ConnectionState.Open
+            && System.Transactions.Transaction.Current is null && !Reopening.Admit())
         {
             throw ReopeningRule.Refusal(Name);
         }

@@ -30,15 +30,53 @@ public static class NpgsqlScopeExtensions
     /// <param name="connections">
     /// The connections, open or closed; all of them are enlisted. A further call, as in a nested scope, adds to them.
     /// If the scope uses a database that is not listed, and that database is on the same server as a listed one, the
-    /// scope aborts. If it is on another server, its changes can be lost although the other databases commit.
+    /// scope aborts. If it is on another server, a worker that knows it can finish it for 30 days.
     /// </param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     /// <exception cref="InvalidOperationException">No scope is active, another resource already controls its commit, or the client has no session.</exception>
     /// <exception cref="NpgsqlException">A database is not available.</exception>
-    public static async Task EnlistScopeAsync(this ITransactions transactions, IReadOnlyCollection<NpgsqlConnection> connections, CancellationToken cancellationToken = default)
+    public static Task EnlistScopeAsync(
+        this ITransactions transactions,
+        IReadOnlyCollection<NpgsqlConnection> connections,
+        CancellationToken cancellationToken = default)
+    {
+        // An async method could not mark its caller.
+        var enlisting = EnlistAsync(transactions, connections, cancellationToken);
+        if (!enlisting.IsFaulted)
+        {
+            ScopeGuard.Enter(Transaction.Current!);
+        }
+
+        return enlisting;
+    }
+
+    /// <summary>
+    /// Makes a scope commit only while a lock, permit or leadership is held, like
+    /// <see cref="TransactionBuilder.Require"/>. Call it after <see cref="EnlistScopeAsync"/>.
+    /// </summary>
+    /// <param name="transaction">The scope's transaction, <see cref="Transaction.Current"/>.</param>
+    /// <param name="held">The holding, in the tree and chroot of the client that controls the scope.</param>
+    /// <exception cref="InvalidOperationException">GrainKeeper does not control the transaction.</exception>
+    /// <exception cref="TransactionAbortedException">The transaction has aborted.</exception>
+    public static void Require(this Transaction transaction, Holding held)
+    {
+        ArgumentNullException.ThrowIfNull(transaction);
+        ArgumentNullException.ThrowIfNull(held);
+        var committer = ScopeCommitter.Find(transaction)
+            ?? throw (transaction.TransactionInformation.Status == TransactionStatus.Aborted
+                ? new TransactionAbortedException()
+                : new InvalidOperationException("GrainKeeper does not control the scope: call EnlistScopeAsync first"));
+        committer.Require(held);
+    }
+
+    private static async Task EnlistAsync(
+        ITransactions transactions,
+        IReadOnlyCollection<NpgsqlConnection> connections,
+        CancellationToken cancellationToken)
     {
         ArgumentNullException.ThrowIfNull(connections);
-        var scope = Transaction.Current ?? throw new InvalidOperationException("no TransactionScope is active here: create one with TransactionScopeAsyncFlowOption.Enabled first");
+        var scope = Transaction.Current ?? throw new InvalidOperationException(
+            "no TransactionScope is active here: create one with TransactionScopeAsyncFlowOption.Enabled first");
         if (connections.Count == 0)
         {
             throw new ArgumentException("name the connections that the scope uses", nameof(connections));
@@ -80,25 +118,6 @@ public static class NpgsqlScopeExtensions
             throw;
         }
     }
-
-    /// <summary>
-    /// Makes a scope commit only while a lock, permit or leadership is held, like
-    /// <see cref="TransactionBuilder.Require"/>. Call it after <see cref="EnlistScopeAsync"/>.
-    /// </summary>
-    /// <param name="transaction">The scope's transaction, <see cref="Transaction.Current"/>.</param>
-    /// <param name="held">The holding, in the tree and chroot of the client that controls the scope.</param>
-    /// <exception cref="InvalidOperationException">GrainKeeper does not control the transaction.</exception>
-    /// <exception cref="TransactionAbortedException">The transaction has aborted.</exception>
-    public static void Require(this Transaction transaction, Holding held)
-    {
-        ArgumentNullException.ThrowIfNull(transaction);
-        ArgumentNullException.ThrowIfNull(held);
-        var committer = ScopeCommitter.Find(transaction)
-            ?? throw (transaction.TransactionInformation.Status == TransactionStatus.Aborted
-                ? new TransactionAbortedException()
-                : new InvalidOperationException("GrainKeeper does not control the scope: call EnlistScopeAsync first"));
-        committer.Require(held);
-    }
 }
 
 /// <summary>
@@ -134,10 +153,38 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         coordinator.CheckPrepared = CheckOtherSessionsAsync;
     }
 
-    private ScopeStatements Statements => _named.Statements;
+    /// <summary>What the guard has seen.</summary>
+    public ScopeStatements Statements => _named.Statements;
+
+    /// <summary>Why the scope must not commit; otherwise null.</summary>
+    public string? Objection { get; set; }
+
+    /// <summary>Whether the transaction has aborted before anything was prepared.</summary>
+    public bool HasAborted { get; private set; }
+
+    /// <summary>Whether the scope that has called <c>EnlistScopeAsync</c> is still running.</summary>
+    public bool IsOpen => !HasAborted && _preparingThread == 0 && IsAmbientIn(_caller);
+
+    /// <summary>Whether a statement or reader occupies a passed connection.</summary>
+    public bool IsBusy => _connections.Any(c => c.Value.IsBusy);
 
     /// <summary>Returns the committer of a transaction that has not ended, or null.</summary>
     public static ScopeCommitter? Find(Transaction transaction) => _active.GetValueOrDefault(transaction);
+
+    /// <summary>After an abort: whether the caller's statement may be on a connection of the scope.</summary>
+    public bool MayUse(string? pool) => Statements.WasEnlisted(pool) || _connections.Any(c => c.Value.RunsUnenlisted);
+
+    /// <summary>Whether a passed connection is open in the scope with a session.</summary>
+    public bool Has(string database, int session) => _connections.Any(c => c.Value.Has(database, session));
+
+    /// <summary>Runs <see cref="NpgsqlScopeResource.CancelCopyAsync"/> on all servers. Never throws.</summary>
+    public void CancelCopy(long size)
+    {
+        using var limit = new CancellationTokenSource(FinishLimit);
+        var token = limit.Token;
+        Task.Run(() => Task.WhenAll(_resources.Select(r => r.CancelCopyAsync(size, token))))
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing).GetAwaiter().GetResult();
+    }
 
     /// <summary>Adds a connection, unless it was added before. Nested scopes may call this concurrently.</summary>
     public async Task AddAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
@@ -197,17 +244,17 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
                 + "call EnlistScopeAsync before the first connection is opened in the scope");
         }
 
-        ScopeGuard.Add(_transaction, Statements);
+        ScopeGuard.Add(_transaction, this);
         _transaction.GetPromotedToken();
 
         // .NET notifies the first of these enlistments before those of Npgsql.
         _transaction.EnlistVolatile(
-            new ScopeNotification(BeforePreparing, BeginFinishing, Abort),
+            new ScopeNotification(BeforePreparing, BeginCommitting, Abort),
             EnlistmentOptions.EnlistDuringPrepareRequired);
         _transaction.EnlistVolatile(new ScopeNotification(BeginPreparing), EnlistmentOptions.None);
         _transaction.TransactionCompleted += (_, _) =>
         {
-            Statements.HasEnded = true;
+            Statements.End();
             ForEach(_connections.Values, c => c.Detach());
             ForEach(_connections.Values, c => c.Restore());
         };
@@ -226,6 +273,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     {
         _active.TryRemove(_transaction, out _);
         _ = EndCoordinatorAsync();
+        ScopeGuard.EndCounting(Statements);
         singlePhaseEnlistment.Aborted();
     }
 
@@ -234,6 +282,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     public void SinglePhaseCommit(SinglePhaseEnlistment singlePhaseEnlistment)
     {
         _active.TryRemove(_transaction, out _);
+        ScopeGuard.EndCounting(Statements);
         var outcome = Task.Run(CommitAsync).GetAwaiter().GetResult();
         while (outcome is TransactionOutcome.InDoubt && !_coordinator.IsForgotten)
         {
@@ -251,6 +300,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
                 singlePhaseEnlistment.Aborted(new TransactionAbortedException(aborted.Reason));
                 break;
             default:
+                _coordinator.Required.NoteWaitEnded();
                 singlePhaseEnlistment.InDoubt(new TransactionInDoubtException(((TransactionOutcome.InDoubt)outcome).Reason));
                 break;
         }
@@ -286,18 +336,22 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     {
         _preparingThread = Environment.CurrentManagedThreadId;
         ForEach(_connections.Values, c => c.Detach());
+        if (_coordinator.Required.Paths.Count > 0)
+        {
+            // The decision reports a failure.
+            Task.WaitAny(Task.Run(_coordinator.StoreAsync));
+        }
+
+        ScopeGuard.BeginCounting(Statements);
     }
 
     /// <summary>Finds sessions that were not passed, and for which Npgsql has prepared nothing.</summary>
     private async Task<string?> CheckOtherSessionsAsync(CancellationToken token)
     {
-        if (Statements.HasUnexplainedError)
-        {
-            await Task.WhenAll(_resources.Select(r => r.FindForeignSessionsAsync(_id, token))).ConfigureAwait(false);
-        }
-
-        var isLost = Statements.HasUnexplainedError;
-        if (!isLost && Statements.HasUnpreparedSessions)
+        _coordinator.HasUnlistedDatabases = Statements.HasUnpreparedSessions;
+        var isLost = Statements.HasRestartedSession
+            || (_coordinator.HasUnlistedDatabases && Statements.HasUnexplainedError);
+        if (!isLost && _coordinator.HasUnlistedDatabases)
         {
             var checks = _resources.Select(r => r.HasEmptyPreparationAsync(_id, token));
             isLost = (await Task.WhenAll(checks).ConfigureAwait(false)).Contains(true);
@@ -306,13 +360,26 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         return isLost
             ? "a statement has failed or ended its transaction, so PostgreSQL may have rolled back the changes of a "
                 + "connection: do not complete a scope after an error"
-            : null;
+            : Objection;
     }
 
-    private void BeginFinishing() => ScopeGuard.BeginFinishing(Statements);
+    private void BeginCommitting()
+    {
+        ScopeGuard.BeginFinishing(Statements);
+        if (_coordinator.HasUnlistedDatabases)
+        {
+            AppDomain.CurrentDomain.FirstChanceException += ScopeGuard.OnException;
+        }
+    }
 
     private void EndCommitting()
     {
+        if (_coordinator.HasUnlistedDatabases)
+        {
+            AppDomain.CurrentDomain.FirstChanceException -= ScopeGuard.OnException;
+            _coordinator.HasUnlistedDatabases = Statements.IsLeftPrepared;
+        }
+
         EndFinishing();
         _coordinator.NoteIfUnfinished();
     }
@@ -320,7 +387,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     // The program expects that its changes are visible, and its locks released, when the scope has ended.
     private void EndFinishing()
     {
-        Statements.HasEnded = true;
+        Statements.End();
         _outside?.Dispose();
         if (Statements.IsLeftPrepared || _coordinator.Required.Barriers is not null)
         {
@@ -341,11 +408,14 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         {
             // The guard cannot see statements that lack the ambient transaction, or a COPY without a trace.
             var isEarly = IsAmbientIn(ExecutionContext.Capture()) || IsAmbientIn(_caller) || HasTimedOut();
+            HasAborted = true;
             EndSessions([.. _connections.Values.Where(c => isEarly || c.IsBusy)]);
+            ForEach(isEarly ? _connections.Values : [], c => c.EndClosedSessions());
+            ScopeGuard.BeginCounting(Statements);
             return;
         }
 
-        BeginFinishing();
+        ScopeGuard.BeginFinishing(Statements);
 
         // Npgsql's connection for the rollback would join an outer scope, and make that transaction fail.
         _outside = _preparingThread == Environment.CurrentManagedThreadId ? ScopeGuard.Suppress() : null;

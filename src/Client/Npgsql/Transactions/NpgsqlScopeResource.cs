@@ -67,7 +67,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         }
 
         var prepared = listing.Of(_database);
-        _named.Statements.AddPrepared(_database.Address, prepared.Keys);
+        _named.Statements.AddPrepared(_database, prepared.Keys);
         (_xids, _hasStandby) = ([.. prepared.Values], listing.HasStandby);
         return sessions.All(prepared.ContainsKey)
             ? sessions.Select(s => prepared[s]).FirstOrDefault()
@@ -99,21 +99,19 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     }
 
     /// <summary>
-    /// Notes the sessions of this server that are certainly not enlisted: their last statement is visible, and is not
-    /// Npgsql's PREPARE TRANSACTION. A pooler reports process ids of its own, so nothing is known behind one.
+    /// Cancels the COPY that a request of a known size has just begun outside of any transaction, if there is one. The
+    /// caller keeps it from sending data. A COPY of this host with the same size and state is cancelled too.
     /// </summary>
-    public Task FindForeignSessionsAsync(Guid id, CancellationToken token) => _observers.UseAsync(
-        async observer =>
-        {
-            var query = "SELECT datname::text, pid FROM pg_stat_activity WHERE datname IS NOT NULL "
-                + $"AND state <> 'disabled' AND NOT starts_with(query, 'PREPARE TRANSACTION ''{id}/') "
-                + string.Create(CultureInfo.InvariantCulture, $"AND pg_backend_pid() = {observer.ProcessID}");
-            var results = await PreparedTransactionCommands.QueryAsync(observer, [query], token).ConfigureAwait(false);
-            _named.Statements.AddForeign(results[0].Select(
-                row => (ScopeStatements.AddressOf(observer.Host, observer.Port, (string)row[0]), (int)row[1])));
-            return true;
-        },
-        token);
+    public Task CancelCopyAsync(long size, CancellationToken token)
+    {
+        // A request has six bytes besides its text, of which the server shows 1 KiB by default.
+        var query = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity JOIN pg_stat_progress_copy USING (pid) "
+            + "WHERE command = 'COPY FROM' AND bytes_processed = 0 AND xact_start = query_start "
+            + "AND client_addr IS NOT DISTINCT FROM inet_client_addr() "
+            + "AND least(octet_length(query), 1000) = "
+            + Math.Min(size - 6, 1000).ToString(CultureInfo.InvariantCulture);
+        return _observers.UseAsync(observer => PreparedTransactionCommands.QueryAsync(observer, [query], token), token);
+    }
 
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)
     {
@@ -174,7 +172,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         async Task<bool> TryAsync(NpgsqlConnection observer)
         {
             var prepared = (await ListAsync(observer, branch, token).ConfigureAwait(false)).Of(_database);
-            if (!_named.Statements.HasEnded && Stopwatch.GetElapsedTime(began) < HeadStart)
+            if (!_named.Statements.Ended.IsCompleted && Stopwatch.GetElapsedTime(began) < HeadStart)
             {
                 return prepared.Count == 0;
             }

@@ -48,6 +48,7 @@ public static class NpgsqlTransactionExtensions
 
             resource = await NpgsqlResource.BeginAsync(connection, local, cancellationToken).ConfigureAwait(false);
             resource.Reopening = new ReopeningRule(transaction.Flow);
+            PooledContexts.Observe(local, resource.Reopening);
             transaction.Enlist(resource);
             return local;
         }

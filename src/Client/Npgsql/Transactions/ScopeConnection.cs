@@ -25,7 +25,11 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     // Keeps the connection from reaching its next user while an abort uses it.
     private readonly Lock _aborting = new();
     private readonly HashSet<int> _sessions = [];
+
+    // The program may dispose of its connection before the end of the scope.
+    private readonly ICloneable _template = (ICloneable)((ICloneable)connection).Clone();
     private volatile bool _isEnlisted;
+    private (string Database, int Session) _session;
     private bool _isParked;
 
     /// <summary>The backend process ids of all sessions that the connection had in the scope.</summary>
@@ -42,6 +46,18 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
 
     /// <summary>Whether a statement or reader of the scope occupies the connection.</summary>
     public bool IsBusy => _isEnlisted && HasState(ConnectionState.Executing | ConnectionState.Fetching);
+
+    /// <summary>The same with <c>Enlist=false</c>, with which Npgsql opens it even in an aborted scope.</summary>
+    public bool RunsUnenlisted => !enlistsItself && HasState(ConnectionState.Executing | ConnectionState.Fetching);
+
+    /// <summary>Whether the connection is open in the scope with a session.</summary>
+    public bool Has(string database, int session)
+    {
+        lock (_lock)
+        {
+            return _isEnlisted && _session == (database, session);
+        }
+    }
 
     /// <summary>Starts to observe the connection.</summary>
     public void Attach() => connection.StateChange += Observe;
@@ -97,6 +113,35 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         }
 
         return !_isEnlisted || waited >= (enlistsItself ? StatementLimit : ReaderLimit);
+    }
+
+    /// <summary>
+    /// Ends the sessions that the pool keeps for closed connections of the aborted scope. Each session that Npgsql
+    /// still rolls back then belongs to an open connection.
+    /// </summary>
+    public void EndClosedSessions()
+    {
+        using var outside = new TransactionScope(TransactionScopeOption.Suppress);
+        while (enlistsItself)
+        {
+            // With a cancelled token, Npgsql neither connects nor waits for the pool.
+            var successor = (NpgsqlConnection)_template.Clone();
+            Transaction.Current = scope;
+            var opening = successor.OpenAsync(new CancellationToken(canceled: true));
+            Transaction.Current = null;
+            if (opening.Exception is not null || !opening.IsCompletedSuccessfully)
+            {
+                return;
+            }
+
+            ProvokeProtocolViolation(successor);
+            var hasEnded = successor.State != ConnectionState.Open;
+            successor.Dispose();
+            if (!hasEnded)
+            {
+                return;
+            }
+        }
     }
 
     /// <summary>Closes the connection for the commit. Npgsql then finishes the transaction in its session.</summary>
@@ -228,6 +273,8 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         lock (_lock)
         {
             _sessions.Add(connection.ProcessID);
+            var database = ScopeStatements.AddressOf(connection.Host, connection.Port, connection.Database);
+            _session = (database, connection.ProcessID);
             _isEnlisted = true;
         }
     }

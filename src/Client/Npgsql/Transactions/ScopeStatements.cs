@@ -11,7 +11,12 @@ internal sealed class ScopeStatements
     private readonly Lock _lock = new();
     private readonly Dictionary<string, Pool> _pools = new(StringComparer.Ordinal);
     private readonly HashSet<(string Database, int Session)> _prepared = [];
-    private readonly HashSet<(string Database, int Session)> _foreign = [];
+
+    // The same sessions, once each, although a server may have several addresses.
+    private readonly HashSet<(string Server, int Session)> _branches = [];
+    private readonly HashSet<(string Database, int Session)> _rolledBack = [];
+    private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private int _running;
 
     /// <summary>Whether a connection with <c>Enlist=false</c> was passed to the scope.</summary>
     public bool HasExplicitEnlistment { get; set; }
@@ -19,14 +24,29 @@ internal sealed class ScopeStatements
     /// <summary>Whether Npgsql has failed to finish a prepared transaction.</summary>
     public bool IsLeftPrepared { get; set; }
 
-    /// <summary>Whether Npgsql has ended its attempts to finish them.</summary>
-    public bool HasEnded { get; set; }
+    /// <summary>Completes when Npgsql has committed or rolled back all sessions, or has failed to.</summary>
+    public Task Ended => _ended.Task;
 
-    /// <summary>Whether a statement may have run in a session that is not prepared.</summary>
-    public bool HasUnpreparedSessions => Any(p => p.Value.HasError || !IsPrepared(p.Value));
+    /// <summary>Whether a command, reader or COPY has begun in the scope's flow, and has not ended.</summary>
+    public bool IsRunning => Volatile.Read(ref _running) != 0;
+
+    /// <summary>Whether a session may have failed to prepare, or is on a server that was not passed.</summary>
+    public bool HasUnpreparedSessions
+    {
+        get
+        {
+            lock (_lock)
+            {
+                return !ScopeGuard.SeesMetrics || _pools.Values.Sum(p => p.Enlisted) != _branches.Count;
+            }
+        }
+    }
 
     /// <summary>Whether a statement may have failed in an enlisted session that is not prepared.</summary>
-    public bool HasUnexplainedError => Any(p => Enlists(p.Key) && !AreErrorsHarmless(p.Value));
+    public bool HasUnexplainedError => Any(p => MayBeEnlisted(p) && !AreErrorsHarmless(p.Value));
+
+    /// <summary>Whether a prepared session has rolled back, and begun another transaction.</summary>
+    public bool HasRestartedSession => Any(_ => _rolledBack.Overlaps(_prepared));
 
     /// <summary>Identifies a database as traces do. They omit the port of a Unix socket.</summary>
     public static string AddressOf(string? host, int port, string? database) =>
@@ -34,6 +54,26 @@ internal sealed class ScopeStatements
 
     /// <summary>Whether the connections of a pool are known to stay outside of the scope.</summary>
     public bool IsForeign(string pool) => !HasExplicitEnlistment && !Enlists(pool);
+
+    /// <summary>Whether Npgsql has prepared or rolled back a session of a pool; for null, of any pool.</summary>
+    public bool WasEnlisted(string? pool) =>
+        !ScopeGuard.SeesMetrics || Any(p => p.Value.Enlisted > 0 && (pool is null || p.Key == pool));
+
+    /// <summary>Completes <see cref="Ended"/>.</summary>
+    public void End() => _ended.TrySetResult();
+
+    /// <summary>Counts a session that Npgsql prepares or rolls back.</summary>
+    public void AddEnlisted(string pool) => Change(pool, p => p.Enlisted++);
+
+    /// <summary>Counts a statement that begins (1) or ends (-1).</summary>
+    public void AddRunning(int change) => Interlocked.Add(ref _running, change);
+
+    /// <summary>Notes the size of the request that waits for an answer, or 0. Returns the earlier value.</summary>
+    public long ExchangeRequest(string pool, long size)
+    {
+        Change(pool, p => (p.Request, size) = (size, p.Request));
+        return size;
+    }
 
     /// <summary>Counts a command that begins.</summary>
     public void AddCommand(string pool) => Change(pool, p => p.Untraced++);
@@ -56,20 +96,21 @@ internal sealed class ScopeStatements
     });
 
     /// <summary>Notes the prepared sessions of a database.</summary>
-    public void AddPrepared(string database, IEnumerable<int> sessions)
+    public void AddPrepared(ObservedDatabase database, IReadOnlyCollection<int> sessions)
     {
         lock (_lock)
         {
-            _prepared.UnionWith(sessions.Select(s => (database, s)));
+            _prepared.UnionWith(sessions.Select(s => (database.Address, s)));
+            _branches.UnionWith(sessions.Select(s => (database.Instance, s)));
         }
     }
 
-    /// <summary>Notes sessions that are not enlisted in the scope.</summary>
-    public void AddForeign(IEnumerable<(string Database, int Session)> sessions)
+    /// <summary>Notes that the program has rolled back the transaction of a session.</summary>
+    public void AddRollback(string database, int session)
     {
         lock (_lock)
         {
-            _foreign.UnionWith(sessions);
+            _rolledBack.Add((database, session));
         }
     }
 
@@ -77,15 +118,13 @@ internal sealed class ScopeStatements
     private static bool Enlists(string pool) =>
         !pool.Split(';').Contains("Enlist=False", StringComparer.OrdinalIgnoreCase);
 
-    private bool IsPrepared(Pool pool) => pool.Untraced <= 0 && _prepared.IsSupersetOf(pool.Sessions);
+    private static bool MayBeEnlisted(KeyValuePair<string, Pool> pool) =>
+        ScopeGuard.SeesMetrics ? pool.Value.Enlisted > 0 : Enlists(pool.Key);
 
     // An error without a trace may have occurred in any session of its pool.
-    private bool AreErrorsHarmless(Pool pool) => pool.UntracedErrors > 0 || !ScopeGuard.SeesErrors
-        ? pool.Untraced <= 0 && pool.Sessions.All(IsPreparedOrForeign)
-        : pool.Failed.All(IsPreparedOrForeign);
-
-    private bool IsPreparedOrForeign((string Database, int Session) session) =>
-        _prepared.Contains(session) || _foreign.Contains(session);
+    private bool AreErrorsHarmless(Pool pool) => pool.UntracedErrors > 0 || !ScopeGuard.SeesMetrics
+        ? pool.Untraced <= 0 && _prepared.IsSupersetOf(pool.Sessions)
+        : _prepared.IsSupersetOf(pool.Failed);
 
     private bool Any(Func<KeyValuePair<string, Pool>, bool> condition)
     {
@@ -113,6 +152,8 @@ internal sealed class ScopeStatements
 
         public int UntracedErrors { get; set; }
 
-        public bool HasError => UntracedErrors > 0 || Failed.Count > 0;
+        public int Enlisted { get; set; }
+
+        public long Request { get; set; }
     }
 }
