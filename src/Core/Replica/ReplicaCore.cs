@@ -315,7 +315,7 @@ public sealed class ReplicaCore : IZabApplication
 
     /// <summary>Describes this tree for a change of servers; null unless it leads. Between steps only.</summary>
     /// <param name="created">The zxid of this tree's creation.</param>
-    public LedTree? DescribeLeadership(Zxid created) => LedTree.Of(created, _peer, _state);
+    public LedTree? DescribeLeadership(Zxid created) => LedTree.Of(created, _peer, _state, _leader);
 
     /// <summary>Handles one input and appends the effects, in the order in which the host must carry them out.</summary>
     /// <param name="input">The input.</param>

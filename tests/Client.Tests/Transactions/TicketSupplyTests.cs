@@ -27,6 +27,18 @@ public sealed class TicketSupplyTests
         }
     }
 
+    [Theory]
+    [InlineData(false, 1)]
+    [InlineData(true, 0)]
+    public void Single_caller_requests_spare_ids_only_after_a_commit_without_a_coordinator(bool needs, int expected)
+    {
+        _supply.Take(out _);
+        _supply.EndCall(Allotted, _time.GetTimestamp(), 0);
+        _supply.NoteCommit(needs);
+        _time.Advance(Lifetime);
+        Assert.Equal((null, expected), (_supply.Take(out var wanted), wanted));
+    }
+
     [Fact]
     public void Busy_client_uses_each_spare_id_once_with_its_seal()
     {

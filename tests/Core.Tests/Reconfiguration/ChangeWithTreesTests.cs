@@ -184,14 +184,7 @@ public class ChangeWithTreesTests
         Assert.Equal(expected, _administrator.Received.Single(r => r.Xid == xid).Error);
         Assert.StartsWith(later, Vote(4, 1, 3, 4), StringComparison.Ordinal);
 
-        string? Vote(int number, params int[] sites)
-        {
-            var (id, role) = TransactionLogProbe.Key(number);
-            var terms = new TransactionDescriptor(CommitProtocol.PaxosCommit, [role.Participant], 3) { Sites = sites };
-            var ticket = _root[1].Write(new(id, role, new TransactionRecord.Prepared(terms, default, default)));
-            _root.Advance(100);
-            return _root[1].AnswerTo(ticket);
-        }
+        string? Vote(int number, params int[] sites) => VoteAt(_root[1], number, sites);
     }
 
     [Theory]
@@ -266,6 +259,34 @@ public class ChangeWithTreesTests
         Adopt(4);
 
         Assert.True(_tree[4].Core.Status is { Role: ReplicaRole.Following, Serving: true });
+    }
+
+    [Fact]
+    public void Another_tree_admits_no_endangered_vote_between_its_report_and_the_new_list()
+    {
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        Adopt(1, 2, 3, 4);
+        Assert.True(_tree.TryElect(2, 1, 3, 4));
+        Assert.Equal("Done", VoteAt(_tree[2], 1, 1));
+
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 4));
+
+        Assert.StartsWith("Refused: the servers are being", VoteAt(_tree[2], 2, 3), StringComparison.Ordinal);
+        Assert.StartsWith("Refused: the servers are being", VoteAt(_tree[2], 3, 3, 4, 9), StringComparison.Ordinal);
+        Assert.Equal("Done", VoteAt(_tree[2], 4, 2, 3, 4));
+        Adopt(1, 2, 4);
+        Assert.True(_tree.TryElect(2, 1, 4));
+        Assert.Equal("Done", VoteAt(_tree[2], 5, 4));
+    }
+
+    private static string? VoteAt(TestServer leader, int number, params int[] sites)
+    {
+        var (id, role) = TransactionLogProbe.Key(number);
+        var terms = new TransactionDescriptor(CommitProtocol.PaxosCommit, [role.Participant], sites.Length);
+        var vote = new TransactionRecord.Prepared(terms with { Sites = sites }, default, default);
+        var ticket = leader.Write(new(id, role, vote));
+        leader.Ensemble.Advance(100);
+        return leader.AnswerTo(ticket);
     }
 
     /// <summary>Adds a prepared participant of Paxos Commit to the state of one server.</summary>

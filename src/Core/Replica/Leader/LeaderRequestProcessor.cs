@@ -133,6 +133,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     /// <summary>Whether a request becomes a proposal at once, because none waits before it.</summary>
     public bool HasCapacity => _queue.Count == 0 && _proposals.CanPrepare;
 
+    /// <inheritdoc cref="PaxosVoteGate.Report"/>
+    public IReadOnlyList<IReadOnlyList<ServerId>> ReportAcceptors() => _votes.Report(_proposals.Now.Monotonic);
+
     /// <summary>The leader's part of a report for administrators.</summary>
     public LeaderReport Report()
     {

@@ -1,5 +1,6 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Wire;
@@ -19,12 +20,12 @@ public sealed record LedTree(
     IReadOnlyList<IReadOnlyList<ServerId>> Acceptors)
 {
     /// <summary>Describes a replica; null unless it is an established leader.</summary>
-    internal static LedTree? Of(Zxid created, ZabPeer peer, ReplicaState state) =>
+    internal static LedTree? Of(Zxid created, ZabPeer peer, ReplicaState state, LeaderRequestProcessor? leader) =>
         peer is not { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast } ? null : new(
             created,
             peer.Configuration.Version,
             [peer.Self, .. peer.Learners.Where(l => l.IsSynchronized).Select(l => l.Server)],
-            [.. AcceptorsOf(state.TransactionRecordTable.Unsettled)]);
+            leader?.ReportAcceptors() ?? [.. AcceptorsOf(state.TransactionRecordTable.Unsettled)]);
 
     /// <summary>Returns the different sets of acceptors that the unfinished roles name.</summary>
     internal static IEnumerable<IReadOnlyList<ServerId>> AcceptorsOf(IEnumerable<TransactionRecordSet> roles) => roles

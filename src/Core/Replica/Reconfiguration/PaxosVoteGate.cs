@@ -18,9 +18,13 @@ internal sealed class PaxosVoteGate(ReplicaState state, ZabPeer peer)
     /// <summary>Milliseconds between its attempts.</summary>
     private const int RetryTime = 20;
 
+    /// <summary>Milliseconds after a report within which the root tree changes the list, or gives up.</summary>
+    private const int ReportLifetime = 10_000;
+
     private readonly Queue<(Zxid Zxid, TransactionId Id, IReadOnlyList<ServerId> Sites)> _proposed = new();
     private QuorumConfiguration? _next;
     private long? _drainsUntil;
+    private long? _reportedUntil;
     private bool _isWaiting;
 
     /// <summary>Monotonic ms at which <see cref="TakeRetry"/> is due.</summary>
@@ -30,6 +34,16 @@ internal sealed class PaxosVoteGate(ReplicaState state, ZabPeer peer)
     public IEnumerable<IReadOnlyList<ServerId>> Acceptors => LedTree
         .AcceptorsOf(state.TransactionRecordTable.Unsettled)
         .Concat(_proposed.Where(p => p.Zxid > state.LastApplied).Select(p => p.Sites));
+
+    /// <summary>
+    /// In another tree than the root tree: returns <see cref="Acceptors"/> for a change of servers. The new list is
+    /// unknown here, so until it ends this leadership, votes that any one change could endanger are refused.
+    /// </summary>
+    public IReadOnlyList<IReadOnlyList<ServerId>> Report(long now)
+    {
+        _reportedUntil = now + ReportLifetime;
+        return [.. Acceptors.DistinctBy(sites => string.Join(',', sites))];
+    }
 
     /// <summary>Notes a requested list. Returns whether the request should wait for transactions.</summary>
     /// <param name="next">The list.</param>
@@ -85,8 +99,22 @@ internal sealed class PaxosVoteGate(ReplicaState state, ZabPeer peer)
             return $"most of the acceptors {string.Join(", ", sites)} leave the ensemble: begin another transaction";
         }
 
+        if (now < _reportedUntil && IsFragile(sites) && !HasVoted(entry.Id))
+        {
+            return $"the servers are being changed, which could remove most of the acceptors {string.Join(", ", sites)}"
+                + ": begin another transaction in some seconds, or use more acceptors";
+        }
+
         _proposed.Enqueue((zxid, entry.Id, sites));
         return null;
+    }
+
+    // With several trees, three voters must stay, and old and new majorities must overlap.
+    private bool IsFragile(ServerId[] sites)
+    {
+        var voters = peer.Configuration.Participants;
+        var removable = Math.Clamp(voters.Count - 3, 0, voters.Count % 2 == 0 ? 2 : 1);
+        return sites.Count(voters.Contains) - removable <= sites.Length / 2;
     }
 
     private bool HasVoted(TransactionId id) => _proposed.Any(p => p.Id == id)
