@@ -7,6 +7,7 @@
 # otherwise it is the server address for gk. FLOOR (the built floor; default: in artifacts/bench).
 # TLS=1 (GrainKeeper and ZooKeeper): TLS between servers, and for clients at port BASEPORT+30+i-1, which HOSTS then
 # lists. Servers and clients share the key and self-signed certificate in DIR/own.pem, and trust DIR/trust.pem.
+# RELAY_OFFSET=n (GrainKeeper): a relay has the silo and gateway ports, and the servers listen n ports higher.
 set -uo pipefail
 usage='usage: start.sh N(1..7) BASEPORT(1024..32000) DIR [TICKMS] [CONFIG_LINE...]'
 [ $# -ge 3 ] && [ "$1" -ge 1 ] && [ "$1" -le 7 ] && [ "$2" -ge 1024 ] && [ "$2" -le 32000 ] || { echo "$usage" >&2; exit 2; }
@@ -52,6 +53,8 @@ grainkeeper)
   prepare() {
     lines "$1" "secretFile=$dir/secret" 'maxCnxns=0' "admin.serverPort=$((${ADMINBASE:-base + 300} + $1))" 'reconfigEnabled=true' \
       ${SUPER_DIGEST:+"DigestAuthenticationProvider.superDigest=$SUPER_DIGEST"} "$(members 'server.{i}=127.0.0.1:{a}:{b};127.0.0.1:{c}' $'\n')" "${@:2}" > "$dir/$1/zoo.cfg"
+    [ -z "${RELAY_OFFSET:-}" ] || printf '%s\n' "listen.siloPort=$((base + 100 + RELAY_OFFSET + $1))" \
+      "listen.gatewayPort=$((base + 200 + RELAY_OFFSET + $1))" >> "$dir/$1/zoo.cfg"
     command=("$program" serve --id "$1" --config "$dir/$1/zoo.cfg" --log-level "${LOGLEVEL:-Warning}")
   } ;;
 zookeeper)
@@ -105,7 +108,7 @@ for ((i = 1; i <= servers; i++)); do
     continue
   fi
   [ -n "${ONLY:-}" ] && [ "$ONLY" != "$i" ] && continue
-  for port in $((base + i - 1)) $((base + 100 + i)) $((base + 200 + i)); do
+  for port in $((base + i - 1)) $((base + 100 + ${RELAY_OFFSET:-0} + i)) $((base + 200 + ${RELAY_OFFSET:-0} + i)); do
     if in_use "$port"; then
       echo "port $port is in use by another process; choose another BASEPORT" >&2
       exit 1

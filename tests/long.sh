@@ -1,5 +1,5 @@
 # Sourced by ./check --long. Each part runs alone, and builds what it needs.
-parts=(tests portable browser samples clickhouse tutorial regions packages seeds combined client broken faults)
+parts=(tests portable browser samples clickhouse tutorial regions packages seeds combined client broken faults bench)
 
 # run_long [MINUTES] [PART...]: runs the parts, and prints the result and the time of each.
 run_long() {
@@ -83,6 +83,11 @@ long_packages() {
   step packaging/try artifacts/0.0.0
   step packaging/guide artifacts/0.0.0/grainkeeper_0.0.0_amd64.deb
   step packaging/kubernetes/try artifacts/0.0.0/grainkeeper-0.0.0-linux-x64.tar.gz
+}
+
+# Only shows that the benchmark of a .NET service, which is not in the solution, still works.
+long_bench() {
+  bench/run --quick --rows 'net-*,far-*' --out "$results" && ! grep 'Failed runs' "$results/RESULTS.md"
 }
 
 long_seeds() {

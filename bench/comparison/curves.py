@@ -126,6 +126,11 @@ class TreesBlock(CurveBlock):
         digest = base64.b64encode(hashlib.sha1(ADMINISTRATOR.encode()).digest()).decode()
         with Ensemble(setting, recorder.side, 3, env={'SUPER_DIGEST': f'super:{digest}'}) as ensemble:
             recorder.version = ensemble.version
+            load_keys(setting, ensemble)
+            warm_up(setting, ensemble)
+
+            # Only the .NET client reaches the code for several trees and for cached replies.
+            self._measure(setting, ensemble, 2)
             for n in self.chosen(setting, recorder.side):
                 recorder.measure(self.rows[0], lambda n=n: self._measure(setting, ensemble, n), 'set', n)
 

@@ -63,7 +63,8 @@ class Ensemble:
         self.side, self.servers, self.tick, self.lines = side, servers, tick, tuple(lines)
         self.script = os.path.join(setting.root, 'bench', 'start.sh')
         self.base = setting.base + PORTS[side]
-        self.env = {'SERVER': side, 'ADMINBASE': str(self.base + 80), 'TLS': '1' if tls else '', **(env or {})}
+        self.env = {'SERVER': side, 'ADMINBASE': str(self.base + 80), 'TLS': '1' if tls else '',
+                    **({'GK_PROGRAM': setting.server} if setting.other else {}), **(env or {})}
         self.directory = os.path.join(setting.directory, f'{side}-{os.getpid()}-{time.monotonic_ns() % 1_000_000_000}')
         self.pids, self.hosts, self.version = [], '', ''
         self.certificate = os.path.join(self.directory, 'own.pem') if tls else None

@@ -1,4 +1,5 @@
 """Runs child processes, and kills them after a timeout or an interruption."""
+import contextlib
 import os
 import signal
 import subprocess
@@ -6,6 +7,16 @@ import subprocess
 
 class StepFailed(Exception):
     """A step of a measurement failed or timed out. The message names the step and the reason."""
+
+
+@contextlib.contextmanager
+def started(command):
+    """Runs a command in the background, with pipes for its input and output."""
+    with subprocess.Popen([str(c) for c in command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
+        try:
+            yield child
+        finally:
+            child.kill()
 
 
 def run(command, timeout, env=None, check=True, accept=()):

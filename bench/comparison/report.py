@@ -6,6 +6,7 @@ import sys
 from .plot import draw, short
 from .ratios import RATIOS
 from .rows import CURVES, DEPLOYED, ETCD, FLOOR, METRICS, NAMES, OPERATIONS, OURS, PLAIN, ROWS, SIDE_NAMES, ZOOKEEPER
+from .service_rows import FAR, LOADS, NEAR, QUOTIENTS
 from .summary import TAKES, figure, is_met, median, shape
 
 
@@ -21,7 +22,7 @@ class Notes:
         return f'[{text}]({self._page}#{re.sub(r"[^a-z0-9_ -]", "", heading.lower()).replace(" ", "-")})' if heading in self._headings else text
 
     def unused(self):
-        rows = (*OPERATIONS.values(), *ROWS.values(), *RATIOS.values(), *DEPLOYED.values())
+        rows = (*OPERATIONS.values(), *ROWS.values(), *RATIOS.values(), *DEPLOYED.values(), *LOADS.values())
         return self._headings - {row.note for row in rows} - set(CURVES)
 
 
@@ -73,8 +74,28 @@ def ratios_table(runs, names, notes=None):
         text = spread(ratios, '{:.2f}'.format)
         medians = (median(runs.values(row.name, OURS, m)) for m in ('ops_s', 'base_ops_s', 'server_cpu_us_per_op'))
         lines.append([notes.link(row.title, row.note) if notes else row.title, *(f'{m:,.0f}' for m in medians),
-                      text if median(ratios) >= row.goal else f'**{text}**', f'{row.goal:g}'])
+                      text if median(ratios) >= (row.goal or 0) else f'**{text}**', f'{row.goal or ""}'])
     return table(['', 'per second', 'compared with', "servers' CPU, µs", 'ratio', 'goal'], lines)
+
+
+def service_tables(runs, names):
+    """Returns the figures and the goals of a .NET service: rates on loopback, and times on the slower network."""
+    parts = []
+    for group in (NEAR, FAR):
+        loads = [load for load in LOADS.values() if load.name in names and load.name in runs and load.note == group]
+        sides = dict.fromkeys(side for load in loads for side in load.sides)
+        columns = ({SIDE_NAMES[side]: (side, 'ops_s') for side in sides} if group == NEAR
+                   else {METRICS[m].heading: (OURS, m) for m in ('ops_s', 'p50_us', 'p99_us')})
+        lines = [[load.title, *(value_text(runs, load, *column) for column in columns.values())] for load in loads]
+        goals = []
+        for goal in (q for q in QUOTIENTS if LOADS[q.row] in loads):
+            if ratios := [r if group == NEAR else 1 / r for r in runs.ratios(goal.row, 'ops_s', goal.side, goal.base)]:
+                text = spread(ratios, '{:.2f}'.format)
+                is_missed = median(ratios) < goal.goal if group == NEAR else median(ratios) > goal.goal
+                goals.append([goal.title, f'**{text}**' if is_missed else text, f'{goal.goal:g}'])
+        if loads:
+            parts += [table(['', *columns], lines), table(['', 'rate' if group == NEAR else 'time', 'goal'], goals)]
+    return '\n'.join(parts)
 
 
 def deployed_table(runs, names, notes=None):
@@ -185,6 +206,10 @@ def write_report(runs, out, notes_path):
     for heading in sorted(notes.unused()):
         print(f'notes.md has a note for {heading!r}, which is no row', file=sys.stderr)
     parts = ['# Results\n\nWritten by `bench/run`; `results.jsonl` has all runs with their commands and further figures. The names of rows link to notes.\n', environment_text(runs)]
+    for group, where in ((NEAR, 'on loopback'), (FAR, 'with round trips of 1 ms and flushes of 1.5 ms')):
+        if text := service_tables(runs, [load.name for load in LOADS.values() if load.note == group]):
+            parts += [f'## {group}\n\nOne shared client, {where}. A lock is acquired and released. Bold: missed.\n'
+                      f'The {notes.link("notes", group)} have the method.\n', text]
     if any(name in runs for name in OPERATIONS):
         parts += [
             '## Operations on three servers\n\n'

@@ -4,7 +4,9 @@ from dataclasses import dataclass
 FLOOR, OURS, ZOOKEEPER, ETCD = 'floor', 'grainkeeper', 'zookeeper', 'etcd'
 NAMES = {FLOOR: 'floor', OURS: 'GrainKeeper', ZOOKEEPER: 'ZooKeeper', ETCD: 'etcd'}
 PLAIN = 'plaintext'  # Only in the rows with TLS.
-SIDE_NAMES = {**NAMES, PLAIN: 'GrainKeeper without TLS'}
+MINIMAL, REDIS, POSTGRES = 'minimal', 'redis', 'postgres'  # Only in the rows of a .NET service.
+SIDE_NAMES = {**NAMES, PLAIN: 'GrainKeeper without TLS', MINIMAL: 'with a minimal client', REDIS: 'Redis',
+              POSTGRES: 'PostgreSQL'}
 
 
 @dataclass(frozen=True)

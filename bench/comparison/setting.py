@@ -13,6 +13,20 @@ class Setting:
     missing: list = field(default_factory=list)  # servers that are not installed
     tick: int = 2000
     steady_minutes: int = 10
+    builds: bool = True
+    other: str | None = None  # another checkout, whose servers and clients are measured instead
+
+    @property
+    def checkout(self):
+        return self.other or self.root
+
+    @property
+    def server(self):
+        return f'{self.checkout}/src/Silo/bin/Release/net10.0/GrainKeeper.Silo'
+
+    @property
+    def service(self):
+        return f'{self.checkout}/artifacts/bench/service/GrainKeeper.Benchmarks.Service.dll'
 
     @property
     def tools(self):
@@ -20,7 +34,7 @@ class Setting:
 
     @property
     def benchmarks(self):
-        return os.path.join(self.root, 'bench', 'GrainKeeper.Benchmarks', 'bin', 'Release', 'net10.0', 'GrainKeeper.Benchmarks.dll')
+        return f'{self.checkout}/bench/GrainKeeper.Benchmarks/bin/Release/net10.0/GrainKeeper.Benchmarks.dll'
 
     def rounds_of(self, usual):
         return self.rounds or self.scale(usual, 1)

@@ -43,9 +43,10 @@ class Runs:
     def values(self, row, side, metric, series=None, x=None):
         return [line['figures'][metric] for line in self.good(row, side, series, x) if metric in line['figures']]
 
-    def ratios(self, row, metric, side):
-        """GrainKeeper's figure divided by that of another side, for each round that has both."""
-        theirs = {line['round']: line['figures'].get(metric) for line in self.good(row, side)}
+    def ratios(self, row, metric, side, base=None):
+        """GrainKeeper's figure divided by that of another side or row, for each round that has both."""
+        theirs = {line['round']: line['figures'].get(metric) for line in self.good(base or row, side)
+                  if line['run'] == self._run_of.get(row)}
         return [line['figures'][metric] / theirs[line['round']] for line in self.good(row, OURS) if metric in line['figures'] and theirs.get(line['round'])]
 
     def points(self, row, side, series):

@@ -1,10 +1,11 @@
 """Checks the programs and servers that a run needs, and builds the others."""
+import glob
 import os
 import shutil
 import sys
 
 from .process import run
-from .rows import ETCD, ZOOKEEPER
+from .rows import ETCD, POSTGRES, REDIS, ZOOKEEPER
 
 NEEDED = {'gcc': 'gcc libc6-dev', 'make': 'make', 'openssl': 'openssl libssl-dev',
           'dotnet': 'the .NET SDK of global.json'}
@@ -26,6 +27,11 @@ def missing_servers():
     if not shutil.which('etcd'):
         missing.append(ETCD)
         print("etcd is not measured: it needs Debian's package etcd-server, or another etcd 3 in PATH", file=sys.stderr)
+    for side, package, found in ((REDIS, 'redis-server', shutil.which('redis-server')),
+                                 (POSTGRES, 'postgresql', glob.glob('/usr/lib/postgresql/*/bin/pg_ctl'))):
+        if not found:
+            missing.append(side)
+            print(f"{side} is not measured: it needs Debian's package {package}", file=sys.stderr)
     return missing
 
 
@@ -34,4 +40,16 @@ def build(setting):
     print('building', flush=True)
     os.makedirs(setting.tools, exist_ok=True)
     run(['make', '-s', '-C', os.path.join(setting.root, 'bench', 'load'), f'OUT={setting.tools}'], 120)
-    run(['dotnet', 'build', os.path.join(setting.root, 'bench', 'GrainKeeper.Benchmarks'), '-c', 'Release', '-v', 'q', '--disable-build-servers'], 1200)
+    _build(setting, f'{setting.checkout}/bench/GrainKeeper.Benchmarks')
+
+
+def build_service(setting):
+    """Builds bench/Service with the libraries of the measured checkout."""
+    _build(setting, f'{setting.checkout}/src/Orleans')
+    _build(setting, f'{setting.root}/bench/Service', f'-p:Checkout={setting.checkout}',
+           '-o', os.path.dirname(setting.service))
+
+
+def _build(setting, project, *options):
+    if setting.builds:
+        run(['dotnet', 'build', project, '-c', 'Release', '-v', 'q', '--disable-build-servers', *options], 1200)
