@@ -21,7 +21,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
     private const int ExtentInterval = 250;
 
     private static readonly TimeSpan CloseLimit = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan FastFlushLimit = TimeSpan.FromMilliseconds(2);
+    private static readonly TimeSpan FastFlushLimit = TimeSpan.FromMilliseconds(1);
 
     private readonly StorageOptions _options;
     private readonly IFileSystem _files;

@@ -229,6 +229,45 @@ public class ProposalBatchingTests
         Assert.Equal(after + 1, Proposed);
     }
 
+    [Theory]
+    [InlineData(ProposalFlowControl.MinSlowRounds - 1, 1)]
+    [InlineData(ProposalFlowControl.MinSlowRounds, ProposalFlowControl.MaxSlowRoundsAtOnce)]
+    public void Rounds_overlap_after_many_slow_ones_until_one_is_fast(int slowRounds, int atOnce)
+    {
+        Times(slowRounds, () => RunSlowRound(1));
+
+        Assert.Equal([atOnce, 1], new[] { CountOverlapping(), CountOverlapping() });
+
+        int CountOverlapping()
+        {
+            var before = Proposed;
+            SetDisksResponsive(false);
+            Times(ProposalFlowControl.MaxSlowRoundsAtOnce + 1, Set);
+            var count = Proposed - before;
+            SetDisksResponsive(true);
+            _ensemble.Advance(20);
+            return count;
+        }
+    }
+
+    [Fact]
+    public void Slow_rounds_wait_for_no_group()
+    {
+        Times(ProposalFlowControl.MinSlowRounds, () => RunSlowRound(ProposalFlowControl.MinGroupSize));
+        var before = Proposed;
+        Set();
+        Assert.Equal(before + 1, Proposed);
+    }
+
+    private void RunSlowRound(int requests)
+    {
+        SetDisksResponsive(false);
+        RunGroup(requests);
+        _ensemble.Advance(ProposalFlowControl.SlowRoundTime);
+        SetDisksResponsive(true);
+        _ensemble.Run();
+    }
+
     /// <summary>Commits a round with the given number of requests.</summary>
     private int RunGroup(int requests = ProposalFlowControl.MinGroupSize)
     {

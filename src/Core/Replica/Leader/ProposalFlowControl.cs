@@ -25,6 +25,10 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// A round of only such records has rules of its own (<see cref="RecordGathering"/>), and so has one of
 /// only contenders for a lock (<see cref="HandoffGathering"/>).
 /// </para>
+/// <para>
+/// Waiting for a commit or a group only saves processor time. Where the network or the disks make every round slow,
+/// that saves little and costs latency. There rounds overlap, and do not wait for groups.
+/// </para>
 /// </remarks>
 internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
 {
@@ -58,6 +62,15 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     /// </summary>
     public const int MaxOutstandingWork = 50_000;
 
+    /// <summary>A round is slow if the clock advances by this many ms until its commit.</summary>
+    public const int SlowRoundTime = 2;
+
+    /// <summary>Busy processors cause slow rounds too, but not this many in a row.</summary>
+    public const int MinSlowRounds = 256;
+
+    /// <summary>Limits the rate of slow rounds to about that of fast ones, which run one at a time.</summary>
+    public const int MaxSlowRoundsAtOnce = 16;
+
     /// <summary>Proposals with less work are limited only by their number.</summary>
     private const int MinCountedWork = 8;
 
@@ -78,7 +91,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     private readonly ThinkTimeEstimator _thinkTime = new();
     private readonly RecordGathering _records = new();
     private readonly HandoffGathering _handoffs = new();
-    private readonly Deque<(Zxid Last, int Count, bool WasQueueEmpty, int Blocking)> _rounds = new();
+    private readonly Deque<(Zxid Last, int Count, bool WasQueueEmpty, int Blocking, long Begun)> _rounds = new();
     private readonly Deque<(Zxid Zxid, long Work)> _large = new();
     private long _outstandingWork;
     private bool _moreFollows;
@@ -90,6 +103,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
     private int _awaited;
     private int _share = Whole;
     private long _countBefore;
+    private int _slowRounds;
 
     /// <summary>The time of this step.</summary>
     public Now Now { get; private set; } = now;
@@ -161,12 +175,16 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         waiting += Gathered;
         while (_rounds.Count > 0 && _rounds[0].Last <= peer.LastCommitted)
         {
-            var (last, count, wasQueueEmpty, blocking) = _rounds.RemoveFirst();
+            var (last, count, wasQueueEmpty, blocking, begun) = _rounds.RemoveFirst();
+            _slowRounds = Now.Monotonic - begun < SlowRoundTime ? 0
+                : count < OverlapBatchSize && !AreRoundsSlow ? _slowRounds + 1
+                : _slowRounds;
             _records.EndRound(blocking);
             _thinkTime.RoundEnded(last, Now.Monotonic);
             var group = count + waiting;
             _groupSize = Math.Min(group, FullBatchSize);
             _awaited = wasQueueEmpty && group >= MinGroupSize && waiting * 100L < group * (long)ReadyPercent && _thinkTime.IsThinkTimeShort ? ((_groupSize * _share) + Whole - 1) / Whole : 0;
+            _awaited = AreRoundsSlow ? 0 : _awaited;
             _groupWaitSince = Now.Monotonic;
         }
     }
@@ -244,7 +262,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
             AdaptShare(count, hasTimedOut: Now.Monotonic - _groupWaitSince >= MaxGroupWait);
         }
 
-        _rounds.Add((LastProposed, count, WasQueueEmpty: waiting == 0, _records.BeginRound()));
+        _rounds.Add((LastProposed, count, WasQueueEmpty: waiting == 0, _records.BeginRound(), Now.Monotonic));
         _handoffs.BeginRound(Now.Monotonic);
         _thinkTime.RoundBegan(LastProposed);
         _awaited = 0;
@@ -257,14 +275,18 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
         : IsWaitingForSlowest ? ((Now.Monotonic / CatchUpTime) + 1) * CatchUpTime
         : !IsGathering ? long.MaxValue
         : _moreFollows ? Now.Monotonic
-        : _rounds.Count >= MaxRounds ? Math.Max(_gatheringSince + MaxRoundWait, RecordsDue)
+        : MustAwaitRound ? Math.Max(_gatheringSince + MaxRoundWait, RecordsDue)
         : HasOnlyRecords ? RecordsDue
         : Now.Monotonic < HandoffDue ? HandoffDue
         : _groupWaitSince + MaxGroupWait;
 
+    private bool AreRoundsSlow => _slowRounds == MinSlowRounds;
+
+    private bool MustAwaitRound => _rounds.Count >= (AreRoundsSlow ? MaxSlowRoundsAtOnce : MaxRounds);
+
     private bool HasOnlyRecords => _records.Count == Gathered;
 
-    private long RecordsDue => HasOnlyRecords ? _records.Due : 0;
+    private long RecordsDue => HasOnlyRecords && !AreRoundsSlow ? _records.Due : 0;
 
     private long HandoffDue => _handoffs.DueOf(Gathered);
 
@@ -291,7 +313,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
             return true;
         }
 
-        return _rounds.Count >= MaxRounds
+        return MustAwaitRound
             ? Now.Monotonic - _gatheringSince < MaxRoundWait
             : !HasOnlyRecords && !_isUrgent && !_records.IsUrgent
                 && count < _awaited && Now.Monotonic - _groupWaitSince < MaxGroupWait;
