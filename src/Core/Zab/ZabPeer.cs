@@ -427,6 +427,10 @@ public sealed class ZabPeer
         return ((LeaderRole)_role).Confirmation.Request();
     }
 
+    /// <summary>On a leader: whether it forms a quorum with a learner, in every active configuration.</summary>
+    internal bool IsQuorumWith(ServerId learner) =>
+        !IsLeaving && learner != Self && History.Configurations.IsQuorum([Self, learner]);
+
     /// <summary>Starts the requested round, unless one is in progress. It sends one message to each voter.</summary>
     /// <param name="effects">Receives the effects.</param>
     public void BeginConfirmation(List<Effect> effects)

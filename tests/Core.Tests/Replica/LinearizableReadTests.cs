@@ -169,23 +169,41 @@ public class LinearizableReadTests
         Assert.Null(client.CloseReason);
     }
 
-    [Fact]
-    public void Linearizable_reads_share_one_confirmation_round_and_write_nothing_to_the_log()
+    [Theory]
+    [InlineData(3, 1)] // The client's server and the leader are a quorum.
+    [InlineData(5, 5)] // One from the client's server to the leader, and one from the leader to each follower.
+    public void Linearizable_reads_share_their_round_trips_and_write_nothing_to_the_log(int servers, int roundTrips)
     {
-        var client = new TestClient(_ensemble[1]).Connect();
+        var ensemble = new TestEnsemble(servers);
+        var client = new TestClient(ensemble[1]).Connect();
         client.Create("/a", "x");
-        var appends = _ensemble.Servers.ConvertAll(s => s.Appends);
+        var appends = ensemble.Servers.ConvertAll(s => s.Appends);
         var messages = 0;
-        _ensemble.Sent = (_, envelope) => messages += envelope.Message is ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.Application ? 1 : 0;
+        ensemble.Sent = (_, envelope) => messages += envelope.Message
+            is ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.Application ? 1 : 0;
 
         client.SendRaw([.. Enumerable.Range(100, 50).Select(xid => Frames.Request(xid, OpCode.GetData, Frames.PathWatch("/a"), linearizable: true))]);
-        _ensemble.Run();
+        ensemble.Run();
 
         Assert.Equal(50, client.Received.Count(r => r is { Xid: >= 100, Error: ErrorCode.Ok, Data: "x" }));
-        Assert.Equal(appends, _ensemble.Servers.ConvertAll(s => s.Appends));
+        Assert.Equal(appends, ensemble.Servers.ConvertAll(s => s.Appends));
+        Assert.Equal(2 * roundTrips, messages);
+    }
 
-        // Three round trips: one from the client's server to the leader, and one from the leader to each follower.
-        Assert.Equal(6, messages);
+    [Fact]
+    public void Leader_and_one_follower_of_five_answer_no_linearizable_read()
+    {
+        var five = new TestEnsemble(5);
+        var client = new TestClient(five[1]).Connect();
+        client.Create("/a", "x");
+        Array.ForEach([2, 3, 4], other => five.Hold(five[other], five.Leader));
+
+        var read = client.SendLinearizableGet("/a");
+        five.Run();
+        Assert.DoesNotContain(client.Received, r => r.Xid == read);
+
+        five.Release(five[2], five.Leader);
+        Assert.Equal("x", AnswerTo(client, read).Data);
     }
 
     [Fact]

@@ -221,7 +221,16 @@ internal sealed class PendingReadConfirmations(ZabPeer peer, ForwardedRequestHan
     /// <summary>Adds the reads of a server's clients up to a ticket.</summary>
     public void Add(ServerId server, long ticket)
     {
-        var entry = new Entry(server, ticket, peer.RequestConfirmation(), peer.CommitUpperBound);
+        // The request itself proves that its server followed this leader after the reads had begun.
+        var isConfirmed = peer.IsQuorumWith(server);
+        var entry = new Entry(server, ticket, isConfirmed ? 0 : peer.RequestConfirmation(), peer.CommitUpperBound);
+        if (isConfirmed)
+        {
+            Remove(server);
+            _entries.Insert(0, entry);
+            return;
+        }
+
         var same = _entries.FindIndex(e => e.Server == server && e.Round == entry.Round);
         if (same < 0)
         {
@@ -250,7 +259,7 @@ internal sealed class PendingReadConfirmations(ZabPeer peer, ForwardedRequestHan
 
     /// <param name="Server">The server.</param>
     /// <param name="Ticket">The last of its reads.</param>
-    /// <param name="Round">The round that confirms them.</param>
+    /// <param name="Round">The round that confirms them; 0 if they need none.</param>
     /// <param name="Committed">The highest zxid that may have been committed when the reads arrived.</param>
     private readonly record struct Entry(ServerId Server, long Ticket, long Round, Zxid Committed);
 }
