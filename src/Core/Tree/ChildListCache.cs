@@ -10,17 +10,16 @@ namespace GrainKeeper.Core.Tree;
 /// </summary>
 internal sealed class ChildListCache(NodeStore store)
 {
-    /// <summary>The maximum size of all lists in bytes.</summary>
-    public const int MaxBytes = 1 << 20;
-
     /// <summary>The minimum number of children in a cached list. Collecting a shorter list is as fast as looking it up in the cache.</summary>
     public const int MinChildren = 8;
 
-    private const int MaxListBytes = MaxBytes / 4;
     private const int MaxLists = 4_096;
 
     // The value is null after the first read, and empty for a list that is too long.
     private readonly Dictionary<int, byte[]?> _lists = [];
+
+    /// <summary>The maximum size of all lists in bytes. They are also much smaller than their nodes.</summary>
+    public int MaxBytes { get; set; } = 16 << 20;
 
     /// <summary>The size of all lists in bytes.</summary>
     public int Bytes { get; private set; }
@@ -28,7 +27,7 @@ internal sealed class ChildListCache(NodeStore store)
     /// <summary>Returns the names of a node's children, each after its length in four bytes; empty if the list is not kept.</summary>
     public ReadOnlySpan<byte> Find(int parent)
     {
-        if (store.NumChildrenOf(parent) is < MinChildren or > MaxListBytes / sizeof(int))
+        if (store.NumChildrenOf(parent) < MinChildren || store.NumChildrenOf(parent) > MaxBytes / sizeof(int))
         {
             return default;
         }
@@ -59,7 +58,7 @@ internal sealed class ChildListCache(NodeStore store)
             length += sizeof(int) + child.Name.Length;
         }
 
-        if (length > MaxListBytes)
+        if (length > MaxBytes)
         {
             return _lists[parent] = [];
         }

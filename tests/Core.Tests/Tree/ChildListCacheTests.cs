@@ -68,12 +68,13 @@ public class ChildListCacheTests
     [Fact]
     public void Memory_is_limited_for_many_lists_and_for_a_long_one()
     {
+        _store.ChildLists.MaxBytes = 250_000;
         for (var i = 0; i < 30; i++)
         {
             var parent = AddParent($"/p{i}", 1_000, nameLength: 96);
             _store.ChildLists.Find(parent);
             Assert.Equal(100_000, _store.ChildLists.Find(parent).Length);
-            Assert.InRange(_store.ChildLists.Bytes, 100_000, ChildListCache.MaxBytes);
+            Assert.InRange(_store.ChildLists.Bytes, 100_000, 250_000);
         }
 
         var large = AddParent("/large", 3_000, nameLength: 96);
