@@ -24,6 +24,7 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
 {
     private readonly Lock _lock = new();
     private readonly ReplicaCore _core;
+    private readonly ReplicaState _state = new();
     private readonly Queue<ReplicaInput> _inputs = new();
     private readonly Dictionary<ConnectionId, LoopbackConnection> _connections = [];
     private readonly Task _ticking;
@@ -46,7 +47,8 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
         };
         var configuration = new QuorumConfiguration(Zxid.Zero, [new Member(new ServerId(1), MemberRole.Participant)]);
         _core = new ReplicaCore(
-            new ServerId(1), configuration, options, new RecoveredHistory(default, default, Zxid.Zero, Zxid.Zero, []), new ReplicaState(), 1L << 20, seed: 1);
+            new ServerId(1), configuration, options, new RecoveredHistory(default, default, Zxid.Zero, Zxid.Zero, []),
+            _state, 1L << 20, seed: 1);
         Post(new ReplicaInput.Zab(new ZabInput.Elected(new ServerId(1))));
         _ticking = Task.Run(TickAsync);
     }
@@ -95,6 +97,14 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
 
     /// <summary>Whether frames to clients are dropped.</summary>
     internal bool DropsReplies { get; set; }
+
+    internal int CountCachedReplies(long session)
+    {
+        lock (_lock)
+        {
+            return _state.ReplyCache.CountOf(session);
+        }
+    }
 
     internal static GrainKeeperClientOptions Options(string servers = "one:1,two:2,three:3") => new()
     {

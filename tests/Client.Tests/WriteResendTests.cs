@@ -100,6 +100,30 @@ public sealed class WriteResendTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Servers_keep_a_thousand_lost_answers_and_discard_them_after_they_have_arrived()
+    {
+        _replica.ReplyCacheSize = 1_024;
+        await using var client = await _replica.ConnectAsync();
+        await client.CreateAsync("/n");
+        for (var round = 0; round < 2; round++)
+        {
+            _replica.DropsReplies = true;
+            var before = _replica.Requests;
+            var writes = Enumerable.Range(0, 1_000).Select(_ => client.SetDataAsync("/n", default)).ToList();
+            await Eventually.Is(() => _replica.Requests >= before + 1_000, "all writes at the server");
+            _replica.DropsReplies = false;
+            _replica.BreakAll();
+            var versions = (await Task.WhenAll(writes).WaitAsync(Limit)).Select(s => s.Version);
+            Assert.Equal(Enumerable.Range((1_000 * round) + 1, 1_000), versions);
+        }
+
+        await client.DeleteAsync("/n");
+
+        // Those of the receipt and the deletion.
+        Assert.Equal(2, _replica.CountCachedReplies(client.SessionId));
+    }
+
+    [Fact]
     public async Task Cancelled_write_is_resent_only_if_it_was_already_sent()
     {
         await using var client = await _replica.ConnectAsync();

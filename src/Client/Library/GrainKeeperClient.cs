@@ -188,7 +188,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
             new PendingRequest<NodeData>(OpCode.GetData, RequestBodies.PathWatch(_session.Chroot.ToServer(path), watch is not null), path, ReplyBodies.Data)
             {
                 Consistency = consistency ?? _options.ReadConsistency,
-                Sourced = static (node, source) => node with { Source = source },
+                Sourced = static (node, source) => node.From(source),
                 Answered = Registration(ClientWatchKind.Data, path, watch),
             },
             cancellationToken);
@@ -414,7 +414,11 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         _session.SendAsync(new PendingRequest<T>(type, body, path, decoder) { Consistency = _options.ReadConsistency }, cancellationToken);
 
     private Action<ErrorCode>? Registration(ClientWatchKind slot, string path, Action<WatchEvent>? watch) =>
-        watch is null ? null : _ => _session.Watches.Add(slot, path, watch);
+        watch is null ? null : Registering(slot, path, watch);
+
+    // A separate method, so that a read without a watch allocates no closure.
+    private Action<ErrorCode> Registering(ClientWatchKind slot, string path, Action<WatchEvent> watch) =>
+        _ => _session.Watches.Add(slot, path, watch);
 
     private static ClientWatchKind SlotOf(WatchMode mode) => mode == WatchMode.Persistent ? ClientWatchKind.Persistent : ClientWatchKind.Recursive;
 

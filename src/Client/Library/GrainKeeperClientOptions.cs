@@ -38,8 +38,9 @@ public sealed record GrainKeeperClientOptions
 
     /// <summary>The maximum number of writes in flight; further writes wait. The servers store the answers to this many of a session's last writes, so that the client can resend a write if
     /// its answer was lost. 0 for no limit and no stored answers: a write with a lost answer then fails with a connection loss, and may or may not have been carried
-    /// out. Up to 1,024; default 128.</summary>
-    public int MaxWritesInFlight { get; init; } = 128;
+    /// out. Up to 1,024, which is the default. More than 128 are sent only while they total less than 1 MiB.
+    /// </summary>
+    public int MaxWritesInFlight { get; init; } = 1_024;
 
     /// <summary>The maximum number of requests that wait or are in flight; further requests fail as throttled. 1 to 1,000,000; default 50,000.</summary>
     public int MaxOutstanding { get; init; } = 50_000;

@@ -8,9 +8,18 @@ namespace GrainKeeper.Client;
 /// <param name="Stat">The node's stat at that moment.</param>
 public sealed record NodeData(ReadOnlyMemory<byte> Data, Stat Stat)
 {
+    private ReadSource _source;
+
     /// <summary>The server and state from which it was read.</summary>
-    public ReadSource Source { get; init; }
+    public ReadSource Source { get => _source; init => _source = value; }
 
     /// <summary>Returns the data as UTF-8 text; invalid bytes become U+FFFD.</summary>
     public string GetText() => Encoding.UTF8.GetString(Data.Span);
+
+    /// <summary>Sets the source of a new result, without a copy.</summary>
+    internal NodeData From(ReadSource source)
+    {
+        _source = source;
+        return this;
+    }
 }

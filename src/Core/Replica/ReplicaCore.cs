@@ -136,7 +136,8 @@ public sealed class ReplicaCore : IZabApplication
         _quotas = new SoftQuotaMonitor(state);
         _audit = options.Audit ? new AuditTrail() : null;
         _access = new AccessPolicy(options);
-        _changes = new AppliedChangeHandler(_connections.Watches, _listsTrees, _quotas, _audit);
+        _changes = new AppliedChangeHandler(
+            _connections.Watches, _connections.FirstContender, _listsTrees, _quotas, _audit);
         _features = new KeeperFeatures(state, _host, options.TtlNodes);
         _clients = new ClientRequestProcessor(self, options, state, _peer.History.RecentLog, _connections, _features, _audit, firstChannel << SessionBits);
         _reports = new ReplicaReportBuilder(options.Tree, state, _connections);

@@ -67,6 +67,7 @@ internal static unsafe partial class Libc
 
     [LibraryImport(Name, EntryPoint = "clock_gettime")]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
+    [SuppressGCTransition]
     public static partial int ReadClock(int clock, out Timespec time);
 
     [LibraryImport(Name, EntryPoint = "getrlimit")]

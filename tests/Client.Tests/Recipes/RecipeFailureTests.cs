@@ -16,6 +16,7 @@ public sealed class RecipeFailureTests : RecipeTest
         await new DistributedLock(holder, "/lock").AcquireAsync();
         await new LeaderElection(holder, "/election").CampaignAsync("first");
         await new DistributedBarrier(holder, "/barrier").CloseAsync();
+        await holder.SyncAsync();
         var watches = Replica.Status.Watches;
         Task[] waits =
         [

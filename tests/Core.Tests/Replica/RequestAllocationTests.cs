@@ -36,14 +36,13 @@ public class RequestAllocationTests
         Assert.InRange(BytesOf(Frames.Request(2, OpCode.GetData, Frames.PathWatch("/a"))), 0, 5);
 
     [Theory]
-    [InlineData(60_000, 0)]
-    [InlineData(130_000, 0)]
-    [InlineData(262_144, 1)]
-    [InlineData(1_000_000, 1)]
-    public void A_read_of_a_large_value_allocates_its_answer_only_if_the_buffer_is_too_large_to_keep(int size, int answers)
+    [InlineData(60_000)]
+    [InlineData(262_144)]
+    [InlineData(1_000_000)]
+    public void A_read_of_a_large_value_reuses_the_buffer_of_its_answer(int size)
     {
         Send([Frames.Request(1, OpCode.Create, Frames.Create("/large", new string('x', size)))]);
-        Assert.InRange(BytesOf(Frames.Request(2, OpCode.GetData, Frames.PathWatch("/large")), batch: 1), answers * size, (answers * size * 1.02) + 1_000);
+        Assert.InRange(BytesOf(Frames.Request(2, OpCode.GetData, Frames.PathWatch("/large")), batch: 1), 0, 1_000);
     }
 
     [Fact]

@@ -29,6 +29,8 @@ internal sealed class LibraryChecker(EventLoop loop)
     /// <summary>The zxids of the changes of <c>/settings/a</c>.</summary>
     public List<long> ChangesOfA { get; } = [];
 
+    public long LastCommitted { get; private set; }
+
     /// <summary>The number of additions to the counter that have begun.</summary>
     public int Additions { get; set; }
 
@@ -123,6 +125,7 @@ internal sealed class LibraryChecker(EventLoop loop)
 
     public void Committed(Txn txn)
     {
+        LastCommitted = txn.Zxid.Value;
         var page = new HistoryPageBuilder(new HistoryQuery(0, "/"u8.ToArray(), true, Zxid.Zero, txn.Zxid, 1), default);
         page.Add(txn);
         foreach (var change in page.Changes)

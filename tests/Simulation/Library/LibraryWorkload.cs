@@ -52,7 +52,11 @@ internal sealed class LibraryWorkload
                 ("dequeue", CallKind.Waiting, async t => checker.Delivered(Text(await queue.DequeueAsync(t)), true)),
                 ("process", CallKind.Waiting, t => queue.ProcessAsync(ProcessAsync, t)),
             ],
-            [("add", Finite, AddAsync), ("order", CallKind.Requests, CallInOrderAsync)],
+            [
+                ("add", Finite, AddAsync),
+                ("order", CallKind.Requests, CallInOrderAsync),
+                ("read latest", CallKind.Requests, ReadLatestAsync),
+            ],
             [
                 ("double barrier", CallKind.Waiting, MeetAsync),
                 ("move barrier", Finite, t => random.Chance(0.5) ? barrier.CloseAsync(t) : barrier.OpenAsync(t)),
@@ -168,6 +172,17 @@ internal sealed class LibraryWorkload
             var found = await read;
             _checker.Require(found == version, "results follow the order of calls", $"{path}: {found}, not {version}");
             await write;
+        }
+    }
+
+    private async Task ReadLatestAsync(CancellationToken token)
+    {
+        for (var i = 0; i < 5; i++)
+        {
+            var committed = _checker.LastCommitted;
+            var read = (await _client.GetDataAsync("/", null, ReadConsistency.Linearizable, token)).Source.Zxid;
+            _checker.Require(read >= committed, "a linearizable read has all commits", $"0x{read:x}, 0x{committed:x}");
+            await Program.SleepAsync(200 * Millisecond, token);
         }
     }
 

@@ -43,6 +43,8 @@ internal sealed class VirtualScheduler(EventLoop loop, SimRandom random) : Sessi
     internal override Guid NewId() =>
         new([.. BitConverter.GetBytes(random.NextBits()), .. BitConverter.GetBytes(random.NextBits())]);
 
+    internal override TimeProvider Adopt(TimeProvider time) => base.Adopt(time == TimeProvider.System ? Clock : time);
+
     private sealed class Timers(EventLoop loop) : TimeProvider
     {
         public override long TimestampFrequency => EventLoop.Second;

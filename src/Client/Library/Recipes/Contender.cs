@@ -12,6 +12,7 @@ namespace GrainKeeper.Client.Recipes;
 /// <remarks>
 /// Sequential reads suffice. A listing that contains the entry contains all earlier entries that still exist, and no
 /// entry can overtake. That the entry itself has not expired follows from the <see cref="SessionLease"/>.
+/// An event that names the entry as the first one stands for such a listing.
 /// </remarks>
 /// <param name="call">The call.</param>
 /// <param name="parent">The queue's node; created as a container if it is missing.</param>
@@ -114,7 +115,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     private async Task<bool?> ContendAsync(OwnedNode entry)
     {
         // The parent, the entry and the listing share one round trip.
-        if (call.Client.Recipes.IsNewParent(parent))
+        if (call.Client.Recipes.IsNewParent(parent, call.Session.Time))
         {
             _ = call.SendAsync(call.Create(parent, CreateMode.Container));
         }
@@ -164,8 +165,13 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             }
             else if (Permits == 1 || watchesAll)
             {
+                call.FirstContender = 0;
                 var wait = watchesAll ? call.ChangedAsync() : WaitForAsync(Chroot.Child(parent, queue.Names[blocker]));
                 await (barriers.Count > 0 ? ClearDuringAsync(wait, barriers) : wait);
+                if (call.FirstContender == entry.Created!.Stat.Czxid && entry.IsCurrent && call.Session.Lease.IsValid)
+                {
+                    return true;
+                }
             }
         }
 

@@ -80,7 +80,7 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     private async Task AddAsync(RecipeCall call, ReadOnlyMemory<byte> item)
     {
         // An item that had to wait for its parent could be overtaken by the next call.
-        if (client.Recipes.IsNewParent(Items))
+        if (client.Recipes.IsNewParent(Items, call.Session.Time))
         {
             for (var end = 0; end < Items.Length;)
             {

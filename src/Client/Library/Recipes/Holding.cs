@@ -12,20 +12,21 @@ namespace GrainKeeper.Client.Recipes;
 public sealed class Holding : IAsyncDisposable
 {
     private readonly OwnedNode _entry;
-    private readonly RecipeCall _monitor;
+    private readonly GrainKeeperClient _client;
+    private readonly LinkedListNode<Action> _watch;
 
     /// <summary>The sources of <see cref="Lost"/>, and of the token that work under this holding receives.</summary>
     private readonly List<CancellationTokenSource> _sources = [new()];
     private readonly CancellationToken _lost;
+    private RecipeCall? _monitor;
     private bool _isReleased;
 
     /// <summary>Takes over an entry that no other entry blocks. Runs on the session's scheduler.</summary>
     internal Holding(GrainKeeperClient client, OwnedNode entry)
     {
-        (_entry, _lost) = (entry, _sources[0].Token);
-        _monitor = new RecipeCall(client) { OutlastsOutages = true, Deleted = Lose };
+        (_client, _entry, _lost) = (client, entry, _sources[0].Token);
         Session.Lease.Add(_sources[0]);
-        _ = MonitorAsync();
+        _watch = Session.DeferredWatches.Add(() => _ = MonitorAsync());
     }
 
     /// <summary>The path of the ephemeral node that represents the lock, permit or leadership.</summary>
@@ -61,7 +62,7 @@ public sealed class Holding : IAsyncDisposable
     /// <summary>Whether it was released or lost.</summary>
     internal bool HasEnded => Volatile.Read(ref _isReleased) || _lost.IsCancellationRequested;
 
-    private ClientSession Session => _monitor.Session;
+    private ClientSession Session => _client.Session;
 
     /// <summary>
     /// Releases the lock, permit or leadership. If no server answers, it returns within a second, and the client
@@ -72,7 +73,8 @@ public sealed class Holding : IAsyncDisposable
         Session.Lease.Check();
         _sources.ForEach(Session.Lease.Remove);
         _isReleased = true;
-        _monitor.Signal();
+        Session.DeferredWatches.Remove(_watch);
+        _monitor?.Signal();
         return Session.WaitWhileAnsweredAsync(_entry.RemoveAsync());
     }));
 
@@ -108,6 +110,7 @@ public sealed class Holding : IAsyncDisposable
     /// <summary>Watches the node. The holder need not wait, because the read finds an earlier deletion.</summary>
     private async Task MonitorAsync()
     {
+        _monitor = new RecipeCall(_client) { OutlastsOutages = true, Deleted = Lose };
         try
         {
             while (!_isReleased && _entry.IsCurrent && await _monitor.GetAsync(Path, watch: true) is not null)

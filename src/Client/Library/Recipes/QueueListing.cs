@@ -10,12 +10,12 @@ internal sealed class QueueListing
 {
     private const int Digits = 10;
 
-    private readonly Dictionary<string, int> _places = new(StringComparer.Ordinal);
+    private Dictionary<string, int>? _places;
+    private bool _isShared;
 
     internal QueueListing(IEnumerable<string>? names)
     {
-        Names = Sort(names ?? []);
-        Names.ForEach(name => _places.Add(name, _places.Count));
+        Names = names is IReadOnlyList<string> and [var only] && Number(only) is not null ? [only] : Sort(names ?? []);
         Barriers = Names.FindAll(IsBarrier);
     }
 
@@ -48,7 +48,13 @@ internal sealed class QueueListing
     }
 
     /// <summary>Returns the index of an entry; −1 if it is missing.</summary>
-    internal int PlaceOf(string name) => _places.GetValueOrDefault(name, -1);
+    internal int PlaceOf(string name)
+    {
+        // Most listings are asked once.
+        _places ??= _isShared ? Names.Index().ToDictionary(e => e.Item, e => e.Index, StringComparer.Ordinal) : null;
+        _isShared = true;
+        return _places?.GetValueOrDefault(name, -1) ?? Names.IndexOf(name);
+    }
 
     private static async Task ReadWhileWantedAsync(RecipeCall first, string parent)
     {

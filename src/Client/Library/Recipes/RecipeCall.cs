@@ -42,8 +42,11 @@ internal sealed class RecipeCall : IDisposable
     /// </summary>
     internal bool OutlastsOutages { get; set; }
 
-    /// <summary>Called as soon as a watched node is deleted.</summary>
+    /// <summary>Called as soon as a watched node is deleted, or found to be missing.</summary>
     internal Action? Deleted { get; init; }
+
+    /// <summary>The <see cref="ClientSession.FirstContender"/> of the last deletion of a watched node.</summary>
+    internal long FirstContender { get; set; }
 
     /// <summary>Runs a call of the program. Thread-safe.</summary>
     /// <param name="client">The client.</param>
@@ -226,6 +229,7 @@ internal sealed class RecipeCall : IDisposable
     {
         if (type == WatchEventType.NodeDeleted)
         {
+            FirstContender = Session.FirstContender;
             Deleted?.Invoke();
         }
 
@@ -256,7 +260,11 @@ internal sealed class RecipeState
 {
     private const int MaxKnownParents = 4_096;
 
+    /// <summary>Well below the minute after which the servers delete empty parents.</summary>
+    private static readonly TimeSpan ParentLifetime = TimeSpan.FromSeconds(10);
+
     private readonly HashSet<string> _parents = new(StringComparer.Ordinal);
+    private long _parentsSince;
 
     /// <summary>For each queue that is being listed: the next listing, or null if no caller wants one.</summary>
     internal Dictionary<string, TaskCompletionSource<QueueListing>?> NextListings { get; } = [];
@@ -265,10 +273,11 @@ internal sealed class RecipeState
     internal Dictionary<string, CounterWriter> Counters { get; } = new(StringComparer.Ordinal);
 
     /// <summary>Whether the client has not used a parent recently, so that it may be missing.</summary>
-    internal bool IsNewParent(string path)
+    internal bool IsNewParent(string path, TimeProvider time)
     {
-        if (_parents.Count == MaxKnownParents)
+        if (_parents.Count == MaxKnownParents || time.GetElapsedTime(_parentsSince) > ParentLifetime)
         {
+            _parentsSince = time.GetTimestamp();
             _parents.Clear();
         }
 

@@ -99,6 +99,10 @@ internal static class RecipeRequests
             {
                 call.Watch(ClientWatchKind.Exist, path);
             }
+            else
+            {
+                call.Deleted?.Invoke();
+            }
         }
     }
 }

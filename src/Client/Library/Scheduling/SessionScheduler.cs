@@ -33,7 +33,7 @@ internal abstract class SessionScheduler : SynchronizationContext
     internal abstract void Cancel(IReadOnlyList<CancellationTokenSource> sources, Action<Exception> failed);
 
     /// <summary>Returns a random value.</summary>
-    internal virtual Guid NewId() => Guid.NewGuid();
+    internal abstract Guid NewId();
 
     /// <summary>Returns a clock with the same time, whose timers fire on this scheduler.</summary>
     internal virtual TimeProvider Adopt(TimeProvider time) => new AdoptedTime(this, time);

@@ -1,5 +1,7 @@
 using System.Diagnostics;
 using System.Net.Sockets;
+using System.Runtime.InteropServices;
+using System.Security.Cryptography;
 
 namespace GrainKeeper.Client.Scheduling;
 
@@ -34,6 +36,8 @@ internal sealed class SessionThread : SessionScheduler, IThreadPoolWorkItem
     private readonly TimerList _timers;
     private readonly SocketSelector _sockets = new();
     private readonly bool _acceptsHelp;
+    private readonly Guid[] _ids = new Guid[64];
+    private int _nextId;
 
     /// <summary>The timestamp at which the sleep ends; null while the thread is awake, or is being woken.</summary>
     private long? _sleepsUntil;
@@ -105,6 +109,18 @@ internal sealed class SessionThread : SessionScheduler, IThreadPoolWorkItem
 
     internal override void Cancel(IReadOnlyList<CancellationTokenSource> sources, Action<Exception> failed) =>
         JointCancellation.Cancel(sources, failed);
+
+    // Guid.NewGuid would call the kernel each time.
+    internal override Guid NewId()
+    {
+        if (_nextId == 0)
+        {
+            RandomNumberGenerator.Fill(MemoryMarshal.AsBytes(_ids.AsSpan()));
+            _nextId = _ids.Length;
+        }
+
+        return _ids[--_nextId];
+    }
 
     internal override TimeProvider Adopt(TimeProvider time) => time == TimeProvider.System ? Time : base.Adopt(time);
 

@@ -33,13 +33,14 @@ internal sealed class Chroot(string prefix)
     internal byte[] ToServer(string path, bool sequential = false)
     {
         path = sequential ? path : Node(path);
-        var problem = PathValidator.Check(Encoding.UTF8.GetBytes(path), sequential);
+        var bytes = Encoding.UTF8.GetBytes(path);
+        var problem = PathValidator.Check(bytes, sequential);
         if (!problem.IsValid)
         {
             throw new ArgumentException($"path '{path}': {problem}", nameof(path));
         }
 
-        return Encoding.UTF8.GetBytes(prefix.Length > 0 && path == "/" && !sequential ? prefix : prefix + path);
+        return prefix.Length == 0 ? bytes : Encoding.UTF8.GetBytes(path == "/" && !sequential ? prefix : prefix + path);
     }
 
     /// <summary>The size of the prefix in bytes.</summary>

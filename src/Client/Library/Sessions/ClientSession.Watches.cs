@@ -9,6 +9,12 @@ namespace GrainKeeper.Client.Sessions;
 /// <content>Delivers watch events, including those that occurred while no server was attached.</content>
 internal sealed partial class ClientSession
 {
+    /// <summary>
+    /// While the deletion of a lock's entry is delivered: the czxid of this session's entry that is now first in that
+    /// queue; 0 if the server has named none.
+    /// </summary>
+    internal long FirstContender { get; private set; }
+
     /// <summary>Sets a persistent watch, and delivers events from its start position.</summary>
     internal async Task WatchAsync(PersistentWatch watch, CancellationToken token)
     {
@@ -113,7 +119,11 @@ internal sealed partial class ClientSession
     private void Notify(ref JuteReader reader, long zxid, bool withoutQuorum)
     {
         var happened = WatcherEvent.Read(ref reader);
-        var change = new WatchEvent((WatchEventType)happened.Type, Chroot.FromServer(happened.Path), zxid) { Index = zxid < 0 || reader.Remaining == 0 ? 0 : reader.ReadInt() };
+        var change = new WatchEvent((WatchEventType)happened.Type, Chroot.FromServer(happened.Path), zxid)
+        {
+            Index = reader.Remaining == 0 ? 0 : reader.ReadInt(),
+        };
+        FirstContender = reader.Remaining == 0 || withoutQuorum ? 0 : reader.ReadLong();
         Count(change);
         if (!Watches.Deliver(change, callback => _callbacks.TryAddOneTime(() => callback(change)), withoutQuorum ? null : callback => _callbacks.TryAdd(() => callback(change))))
         {

@@ -73,6 +73,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
     {
         _options = options;
         Scheduler = scheduler;
+        DeferredWatches = new DeferredWatches(scheduler);
         _time = scheduler.Adopt(options.TimeProvider);
         _connector = new SessionConnector(options, dialer, random, _identities, scheduler, _time);
         _requests = new RequestQueue(options.MaxOutstanding, options.MaxQueueDelay, _time);
@@ -108,6 +109,8 @@ internal sealed partial class ClientSession : IAsyncDisposable
     internal Chroot Chroot { get; }
 
     internal WatchRegistry Watches { get; } = new();
+
+    internal DeferredWatches DeferredWatches { get; }
 
     /// <summary>Completes at the first connection, which may be to a server without a quorum. Fails if the session ends before that.</summary>
     internal Task FirstConnected => _firstAttachment.Task;
@@ -178,10 +181,13 @@ internal sealed partial class ClientSession : IAsyncDisposable
     }
 
     /// <summary>Sends a request of the program, and waits for the answer.</summary>
-    internal Task<T> SendAsync<T>(PendingRequest<T> request, CancellationToken token) =>
-        token.CanBeCanceled || !Chroot.Exists || ClientTelemetry.IsEnabled
+    internal Task<T> SendAsync<T>(PendingRequest<T> request, CancellationToken token)
+    {
+        DeferredWatches.Flush();
+        return token.CanBeCanceled || !Chroot.Exists || ClientTelemetry.IsEnabled
             ? SendObservedAsync(request, token)
             : Enqueue(request);
+    }
 
     private void CheckSize(PendingRequest request)
     {

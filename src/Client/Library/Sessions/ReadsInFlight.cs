@@ -14,14 +14,57 @@ internal sealed class ReadsInFlight
     private readonly Dictionary<string, int> _nodes = new(StringComparer.Ordinal);
     private readonly Dictionary<string, int> _subtrees = new(StringComparer.Ordinal);
 
-    /// <summary>Counts a request that was sent (1) or answered (−1).</summary>
-    internal void Count(PendingRequest request, int change)
+    /// <summary>The newest reads. Their paths are counted only if a write follows before their answers.</summary>
+    private readonly Queue<PendingRequest> _uncounted = [];
+
+    /// <summary>Notes a request that was sent.</summary>
+    internal void Add(PendingRequest request)
     {
-        if (!request.IsRead || request.IsInternal || request.Type is OpCode.Sync or OpCode.WhoAmI)
+        if (IsProtected(request))
         {
-            return;
+            _uncounted.Enqueue(request);
+        }
+    }
+
+    /// <summary>Notes the answer to the oldest request.</summary>
+    internal void Remove(PendingRequest request)
+    {
+        if (_uncounted.TryPeek(out var oldest) && oldest == request)
+        {
+            _uncounted.Dequeue();
+        }
+        else if (IsProtected(request))
+        {
+            Count(request, -1);
+        }
+    }
+
+    /// <summary>Whether the request is a write that could change the result of a read in flight.</summary>
+    internal bool Blocks(PendingRequest request)
+    {
+        while (request.IsWrite && _uncounted.TryDequeue(out var read))
+        {
+            Count(read, 1);
         }
 
+        return _nodes.Count + _subtrees.Count > 0 && request.IsWrite
+            && (request.Paths is { } paths ? paths.Any(path => IsRead(path, changesParent: true))
+                : request.Type is OpCode.Multi or OpCode.Reconfig
+                    || IsRead(request.Path!, changesParent: request.Type is not (OpCode.SetData or OpCode.SetAcl)));
+    }
+
+    internal void Clear()
+    {
+        _uncounted.Clear();
+        _nodes.Clear();
+        _subtrees.Clear();
+    }
+
+    private static bool IsProtected(PendingRequest request) =>
+        request is { IsRead: true, IsInternal: false, Type: not (OpCode.Sync or OpCode.WhoAmI) };
+
+    private void Count(PendingRequest request, int change)
+    {
         if (request.Type == OpCode.GetEphemerals)
         {
             Count(_subtrees, "/", change);
@@ -42,18 +85,6 @@ internal sealed class ReadsInFlight
         {
             CountNode(path, change);
         }
-    }
-
-    /// <summary>Whether the request is a write that could change the result of a read in flight.</summary>
-    internal bool Blocks(PendingRequest request) => _nodes.Count + _subtrees.Count > 0 && request.IsWrite
-        && (request.Paths is { } paths ? paths.Any(path => IsRead(path, changesParent: true))
-            : request.Type is OpCode.Multi or OpCode.Reconfig
-                || IsRead(request.Path!, changesParent: request.Type is not (OpCode.SetData or OpCode.SetAcl)));
-
-    internal void Clear()
-    {
-        _nodes.Clear();
-        _subtrees.Clear();
     }
 
     private void CountNode(string path, int change)

@@ -3,6 +3,7 @@ using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Sessions;
@@ -10,6 +11,11 @@ namespace GrainKeeper.Client.Sessions;
 /// <summary>Writes the bodies of requests.</summary>
 internal static class RequestBodies
 {
+    /// <summary>See <see cref="ReplyCache.ReceiptPath"/>.</summary>
+    internal static ReadOnlyMemory<byte> Receipt { get; } = Multi(
+        [.. Enumerable.Repeat(new TreeOperation.Check(Encoding.UTF8.GetString(ReplyCache.ReceiptPath), -1), 2)],
+        new Chroot(string.Empty));
+
     internal static OpCode TypeOf(CreateMode mode) => mode switch
     {
         CreateMode.Container => OpCode.CreateContainer,
@@ -216,7 +222,7 @@ internal sealed class FrameWriter
     internal FrameWriter Reuse()
     {
         _frames.ResetWrittenCount();
-        return _frames.Capacity > 64 * 1024 ? new FrameWriter() : this;
+        return _frames.Capacity > 256 * 1024 ? new FrameWriter() : this;
     }
 
     /// <summary>Returns the size of a request's frame in bytes, with its length prefix.</summary>

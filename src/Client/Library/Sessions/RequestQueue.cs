@@ -100,6 +100,12 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
             {
                 _waiting.AddLast(request);
             }
+
+            // Behind another request it is sent with that one, unless it needs no quorum.
+            if (_waiting.Count > 1 && !first && request.Consistency != ReadConsistency.Eventual)
+            {
+                return;
+            }
         }
 
         Wake();
@@ -132,7 +138,18 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                     return;
                 }
 
-                _waiting.RemoveFirst();
+                if (_window.TakeReceiptBefore(request))
+                {
+                    request = new PendingRequest<bool>(OpCode.Multi, RequestBodies.Receipt, null, ReplyBodies.Nothing)
+                    {
+                        IsInternal = true, Paths = [], QueuedAt = now,
+                    };
+                }
+                else
+                {
+                    _waiting.RemoveFirst();
+                }
+
                 if (_window.HasReplyCache && request.IsWrite)
                 {
                     _window.Send(request);
@@ -145,7 +162,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 
                 request.Sends++;
                 request.SentAt = now;
-                _reads.Count(request, 1);
+                _reads.Add(request);
                 _sent.Enqueue(request);
                 var isLinearizable = request.Consistency == ReadConsistency.Linearizable;
                 frames.Request(request.Xid, request.Type, request.Body.Span, isLinearizable, request.IsRestore);
@@ -223,7 +240,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 }
             }
 
-            _reads.Count(request, -1);
+            _reads.Remove(request);
             if (_waitsForRead)
             {
                 Wake();
@@ -399,6 +416,15 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 /// </summary>
 internal sealed class WriteWindow
 {
+    /// <summary>After this many writes the servers are told to discard their answers.</summary>
+    private const int WritesPerReceipt = 256;
+
+    /// <summary>More writes are in flight only if they are small, because pings wait behind them.</summary>
+    private const int MaxLargeWrites = 128;
+    private const int MaxRequestBytes = 1024 * 1024;
+
+    private long _sinceReceipt;
+    private long _requestBytes;
     private int _replyCacheSize;
     private int _writes;
     private long _bytes;
@@ -412,7 +438,19 @@ internal sealed class WriteWindow
 
     /// <summary>Whether the request may be sent now.</summary>
     internal bool CanSend(PendingRequest request) =>
-        !HasReplyCache || !request.IsWrite || _writes == 0 || (_writes < _replyCacheSize && _bytes + request.MaxReplySize <= ReplyCache.MaxSessionBytes);
+        !HasReplyCache || !request.IsWrite || _writes == 0
+        || (_writes < _replyCacheSize && _bytes + request.MaxReplySize <= ReplyCache.MaxSessionBytes
+            && (_writes < MaxLargeWrites || _requestBytes < MaxRequestBytes));
+
+    /// <summary>Whether a <see cref="RequestBodies.Receipt"/> is due, and all earlier writes are answered.</summary>
+    internal bool TakeReceiptBefore(PendingRequest request)
+    {
+        // Resent writes have numbers, and precede all new ones.
+        var isDue = _sinceReceipt >= WritesPerReceipt && _replyCacheSize > WritesPerReceipt
+            && _writes == 0 && request is { IsWrite: true, Xid: 0 };
+        _sinceReceipt = isDue ? 0 : _sinceReceipt;
+        return isDue;
+    }
 
     /// <summary>Assigns a number to a write that has none yet, and counts it as in flight.</summary>
     internal void Send(PendingRequest request)
@@ -424,6 +462,8 @@ internal sealed class WriteWindow
         }
 
         _writes++;
+        _sinceReceipt++;
+        _requestBytes += request.Body.Length;
         _bytes += request.MaxReplySize;
     }
 
@@ -431,9 +471,10 @@ internal sealed class WriteWindow
     internal void Answered(PendingRequest request)
     {
         _writes--;
+        _requestBytes -= request.Body.Length;
         _bytes -= request.MaxReplySize;
     }
 
     /// <summary>Empties the window after the connection was lost.</summary>
-    internal void Clear() => (_writes, _bytes) = (0, 0);
+    internal void Clear() => (_writes, _bytes, _requestBytes) = (0, 0, 0);
 }

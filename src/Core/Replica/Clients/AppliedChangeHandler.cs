@@ -12,9 +12,12 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// <summary>
 /// Receives the changes of a transaction while it is applied: sends watch events, and writes the body of the reply if a client of this server waits for the reply or the reply is cached.
 /// </summary>
-internal sealed class AppliedChangeHandler(WatchManager watches, bool listsTrees, SoftQuotaMonitor quotas, AuditTrail? audit = null) : ITreeChangeListener
+internal sealed class AppliedChangeHandler(
+    WatchManager watches, FirstContender first, bool listsTrees, SoftQuotaMonitor quotas, AuditTrail? audit = null)
+    : ITreeChangeListener
 {
     private long _closing;
+    private OpCode _transaction;
     private long? _leaderTime;
 
     /// <summary>The reply.</summary>
@@ -41,6 +44,7 @@ internal sealed class AppliedChangeHandler(WatchManager watches, bool listsTrees
     {
         _leaderTime = leaderNow;
         _closing = closing;
+        _transaction = transaction;
         Reply.Begin(request, transaction);
         TreesChanged = false;
         ReplacesPasswords = false;
@@ -66,7 +70,13 @@ internal sealed class AppliedChangeHandler(WatchManager watches, bool listsTrees
 
     public void NodeDeleted(Zxid zxid, OpCode type, ReadOnlySpan<byte> path, AclList acl, NodeRef parent)
     {
+        if (_transaction == OpCode.Delete)
+        {
+            first.Begin(parent);
+        }
+
         watches.NodeDeleted(zxid, type, path, acl, parent);
+        first.End();
         TreesChanged |= listsTrees && SystemPaths.IsTree(path);
         if (_closing != 0)
         {

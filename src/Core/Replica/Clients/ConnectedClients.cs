@@ -63,6 +63,8 @@ internal sealed class ConnectedClients : IWatchSink
     /// <summary>The clients' watches. A client's watches are removed with its connection.</summary>
     public WatchManager Watches { get; }
 
+    public FirstContender FirstContender { get; } = new();
+
     /// <summary>Connections.</summary>
     public int Count => _clients.Count;
 
@@ -497,7 +499,15 @@ internal sealed class ConnectedClients : IWatchSink
         var sendsZxid = client.SendsEventPositions || (!client.IsNative && at.Ordinal != WatchEventPosition.End);
         new ReplyHeader(ReservedXid.Notification, sendsZxid ? at.Zxid.Value : NoZxid, ErrorCode.Ok).Write(writer);
         new WatcherEvent((int)type, StateConnected, path).Write(writer);
-        if (client.SendsEventPositions)
+
+        // Only the .NET client caches replies. ZooKeeper's clients get no further bytes.
+        if (type == WatchEventType.NodeDeleted && client.ReplyCacheSize > 0
+            && FirstContender.OwnedBy(client.SessionId) is not 0 and var first)
+        {
+            writer.WriteInt(client.SendsEventPositions ? at.Ordinal : 0);
+            writer.WriteLong(first);
+        }
+        else if (client.SendsEventPositions)
         {
             writer.WriteInt(at.Ordinal);
         }
@@ -566,7 +576,8 @@ internal sealed class ConnectedClients : IWatchSink
 
     private void Return(ByteBuffer output)
     {
-        output.Clear();
+        // A large array is kept too. The runtime would return its pages, and fault them in again for the next reply.
+        output.TruncateTo(0);
         if (_spareBuffers.Count < MaxSpareBuffers && _spareBytes + output.Capacity <= MaxSpareBytes)
         {
             _spareBytes += output.Capacity;

@@ -212,7 +212,7 @@ public sealed class ReplicaState
         else if (header.CachesReply)
         {
             reply!.End();
-            ReplyCache.Keep(header.SessionId, header.Cxid, zxid, reply);
+            ReplyCache.Keep(ref reader, zxid, reply);
         }
         else if (header.Type is OpCode.CommitRecord or OpCode.CommitForget or OpCode.CommitFinish && reader.MoveNext(out var record))
         {

@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.State;
 
@@ -14,6 +15,12 @@ public sealed class ReplyCache
     public const int MaxSessionBytes = 1024 * 1024;
 
     private readonly Dictionary<long, SessionReplyCache> _sessions = [];
+
+    /// <summary>
+    /// A multi of only two checks of this node is a <i>receipt</i>: its client has all earlier replies, so they are
+    /// discarded. For servers before 0.5.0 it is an ordinary write.
+    /// </summary>
+    public static ReadOnlySpan<byte> ReceiptPath => "/zookeeper/quota"u8;
 
     /// <summary>The number of such sessions.</summary>
     public int Count => _sessions.Count;
@@ -59,11 +66,18 @@ public sealed class ReplyCache
     }
 
     /// <summary>Adds the reply to a write that is applied.</summary>
-    internal void Keep(long sessionId, int number, Zxid zxid, ReplyBodyBuilder reply)
+    internal void Keep(ref TxnReader write, Zxid zxid, ReplyBodyBuilder reply)
     {
+        var (sessionId, number) = (write.Header.SessionId, write.Header.Cxid);
+
         // When the log is replayed over a fuzzy copy, a session that ends later may be missing.
         if (_sessions.TryGetValue(sessionId, out var results))
         {
+            if (write.Header.Type == OpCode.Multi && IsReceipt(ref write))
+            {
+                results.DiscardBefore(number);
+            }
+
             results.Add(number, new CachedReply(zxid, reply.Error, reply.Error == ErrorCode.Ok ? reply.Body.Written.ToArray() : default));
         }
     }
@@ -73,6 +87,20 @@ public sealed class ReplyCache
     internal SessionReplyCache? Find(long sessionId) => _sessions.GetValueOrDefault(sessionId);
 
     internal void Add(long sessionId, SessionReplyCache results) => _sessions[sessionId] = results;
+
+    private static bool IsReceipt(ref TxnReader multi)
+    {
+        var checks = 0;
+        for (; multi.MoveNext(out var operation); checks++)
+        {
+            if (operation.Type != OpCode.Check || !operation.Path.SequenceEqual(ReceiptPath))
+            {
+                return false;
+            }
+        }
+
+        return checks == 2;
+    }
 }
 
 /// <summary>A cached reply to a write.</summary>
@@ -106,7 +134,7 @@ public static class WriteSequenceNumber
 /// <param name="max">The maximum number of replies.</param>
 internal sealed class SessionReplyCache(int max)
 {
-    private readonly Deque<CachedReply> _results = new();
+    private Deque<CachedReply> _results = new();
     private int _bytes;
 
     /// <summary>The maximum number of replies.</summary>
@@ -148,6 +176,15 @@ internal sealed class SessionReplyCache(int max)
         }
 
         return null;
+    }
+
+    /// <summary>Discards the replies before a write, unless a replayed log repeats that write.</summary>
+    public void DiscardBefore(int number)
+    {
+        if (!WriteSequenceNumber.IsUpTo(number, LastWrite))
+        {
+            (_results, _bytes) = (new(), 0);
+        }
     }
 
     /// <summary>Adds a reply from a copy. Replies must be added in order.</summary>
