@@ -238,6 +238,7 @@ public static class DamagedReplicaQuarantine
 
     private static bool IsHistory(string name) =>
         name is FileNames.Install or FileNames.HistoryId or FileNames.Voter or FileNames.Diverged or FileNames.Extent
+            or FileNames.Foreign
         || FileNames.TryParseLogSegment(name, out _) || FileNames.TryParseSnapshot(name, out _);
 
     /// <summary>

@@ -19,6 +19,9 @@ internal static class FileNames
     /// <summary>Marks data that a quorum has proved wrong. It counts as damaged from the next start on.</summary>
     public const string Diverged = "diverged";
 
+    /// <summary>Lists the servers for whose history this replica has stopped.</summary>
+    public const string Foreign = "foreign";
+
     /// <summary>Marks the history as lost (<see cref="DamagedReplicaQuarantine"/>), unless a <see cref="CurrentEpoch"/> exists.</summary>
     public const string Lost = "lost";
 

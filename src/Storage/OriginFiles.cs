@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 
@@ -9,6 +10,8 @@ namespace GrainKeeper.Storage;
 internal static class OriginFiles
 {
     private const string Magic = "GKHISTORY1";
+    private const string RivalsMagic = "GKFOREIGN1";
+    private const int MaxRivalsBytes = 64 * 1024;
     private const string VoterMark = "GKVOTER1\n";
     private const string LossMark = "GKVOTER1 lost\n";
 
@@ -73,6 +76,47 @@ internal static class OriginFiles
         {
             files.Delete(path);
         }
+    }
+
+    /// <summary>Stores durably for which servers the replica has stopped. An empty list removes the file.</summary>
+    public static void WriteRivals(IFileSystem files, string directory, IReadOnlyList<StoredRival> rivals)
+    {
+        if (rivals.Count > 0)
+        {
+            AtomicFile.Replace(files, directory, FileNames.Foreign, Format(rivals));
+            return;
+        }
+
+        files.Delete(Path.Combine(directory, FileNames.Foreign));
+        files.FlushDirectory(directory);
+    }
+
+    /// <summary>Reads those servers.</summary>
+    /// <exception cref="StorageCorruptException">The file is damaged.</exception>
+    public static IReadOnlyList<StoredRival> ReadRivals(IFileSystem files, string directory)
+    {
+        var path = Path.Combine(directory, FileNames.Foreign);
+        if (!files.FileExists(path))
+        {
+            return [];
+        }
+
+        var text = AtomicFile.Read(files, path, 0, MaxRivalsBytes);
+        StoredRival[] rivals = [.. text.Split(' ').Select(ParseRival).OfType<StoredRival>()];
+        return text == Format(rivals) ? rivals : throw new StorageCorruptException(
+            path, 0, "it is not a list of servers with a valid checksum", StorageCorruptException.TakeFromLeader);
+    }
+
+    private static StoredRival? ParseRival(string text) => text.Split(':') is [var first, var second, var prevails]
+        && int.TryParse(first, NumberStyles.None, CultureInfo.InvariantCulture, out var server)
+        && long.TryParse(second, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var history)
+            ? new StoredRival(new ServerId(server), new HistoryId(history), prevails == "1")
+            : null;
+
+    private static string Format(IReadOnlyList<StoredRival> rivals)
+    {
+        var line = RivalsMagic + string.Concat(rivals.Select(r => $" {r.Server}:{r.History}:{(r.Prevails ? 1 : 0)}"));
+        return $"{line} {Crc32C.TextOf(line)}\n";
     }
 
     private static string Format(HistoryId id)

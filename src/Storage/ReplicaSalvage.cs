@@ -33,6 +33,7 @@ internal static class ReplicaSalvage
         SetRestAside(files, directory, prefix, history.Extent, logger);
         files.Delete(Path.Combine(directory, FileNames.Extent));
         files.Delete(Path.Combine(directory, FileNames.Lost));
+        files.Delete(Path.Combine(directory, FileNames.Foreign));
         Epoch[] promised =
         [
             EpochFile.Find(files, directory, FileNames.AcceptedEpoch) ?? Epoch.None,

@@ -11,7 +11,11 @@ public static class RestoredReplica
     /// <summary>Raises the accepted epoch, so that the next leader recognizes a restore.</summary>
     /// <param name="directory">The replica's directory, which must not be open.</param>
     /// <exception cref="StorageException">The replica is in use, is damaged, or belongs to a standby.</exception>
-    public static void Mark(string directory)
+    public static void Mark(string directory) => Mark(directory, Epoch.None);
+
+    /// <summary>The same, if the lost history is known to have reached an epoch.</summary>
+    /// <returns>The accepted epoch. In a pair it does not depend on <paramref name="lost"/>.</returns>
+    public static Epoch Mark(string directory, Epoch lost)
     {
         var files = DiskFileSystem.Instance;
         using var held = files.Lock(directory);
@@ -20,7 +24,8 @@ public static class RestoredReplica
         var loaded = new ReplicaRecoveryTarget();
         var history = StorageRecovery.Run(files, options, loaded, NullLogger.Instance).History;
         var (isRoot, time) = (options.Tree == "root", DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
-        var later = RestoreEpoch.Find(loaded.State, isRoot, history.LastLogged.Epoch, history.AcceptedEpoch, time);
+        var later = RestoreEpoch.Find(
+            loaded.State, isRoot, history.LastLogged.Epoch, history.AcceptedEpoch, time, lost);
         if (later == Epoch.None)
         {
             throw new StorageException(
@@ -30,5 +35,6 @@ public static class RestoredReplica
 
         var epoch = history.AcceptedEpoch > later ? history.AcceptedEpoch : later;
         EpochFile.Write(files, directory, FileNames.AcceptedEpoch, epoch);
+        return epoch;
     }
 }

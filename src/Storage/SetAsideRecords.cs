@@ -26,6 +26,9 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
     private const string DamagedPrefix = "damaged-";
     private const string Alarm = "alarm";
 
+    /// <summary>Has the last commit of a set, which the snapshot that replaced it may lack.</summary>
+    private const string Unproven = "unproven";
+
     /// <summary>Marks the set to which an installation moves the replaced files.</summary>
     private const string Pending = "pending";
 
@@ -68,8 +71,7 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
     /// <summary>Records durably that a set's transactions after a zxid may have been acknowledged.</summary>
     public void RaiseAlarm(string set, Zxid after)
     {
-        var line = string.Create(CultureInfo.InvariantCulture, $"GKALARM1 {after.Value:x}");
-        AtomicFile.Replace(files, directory, set + Alarm, $"{line} {Crc32C.TextOf(line)}\n");
+        WriteZxid(set + Alarm, "GKALARM1", after);
         logger.LogCritical(
             "Transactions after zxid {After} may have been acknowledged, but are not in the history of the leader. "
             + "They are set aside as {Files}*: save them with 'gk log export'",
@@ -78,12 +80,10 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
     }
 
     /// <summary>Returns the zxid after which the transactions of a set are lost; zero if it is unknown.</summary>
-    public Zxid FindStart(RecordSet set) =>
-        set.Names.Contains(Alarm)
-        && AtomicFile.Read(files, PathOf(set, Alarm)).Split(' ') is [var magic, var digits, var checksum]
-        && checksum == Crc32C.TextOf($"{magic} {digits}") + "\n"
-            ? Parse(digits)
-            : Zxid.Zero;
+    public Zxid FindStart(RecordSet set) => ReadZxid(set, Alarm);
+
+    /// <summary>Records durably how far a set was committed, if a snapshot of a later epoch replaces it.</summary>
+    public void NoteUnproven(string set, Zxid committed) => WriteZxid(set + Unproven, "GKUNPROVEN1", committed);
 
     /// <summary>Copies the readable transactions of a segment after a zxid to a set, durably.</summary>
     public void CopyEnd(string set, string segment, Zxid after)
@@ -138,6 +138,7 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
     {
         foreach (var set in List().Where(s => s.Names.Contains(Pending)))
         {
+            files.Delete(PathOf(set, Unproven));
             files.Delete(PathOf(set, Pending));
             files.FlushDirectory(directory);
         }
@@ -147,13 +148,25 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
     /// <param name="id">The identity of that history.</param>
     /// <param name="gaps">Its losses.</param>
     /// <param name="space">The bytes that sets without an alarm may keep.</param>
-    public void Review(HistoryId id, IReadOnlyList<HistoryGap> gaps, long space)
+    /// <param name="ends">The known ends of its epochs. They reveal a loss that no server has declared.</param>
+    public void Review(HistoryId id, IReadOnlyList<HistoryGap> gaps, long space, IReadOnlyList<EpochEnd> ends)
     {
+        // The newest set without a proof may have any size, unless the disk is nearly full.
+        var mayExceed = space > 0;
         foreach (var set in List().Where(s => !s.HasAlarm).Reverse())
         {
-            if (FindLoss(set, id, gaps) is { } after)
+            var committed = set.IsOfDamage
+                ? DurableExtent.Find(files, directory, set.Prefix + FileNames.Extent)?.Committed ?? Zxid.Zero
+                : ReadZxid(set, Unproven);
+            var end = ends.Where(e => e.Last.Epoch <= committed.Epoch && committed.Epoch < e.Next)
+                .Min(e => (Zxid?)e.Last);
+            if ((FindLoss(set, id, gaps) ?? (end < committed ? end : null)) is { } after)
             {
                 RaiseAlarm(set.Prefix, after);
+            }
+            else if (set.Names.Contains(Unproven) && end is null && mayExceed)
+            {
+                mayExceed = false;
             }
             else if (!set.IsOfDamage && (space -= set.Names.Sum(n => files.OpenReadLength(PathOf(set, n)))) < 0)
             {
@@ -203,6 +216,19 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
         file.Write(0, buffer.AsSpan(0, LogFormat.HeaderSize));
         return first;
     }
+
+    private void WriteZxid(string name, string magic, Zxid zxid)
+    {
+        var line = string.Create(CultureInfo.InvariantCulture, $"{magic} {zxid.Value:x}");
+        AtomicFile.Replace(files, directory, name, $"{line} {Crc32C.TextOf(line)}\n");
+    }
+
+    private Zxid ReadZxid(RecordSet set, string name) =>
+        set.Names.Contains(name)
+        && AtomicFile.Read(files, PathOf(set, name)).Split(' ') is [var magic, var digits, var checksum]
+        && checksum == Crc32C.TextOf($"{magic} {digits}") + "\n"
+            ? Parse(digits)
+            : Zxid.Zero;
 
     /// <returns>The zxid after which the history lacks the set's transactions, or null.</returns>
     private Zxid? FindLoss(RecordSet set, HistoryId id, IReadOnlyList<HistoryGap> gaps)

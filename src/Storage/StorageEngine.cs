@@ -284,11 +284,13 @@ internal sealed class StorageEngine : IDisposable
     /// <param name="epoch">The epoch in which the replica is synchronized.</param>
     /// <param name="gaps">The losses of its history.</param>
     /// <param name="space">The bytes that sets without an alarm may keep.</param>
-    public void ReviewSets(Epoch epoch, IReadOnlyList<HistoryGap> gaps, long space) => WhileOpen(() =>
+    /// <param name="ends">The known ends of its epochs.</param>
+    public void ReviewSets(
+        Epoch epoch, IReadOnlyList<HistoryGap> gaps, long space, params IReadOnlyList<EpochEnd> ends) => WhileOpen(() =>
     {
         if (epoch == _acceptedEpoch)
         {
-            _aside.Review(_id, gaps, space);
+            _aside.Review(_id, gaps, space, ends);
             CountSets();
         }
     });
@@ -454,6 +456,11 @@ internal sealed class StorageEngine : IDisposable
                 {
                     var set = _aside.Begin(last);
                     _aside.KeepReplaced(set);
+                    if (ExtentAt(last).Committed is { Value: > 0 } committed && committed.Epoch < zxid.Epoch)
+                    {
+                        _aside.NoteUnproven(set, committed);
+                    }
+
                     LowerExtent(set, zxid);
                 });
             }

@@ -121,6 +121,7 @@ internal sealed class StorageRecovery
         var history = new RecoveredHistory(accepted, current, last, catalog.Oldest, [.. _recent])
         {
             Id = id,
+            Rivals = OriginFiles.ReadRivals(_files, directory),
             EmptyReason = OriginFiles.ReadEmptyReason(_files, _options),
         };
         return new RecoveryResult(history, catalog, snapshots);

@@ -97,6 +97,54 @@ public sealed class SetAsideRecordsTests
         Assert.Equal(Enumerable.Repeat(areCommitted, SetAsideRecords.MaxSets), Records.List().Select(s => s.HasAlarm));
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Committed_records_after_the_end_of_their_epoch_raise_an_alarm_without_a_declared_loss(bool isDamaged)
+    {
+        Restart(committed: 12).Dispose();
+        if (isDamaged)
+        {
+            DamagedReplicaQuarantine.SetAside(_files, Options, Next, NullLogger.Instance);
+        }
+
+        using var storage = Open(_files);
+        storage.Install(Z(2, 9), new FakeState());
+        storage.Storage.ReviewSets(Next, [], space: 0, new EpochEnd(Z(1, 3), Next));
+
+        Assert.Equal(Range(1, 4, 12).Select(t => t.Zxid), ReadAlarmed());
+    }
+
+    [Fact]
+    public void Large_set_stays_until_the_history_is_known_to_contain_its_commits()
+    {
+        using var storage = Restart(committed: 3);
+        storage.Install(Z(2, 9), new FakeState());
+        storage.Storage.ReviewSets(Next, [], space: 1);
+        Assert.Equal((true, 0), (storage.Storage.HasSets, storage.Storage.Alarms));
+        storage.Storage.ReviewSets(Next, [], space: 1, new EpochEnd(Z(1, 3), Next));
+        Assert.Empty(Records.List());
+    }
+
+    [Fact]
+    public void Readable_records_after_a_torn_one_are_kept()
+    {
+        using (var crashed = Open(_files))
+        {
+            crashed.WriteEpochs(1, 1);
+            crashed.Append(1, 1, 12, size: 40);
+        }
+
+        var segment = Path(FileNames.LogSegment(Z(1, 1)));
+        _files.FlipBit(segment, LogFormat.HeaderSize + (3 * LogFormat.RecordSize(40)) + 1);
+        _files.Remove(Path(FileNames.Extent));
+        using var storage = Open(_files);
+        storage.Storage.ReviewSets(new Epoch(1), [new HistoryGap(Z(1, 3), Next)], space: 0);
+
+        Assert.Equal(Z(1, 3), storage.Storage.Log.LastAppended);
+        Assert.Equal(Range(1, 5, 12).Select(t => t.Zxid), ReadAlarmed());
+    }
+
     private static void GiveUp(StorageHarness storage, bool installs)
     {
         if (installs)

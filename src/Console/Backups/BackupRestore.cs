@@ -5,18 +5,21 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Console.Backups;
 
 /// <summary>Creates the trees and nodes of a backup in an ensemble. An interrupted restore continues when it is run again.</summary>
 internal static class BackupRestore
 {
+    /// <summary>New tokens exceed the backup's and <paramref name="above"/>; null keeps the epoch.</summary>
     internal static async Task<int> RunAsync(
         CommandContext context,
         ParseResult parsed,
         string file,
         bool isSure,
-        bool keepsEpoch,
+        Zxid? above,
         bool json,
         CancellationToken token)
     {
@@ -31,12 +34,13 @@ internal static class BackupRestore
             var backup = await BackupFile.CheckAsync(stream, token);
             var options = context.ClientOptions(parsed);
             var what = $"this creates all nodes of {string.Join(", ", backup.Trees.Select(t => $"tree '{t.Tree}'"))}, as they were at {backup.Time}, in the ensemble at {options.Servers with { Chroot = string.Empty }}. Existing nodes get the backup's data; nodes that are not in the backup are kept";
+            what += above == Zxid.Zero ? $". {HighestToken.Assumption}" : string.Empty;
             if (!await Confirmation.AskAsync(context.Terminal, isSure, what, token))
             {
                 return ExitCode.Failed;
             }
 
-            await PrepareAsync(context, parsed, backup, stream, keepsEpoch, token);
+            await PrepareAsync(context, parsed, backup, stream, above, token);
             stream.Seek(0, SeekOrigin.Begin);
             await using var lines = new BoundedLineReader(stream, ExportReader.MaxLineLength);
             await lines.ReadAsync(token);
@@ -100,13 +104,13 @@ internal static class BackupRestore
         ParseResult parsed,
         BackupHeader backup,
         FileStream file,
-        bool keepsEpoch,
+        Zxid? above,
         CancellationToken token)
     {
         await using var root = await ConnectAsync(TreeName.Root);
         var directory = new TreeDirectory(root);
         var existing = (await directory.ListAsync(token)).ToHashSet(StringComparer.Ordinal);
-        var fence = keepsEpoch ? null : new RestoreFence(root, backup, context.TimeoutOf(parsed));
+        var fence = above is null ? null : new RestoreFence(root, backup, context.TimeoutOf(parsed), above.Value);
         foreach (var (index, tree) in backup.Trees.Index())
         {
             if (existing.Contains(tree.Tree))

@@ -4,6 +4,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
@@ -23,10 +24,10 @@ internal static class EpochCommand
             DefaultValueFactory = _ => EpochFloor.Margin,
             CustomParser = NumberParser.Between(1, EpochFloor.Max),
         };
-        var output = OutputFormat.Make();
+        var (above, output) = (AboveOption(), OutputFormat.Make());
         const string Description = "Skip epochs in all trees, so that fencing tokens increase after importing "
             + "older files. Each tree elects a leader";
-        var command = new Command("raise-epoch", Description) { by, output };
+        var command = new Command("raise-epoch", Description) { by, above, output };
         command.SetAction(async (parsed, token) =>
         {
             var options = context.ClientOptions(parsed);
@@ -36,7 +37,8 @@ internal static class EpochCommand
             foreach (var tree in await new TreeDirectory(root).ListAsync(token))
             {
                 await using var client = await ConnectAsync(tree);
-                var floor = (long)(await ReadEpochAsync(client, token)).Value + parsed.GetValue(by);
+                var present = await ReadEpochAsync(client, token);
+                var floor = (long)Math.Max(present.Value, parsed.GetValue(above).Epoch.Value) + parsed.GetValue(by);
                 Require(floor > EpochFloor.Max
                     ? $"choose a smaller --by, because the highest epoch is {EpochFloor.Max}"
                     : await RaiseAsync(client, new Epoch((int)floor), context.TimeoutOf(parsed), token));
@@ -59,6 +61,23 @@ internal static class EpochCommand
         });
         return command;
     }
+
+    /// <summary>Creates the option of <see cref="HighestToken"/>. Its default is zero.</summary>
+    internal static Option<Zxid> AboveOption() => new(HighestToken.Option)
+    {
+        Description = HighestToken.Description,
+        HelpName = "token",
+        CustomParser = result =>
+        {
+            var token = HighestToken.Parse(result.Tokens[0].Value);
+            if (token is null)
+            {
+                result.AddError(HighestToken.Malformed);
+            }
+
+            return token ?? Zxid.Zero;
+        },
+    };
 
     /// <summary>Returns the remedy if an ensemble would ignore a floor; otherwise null.</summary>
     /// <param name="root">A session of the root tree.</param>

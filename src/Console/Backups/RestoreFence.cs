@@ -13,7 +13,8 @@ namespace GrainKeeper.Console.Backups;
 /// <param name="root">A session of the target's root tree.</param>
 /// <param name="backup">The backup.</param>
 /// <param name="timeout">The time limit of an election.</param>
-internal sealed class RestoreFence(GrainKeeperClient root, BackupHeader backup, TimeSpan timeout)
+/// <param name="above">The highest token that the operator knows, or zero.</param>
+internal sealed class RestoreFence(GrainKeeperClient root, BackupHeader backup, TimeSpan timeout, Zxid above)
 {
     /// <summary>The option that accepts lower tokens.</summary>
     internal const string Option = "--keep-epoch";
@@ -23,6 +24,8 @@ internal sealed class RestoreFence(GrainKeeperClient root, BackupHeader backup, 
 
     /// <summary>The trees whose tokens may be lower. Backups of 0.3.0 are restored in any case, as before.</summary>
     internal List<string> Warnings { get; } = [];
+
+    private bool MustRaise => backup.Version > 1 || above != Zxid.Zero;
 
     /// <summary>Returns texts that identify the history of a tree, the most durable one first.</summary>
     /// <param name="root">A session of the root tree.</param>
@@ -61,7 +64,7 @@ internal sealed class RestoreFence(GrainKeeperClient root, BackupHeader backup, 
     /// <exception cref="IOException">It cannot.</exception>
     internal async Task CheckNewTreeAsync(BackupTreeEntry tree, CancellationToken token)
     {
-        if (backup.Version > 1 && await EpochCommand.FindObstacleAsync(root, token) is { } remedy)
+        if (MustRaise && await EpochCommand.FindObstacleAsync(root, token) is { } remedy)
         {
             throw Refusal(tree, remedy);
         }
@@ -71,7 +74,7 @@ internal sealed class RestoreFence(GrainKeeperClient root, BackupHeader backup, 
     /// <exception cref="IOException">The epoch is too low, and cannot be raised.</exception>
     internal async Task RaiseAsync(GrainKeeperClient client, BackupTreeEntry tree, CancellationToken token)
     {
-        var last = new Zxid(OutputFormat.ParseZxid("the zxid in the backup", tree.Zxid));
+        var last = new Zxid(Math.Max(above.Value, OutputFormat.ParseZxid("the zxid in the backup", tree.Zxid)));
         await client.SyncAsync(cancellationToken: token);
         if (client.LastZxid >= last.Value
             && tree.Origin is { } origin
@@ -91,7 +94,7 @@ internal sealed class RestoreFence(GrainKeeperClient root, BackupHeader backup, 
             return;
         }
 
-        Warnings.Add(backup.Version > 1
+        Warnings.Add(MustRaise
             ? throw Refusal(tree, remedy)
             : $"tree {tree.Tree}: fencing tokens may be lower than those of the backup's ensemble: {remedy}, and run "
                 + $"'gk raise-epoch --by {floor}'");

@@ -28,9 +28,16 @@ internal static class RestoreCommand
         var yes = Confirmation.Option();
         var output = OutputFormat.Make();
         var command = new Command("restore", "Restore a node, or with -r a subtree, to an earlier state, or restore a backup; asks for confirmation") { path, at, recursive, yes, output };
+        var above = EpochCommand.AboveOption();
         command.Add(keepEpoch);
+        command.Add(above);
         command.SetAction((parsed, token) =>
         {
+            if (parsed.GetResult(above) is not null && (parsed.GetValue(keepEpoch) || parsed.GetValue(at) is not null))
+            {
+                throw new UsageException($"{above.Name} raises the epoch for a backup: omit --at and {keepEpoch.Name}");
+            }
+
             if (parsed.GetValue(at) is not { } zxid)
             {
                 return parsed.GetValue(recursive)
@@ -40,7 +47,7 @@ internal static class RestoreCommand
                         parsed,
                         parsed.GetValue(path)!,
                         parsed.GetValue(yes),
-                        parsed.GetValue(keepEpoch),
+                        parsed.GetValue(keepEpoch) ? null : parsed.GetValue(above),
                         OutputFormat.IsJson(parsed, output),
                         token);
             }

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Text;
 using GrainKeeper.Client.Administration;
+using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Core.Quorum;
 
@@ -35,19 +36,31 @@ internal static class RecoverCommands
             CustomParser = NumberParser.Between(0, ServerId.Max),
         };
         var dryRun = new Option<bool>("--dry-run") { Description = "Only show the copies and the plan" };
+        var above = EpochCommand.AboveOption();
+        var grows = new Option<bool>("--new-servers")
+        {
+            Description = "States that the empty servers were just added and have never had data, so nothing is lost",
+        };
         var command = new Command(
             "recover", "Show what each server has, and continue all trees, or that of --tree, with their best copies")
         {
-            from, dryRun, yes, secret,
+            from, above, grows, dryRun, yes, secret,
         };
         command.SetAction(async (parsed, token) =>
         {
+            if (parsed.GetValue(grows) && parsed.GetResult(above) is not null)
+            {
+                throw new UsageException($"{grows.Name} states that no history is lost: omit it, or {above.Name}");
+            }
+
             await using var client = await ConnectAsync(context, parsed, parsed.GetValue(secret), token);
             var request = new RecoveryRequest(
                 context.ExplicitTreeOf(parsed),
                 parsed.GetResult(from) is null ? null : new ServerId(parsed.GetValue(from)),
                 parsed.GetValue(dryRun),
-                parsed.GetValue(yes));
+                parsed.GetValue(yes),
+                parsed.GetValue(above),
+                parsed.GetValue(grows));
             return await Runner(context, parsed, client).RecoverAsync(request, token);
         });
         return command;

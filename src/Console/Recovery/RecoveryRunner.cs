@@ -3,6 +3,7 @@ using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
@@ -14,7 +15,10 @@ namespace GrainKeeper.Console.Recovery;
 /// <param name="From">The server whose copies continue, or null.</param>
 /// <param name="IsDryRun">Whether to show the plans only.</param>
 /// <param name="IsSure">Whether the command line has confirmed the plans.</param>
-internal sealed record RecoveryRequest(string? Tree, ServerId? From, bool IsDryRun, bool IsSure);
+/// <param name="Above">The <see cref="HighestToken"/>, or zero.</param>
+/// <param name="Grows">Whether the empty servers have never had data.</param>
+internal sealed record RecoveryRequest(
+    string? Tree, ServerId? From, bool IsDryRun, bool IsSure, Zxid Above, bool Grows);
 
 /// <summary>The servers' answers for one tree, and the plan that follows from them.</summary>
 internal sealed record TreeRecovery(string Tree, ServerStatus[] Servers, RecoveryPlan Plan);
@@ -28,6 +32,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(250);
 
     private readonly Dictionary<string, RecoveryPlan> _confirmed = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, Epoch> _lastEpochs = new(StringComparer.Ordinal);
     private readonly Stopwatch _waited = Stopwatch.StartNew();
     private string? _awaited;
 
@@ -39,7 +44,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
             TreeRecovery root;
             try
             {
-                root = Plan((await client.ReadAsync(token))[0], from: null);
+                root = Plan((await client.ReadAsync(token))[0], from: null, grows: false);
             }
             catch (ConnectionLossException e)
             {
@@ -66,7 +71,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
             }
 
             hasOrdered |= root.Plan.NextOrders.Count > 0;
-            await OrderAsync(root, token);
+            await OrderAsync(root, Epoch.None, grows: false, token);
             await WaitAsync(RecoveryText.Awaited(root), token);
         }
     }
@@ -96,13 +101,13 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
                 }
 
                 terminal.Line($"All running servers serve: {string.Join(", ", trees.Select(t => t.Tree))}");
-                return ExitCode.Ok;
+                return await CheckTokensAsync(trees.FindAll(t => _confirmed.ContainsKey(t.Tree)), request.Above);
             }
 
             if (open.Count == 0 || request.IsDryRun)
             {
-                trees.ForEach(tree => RecoveryText.Show(terminal, tree));
-                return open.Count == 0 ? ExitCode.Ok : ExitCode.Failed;
+                RecoveryText.Show(terminal, trees, request);
+                return open.Count == 0 ? await CheckTokensAsync(trees, request.Above) : ExitCode.Failed;
             }
 
             if (due.Exists(NeedsConfirmation))
@@ -118,17 +123,19 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
 
             foreach (var tree in due)
             {
-                await OrderAsync(tree, token);
+                // The reports no longer show the epochs of files that were set aside.
+                Epoch[] known = [_lastEpochs.GetValueOrDefault(tree.Tree), tree.Plan.LastEpoch, request.Above.Epoch];
+                await OrderAsync(tree, _lastEpochs[tree.Tree] = known.Max(), request.Grows, token);
             }
 
             await WaitAsync(RecoveryText.Awaited(due[0]), token);
         }
     }
 
-    private static TreeRecovery Plan((string Tree, ServerStatus[] Servers) answers, ServerId? from) => new(
+    private static TreeRecovery Plan((string Tree, ServerStatus[] Servers) answers, ServerId? from, bool grows) => new(
         answers.Tree,
         answers.Servers,
-        RecoveryPlan.For([.. answers.Servers.Select(s => s.Summary)], from) ?? throw new ConnectionLossException(
+        RecoveryPlan.For([.. answers.Servers.Select(s => s.Summary)], from, grows) ?? throw new ConnectionLossException(
             $"{(from is null ? "no server answers" : $"server {from} does not answer")} with version 0.5.0 or later "
             + $"for tree {answers.Tree}: start or upgrade it"));
 
@@ -139,13 +146,13 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     {
         var trees = (await client.ReadAsync(token)).Where(t => t.Tree == (request.Tree ?? t.Tree)).ToList();
         return trees.Count > 0
-            ? trees.ConvertAll(t => Plan(t, request.From))
+            ? trees.ConvertAll(t => Plan(t, request.From, request.Grows))
             : throw new UsageException($"no server has the tree '{request.Tree}': omit --tree");
     }
 
     private async Task<bool> ConfirmAsync(List<TreeRecovery> trees, RecoveryRequest request, CancellationToken token)
     {
-        trees.ForEach(tree => RecoveryText.Show(terminal, tree));
+        RecoveryText.Show(terminal, trees, request);
 
         // A server that has not loaded such a tree yet may have its data, so its plan is decided later.
         trees.RemoveAll(t => t.Plan is { AwaitsReports: true } and ({ NeedsChoice: true } or { Obstacle: not null }));
@@ -171,15 +178,29 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
         return isSure;
     }
 
-    private Task OrderAsync(TreeRecovery tree, CancellationToken token)
+    private async Task OrderAsync(TreeRecovery tree, Epoch lost, bool grows, CancellationToken token)
     {
-        var promised = tree.Plan.Replicas.Max(r => r.AcceptedEpoch);
-        return Task.WhenAll(tree.Plan.NextOrders.Select(next => client.SendAsync(
-            tree.Tree,
-            next.Replica.Server.Value,
-            new RecoveryOrder(next.Step, next.Replica.Stamp, tree.Plan.Leader, promised),
-            token)));
+        var (promised, leader) = (tree.Plan.Replicas.Max(r => r.AcceptedEpoch), tree.Plan.Leader);
+
+        // The leader is first, because it must know the lost epochs before the others can elect it.
+        foreach (var (replica, step) in tree.Plan.NextOrders.OrderBy(next => next.Replica.Server != leader))
+        {
+            var order = new RecoveryOrder(step, replica.Stamp, leader, promised)
+            {
+                Lost = lost,
+                AreEmptyVotersNew = grows,
+            };
+            await client.SendAsync(tree.Tree, replica.Server.Value, order, token);
+        }
     }
+
+    /// <summary>A pair chooses its own epochs, and a tree that needed no order has not skipped the lost ones.</summary>
+    private async Task<int> CheckTokensAsync(List<TreeRecovery> trees, Zxid above) =>
+        above == Zxid.Zero || trees.Find(t => t.Plan.Source.CurrentEpoch <= above.Epoch) is not { } low
+            ? ExitCode.Ok
+            : await FailAsync(
+                $"tree {low.Tree} is in epoch {low.Plan.Source.CurrentEpoch}, so its tokens may not exceed {above}: "
+                + $"run 'gk raise-epoch {HighestToken.Option} {above}' before clients start");
 
     private async Task WaitAsync(string awaited, CancellationToken token)
     {

@@ -1,5 +1,6 @@
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
@@ -20,12 +21,20 @@ internal static class RecoveryText
         }
     }
 
-    internal static void Show(Terminal terminal, TreeRecovery tree)
+    internal static void Show(Terminal terminal, List<TreeRecovery> trees, RecoveryRequest request)
     {
-        ShowCopies(terminal, tree);
-        foreach (var line in Consequences(tree.Plan, tree.Tree == TreeName.Root))
+        foreach (var tree in trees)
         {
-            terminal.Line($"  {line}");
+            ShowCopies(terminal, tree);
+            foreach (var line in Consequences(tree.Plan, tree.Tree == TreeName.Root))
+            {
+                terminal.Line($"  {line}");
+            }
+        }
+
+        if (request.Above == Zxid.Zero && trees.Exists(t => t.Plan is { IsNeeded: true, MayLoseWrites: true }))
+        {
+            terminal.Line($"{HighestToken.Assumption}.");
         }
     }
 
@@ -86,6 +95,11 @@ internal static class RecoveryText
         foreach (var replica in plan.SetAside.Where(r => r.Condition != ReplicaCondition.HistoryLost))
         {
             yield return $"Server {replica.Server} sets its files aside.";
+        }
+
+        if (isRoot && plan is { MayLoseWrites: true, MayBeGrowing: true })
+        {
+            yield return "If the empty servers were just added and have never had data, add --new-servers.";
         }
 
         if (plan.MayLoseWrites && plan.Absent.Count > 0)

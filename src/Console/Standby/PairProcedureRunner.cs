@@ -110,6 +110,7 @@ internal sealed class PairProcedureRunner(StandbyConnection own, StandbyConnecti
             From = leave.From,
             To = leave.To,
             IsStated = leave.IsStated,
+            Generation = leave.UnknownPromotions,
         },
         StandbyCommand.GiveTicket give => new() { Action = StandbyAction.GiveTicket, Number = give.Number },
         StandbyCommand.Promote promote => new()

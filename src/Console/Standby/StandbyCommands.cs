@@ -4,6 +4,7 @@ using System.Security.Cryptography;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
 
@@ -218,6 +219,13 @@ internal static class StandbyCommands
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
+            var until = Environment.TickCount64 + PromoteProcedure.LeaderTimeout;
+            while (own.Leader is null && Environment.TickCount64 < until)
+            {
+                await Task.Delay(_pause, token);
+                await own.RefreshAsync(token);
+            }
+
             var leader = RequirePair(own);
             await using var other = CreateRemote(context, parsed, leader);
             var procedure = new PromoteProcedure(NewNumber(), isStated: parsed.GetValue(stopped) is not null)
@@ -304,7 +312,14 @@ internal static class StandbyCommands
             Description = "With a lease: states that all servers of the named standby are stopped; for scripts",
         };
         var mixed = MixedTreesOption();
-        var command = new Command("detach", Description) { closed, stopped, mixed, yes };
+        const int Usual = StandbyCommand.LeavePair.UsualPromotions;
+        var promotions = new Option<int>("--promotions")
+        {
+            Description = "How often 'promote' may have run in the other ensemble since the last contact with it",
+            DefaultValueFactory = _ => Usual,
+            CustomParser = NumberParser.Between(Usual, StandbyCommand.LeavePair.MaxPromotions),
+        };
+        var command = new Command("detach", Description) { closed, stopped, promotions, mixed, yes };
         command.SetAction(async (parsed, token) =>
         {
             await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
@@ -312,6 +327,7 @@ internal static class StandbyCommands
             await using var other = CreateRemote(context, parsed, leader);
             var procedure = new DetachProcedure(parsed.GetValue(closed))
             {
+                UnknownPromotions = parsed.GetValue(promotions),
                 AcceptsMixedHistories = parsed.GetValue(mixed),
             };
             async Task<bool> ConfirmAsync()
@@ -325,7 +341,7 @@ internal static class StandbyCommands
                 }
 
                 return await Confirmation.AskAsync(
-                    context.Terminal, parsed.GetValue(yes), procedure.Consequence, token);
+                    context.Terminal, parsed.GetValue(yes), procedure.Consequence + procedure.Assumption, token);
             }
 
             if (!await new PairProcedureRunner(own, other).RunAsync(procedure, ConfirmAsync, token))

@@ -126,7 +126,7 @@ public abstract record ElectionInput
         /// <summary>The server that was elected last time, but did not answer. FastLeaderElection only.</summary>
         public ServerId? UnresponsiveLeader { get; init; }
 
-        /// <summary>A leader of another history, which is ignored while it leads. FastLeaderElection only.</summary>
+        /// <summary>A leader of another history, which is ignored while it leads.</summary>
         public ServerId? ForeignLeader { get; init; }
     }
 

@@ -190,7 +190,17 @@ public sealed class ReplicaCore : IZabApplication
     };
 
     /// <inheritdoc cref="ZabPeer.Summary"/>
-    public ReplicaSummary Summary => _peer.Summary;
+    public ReplicaSummary Summary => _peer.Summary with
+    {
+        EpochEnds = [.. _state.EpochEnds.Where(end => end.Next <= _peer.LastCommitted.Epoch)],
+    };
+
+    /// <summary>Where epochs of this history have ended, as far as its servers know. Between steps only.</summary>
+    public IReadOnlyList<EpochEnd> EpochEnds =>
+    [
+        .. _peer.Survey.Connected.Append(Summary)
+            .Where(s => s.Serves && s.History == _peer.HistoryId).SelectMany(s => s.EpochEnds).Distinct(),
+    ];
 
     /// <inheritdoc cref="ZabPeer.NeedsSurvey"/>
     public bool NeedsSurvey(ServerId peer) => _peer.NeedsSurvey(peer);
@@ -291,7 +301,7 @@ public sealed class ReplicaCore : IZabApplication
     Epoch IZabApplication.ChooseEpoch(Epoch next)
     {
         _standby.OnElected();
-        return _lineage.Choose(next);
+        return _lineage.Choose(next, _now.Wall);
     }
 
     bool IZabApplication.MayLeadAfterLoss() => _lineage.MayLeadAfterLoss(_now.Wall);

@@ -69,9 +69,12 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// </param>
     public static Epoch EpochAfterRestore(Epoch last, long time = 0)
     {
-        var ofTime = Math.Clamp((time - StartOf2026) / TimeOfEpoch, 0, MaxEpochsOfTime);
+        var ofTime = EpochsOfTime(time - StartOf2026);
         return new((int)Math.Min(last.Value + ofTime + EpochsOfRestore, int.MaxValue - 1));
     }
+
+    /// <summary>Returns the epochs that a duration in ms adds to a restore.</summary>
+    internal static long EpochsOfTime(long duration) => Math.Clamp(duration / TimeOfEpoch, 0, MaxEpochsOfTime);
 
     /// <summary>Adds that transactions before an epoch may be missing.</summary>
     public Lineage WithLossBefore(Epoch epoch) => this with { CompleteFrom = Epoch.Max(CompleteFrom, epoch) };

@@ -35,13 +35,14 @@ internal sealed class EmptyVoters
 
     /// <summary>Whether the promises so far leave open that another voter has more committed transactions.</summary>
     public bool NeedsMorePromises => _peer.IsOrderedToLead
-        ? MayLackCommits && Missing.Any(_peer.Survey.IsConnected)
+        ? MayLackCommits && Missing.Any(IsAwaitedByOrder)
         : (MayLackCommits && (NeedsOrder || (_historyExists && Missing.Any()))) || FindPeerWithMore() is not null;
 
     /// <summary>Whether a quorum may have committed transactions that none of the promising servers has.</summary>
     public bool MayHaveLostHistory =>
         _historyExists
         && _empty.Count + _lossAccepted.Count > 0
+        && (_peer.OwnOrder is not { AreEmptyVotersNew: true } || _lossAccepted.Count > 0)
         && !_peer.History.Configurations.MeetsEveryQuorum([.. _choice.Promised.Except(_empty).Except(_lossAccepted)]);
 
     private bool MayLackCommits => _empty.Count > 0 && !HaveAllCommits([.. _choice.Promised.Except(_empty)]);
@@ -105,6 +106,10 @@ internal sealed class EmptyVoters
                 && (other.Condition == ReplicaCondition.Unknown || other.ProvesHistory(_peer.Configuration))));
     }
 
+    /// <summary>An order that accepts no loss needs all voters.</summary>
+    private bool IsAwaitedByOrder(ServerId voter) =>
+        _peer.Survey.IsConnected(voter) || _peer.OwnOrder!.AreEmptyVotersNew;
+
     private string DescribeWait(ServerId[] missing)
     {
         const string Recover = "'gk recover' (docs/use/recovery.md)";
@@ -112,7 +117,7 @@ internal sealed class EmptyVoters
         return FindPeerWithMore() switch
         {
             _ when _peer.IsOrderedToLead =>
-                $"server {string.Join(", ", missing.Where(_peer.Survey.IsConnected))} runs, but does not vote: "
+                $"server {string.Join(", ", missing.Where(IsAwaitedByOrder))} runs, but does not vote: "
                 + "check its log, or stop it",
             { Condition: ReplicaCondition.Unknown } other => $"server {other.Server} has not reported its data yet",
             { } other => $"server {other.Server} has data that the voting servers lack: run {Recover}",

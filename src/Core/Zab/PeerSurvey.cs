@@ -48,10 +48,30 @@ internal sealed class PeerSurvey(ZabPeer peer)
             _connected[server] = other;
         }
 
+        if (other is { Serves: true } && other.History == peer.HistoryId && other.History != HistoryId.None)
+        {
+            // The files are back in their own ensemble, where servers of the other one may never report.
+            _rivals.Values.Where(r => r.IsRecalled && !peer.Configuration.Contains(r.Server)).ToList()
+                .ForEach(r => _rivals.Remove(r.Server));
+        }
+
         _rivals.Remove(server, out var before);
         if (Judge(other, HasStopped ? before : null) is { } rival)
         {
             _rivals[server] = rival;
+        }
+    }
+
+    /// <summary>Returns the servers of other histories, for <see cref="Recall"/>.</summary>
+    public StoredRival[] ToStored() =>
+        [.. _rivals.Values.Select(r => new StoredRival(r.Server, r.History, r.HasServed && Outranks(r.Summary)))];
+
+    /// <summary>Restores the servers for which this one had stopped before its restart.</summary>
+    public void Recall(IEnumerable<StoredRival> stored)
+    {
+        foreach (var (server, history, prevails) in stored)
+        {
+            _rivals[server] = new Rival(server, history, prevails, Summary: null) { IsRecalled = true };
         }
     }
 
@@ -92,8 +112,8 @@ internal sealed class PeerSurvey(ZabPeer peer)
 
         if (other.History == HistoryId.None || peer.HistoryId == HistoryId.None)
         {
-            // Only ZAB has the evidence for data without an identity.
-            return before;
+            // Only ZAB has the evidence for data without an identity. After a restart it must check again.
+            return before is { IsRecalled: true } && other.History != before.History ? null : before;
         }
 
         // A server without transactions adopts another identity when it follows.
@@ -116,5 +136,15 @@ internal sealed class PeerSurvey(ZabPeer peer)
     }
 
     /// <summary>A server with another history.</summary>
-    internal sealed record Rival(ServerId Server, HistoryId History, bool HasServed, ReplicaSummary? Summary);
+    internal sealed record Rival(ServerId Server, HistoryId History, bool HasServed, ReplicaSummary? Summary)
+    {
+        /// <summary>Whether it is known only from before this server's restart.</summary>
+        public bool IsRecalled { get; init; }
+    }
 }
+
+/// <summary>A server of another history, as a replica that has stopped for that history stores it.</summary>
+/// <param name="Server">The server.</param>
+/// <param name="History">Its history.</param>
+/// <param name="Prevails">Whether the replica must stop for it even if such servers are no quorum.</param>
+public readonly record struct StoredRival(ServerId Server, HistoryId History, bool Prevails);

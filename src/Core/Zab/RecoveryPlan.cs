@@ -10,9 +10,12 @@ namespace GrainKeeper.Core.Zab;
 public sealed class RecoveryPlan
 {
     private readonly QuorumConfiguration _list;
+    private readonly bool _grows;
 
-    private RecoveryPlan(IReadOnlyList<ReplicaSummary> replicas, ReplicaSummary source, QuorumConfiguration list)
+    private RecoveryPlan(
+        IReadOnlyList<ReplicaSummary> replicas, ReplicaSummary source, QuorumConfiguration list, bool grows = false)
     {
+        _grows = grows;
         (Replicas, Source, _list) = (replicas, source, list);
         IsServed = replicas.Any(r => r.Serves && !IsOfOtherHistory(r));
         ServerId[] complete = [.. replicas.Where(r => IsIntact(r) && !MustGiveWay(r)).Select(r => r.Server)];
@@ -67,7 +70,14 @@ public sealed class RecoveryPlan
     public bool IsFinished => !IsNeeded && Replicas.All(r => r is { Serves: true, StartsTrees: false });
 
     /// <summary>Whether a quorum may have acknowledged transactions after those of <see cref="Source"/>.</summary>
-    public bool MayLoseWrites => !IsServed && _list.IsQuorum([.. Lacking]);
+    public bool MayLoseWrites => !IsServed && _list.IsQuorum([.. Lacking]) && !(_grows && MayBeGrowing);
+
+    /// <summary>Whether all voters run, and those without a complete copy may be new. A restore looks alike.</summary>
+    public bool MayBeGrowing => Source.Condition == ReplicaCondition.Complete && Absent.Count == 0
+        && Replicas.All(r => !Lacking.Contains(r.Server) || !r.ProvesHistory(_list));
+
+    /// <summary>The highest epoch that a server has entered, also one whose files are set aside.</summary>
+    public Epoch LastEpoch => Replicas.Max(r => Epoch.Max(r.CurrentEpoch, r.Extent.Epoch));
 
     /// <summary>Why the plan cannot be carried out, with the remedy; or null.</summary>
     public string? Obstacle =>
@@ -75,6 +85,8 @@ public sealed class RecoveryPlan
             ? $"server {Source.Server} cannot lead: make it a participant in the server list, or choose another copy"
         : !IsServed && !_list.IsQuorum([.. Replicas.Select(r => r.Server)])
             ? $"no majority runs: start server {string.Join(", ", Absent)}, with an empty dataDir if its disk is lost"
+        : _grows && MayLoseWrites
+            ? "a voter does not answer, or has had data: start all servers, or omit --new-servers"
         : SetAside.FirstOrDefault(HasListOfOtherHistory) is { } other
             ? $"server {other.Server} has the server list of its own history: stop it, move its dataDir and "
                 + "dataLogDir away, and start it"
@@ -92,8 +104,9 @@ public sealed class RecoveryPlan
     /// <summary>Plans the recovery of a tree.</summary>
     /// <param name="replicas">The reports of the running servers.</param>
     /// <param name="from">The server whose copy must continue; null for the best one.</param>
+    /// <param name="grows">Whether the operator states that the empty servers have never had data.</param>
     /// <returns>Null if that server has not reported, or if all servers run 0.4.0 or earlier.</returns>
-    public static RecoveryPlan? For(IReadOnlyList<ReplicaSummary> replicas, ServerId? from = null)
+    public static RecoveryPlan? For(IReadOnlyList<ReplicaSummary> replicas, ServerId? from = null, bool grows = false)
     {
         if (replicas.Select(r => r.Configuration).MaxBy(c => c?.Version) is not { } newest)
         {
@@ -101,7 +114,7 @@ public sealed class RecoveryPlan
         }
 
         var source = from is null ? FindBest(replicas, newest) : replicas.FirstOrDefault(r => r.Server == from);
-        return source is null ? null : new RecoveryPlan(replicas, source, source.Configuration ?? newest);
+        return source is null ? null : new RecoveryPlan(replicas, source, source.Configuration ?? newest, grows);
     }
 
     /// <summary>Whether a replica has data of another history than <see cref="Source"/>.</summary>

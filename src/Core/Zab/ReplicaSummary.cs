@@ -79,6 +79,9 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     /// <summary>Its server list; null if it runs 0.4.0 or earlier.</summary>
     public QuorumConfiguration? Configuration { get; init; }
 
+    /// <summary>Where its last committed epochs have ended; at most 255.</summary>
+    public IReadOnlyList<EpochEnd> EpochEnds { get; init; } = [];
+
     /// <summary>Decodes a summary. Later versions may append fields.</summary>
     /// <exception cref="FormatException">The bytes are malformed.</exception>
     public static ReplicaSummary Decode(ReadOnlyMemory<byte> bytes)
@@ -100,6 +103,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             Configuration = reader.Bytes("server list") is { IsEmpty: false } list
                 ? QuorumConfigurationCodec.Decode(list.Span, out _)
                 : null,
+            EpochEnds = ReadEpochEnds(ref reader),
         };
     }
 
@@ -127,6 +131,13 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
         writer.Bool(IsBehindWitness);
         writer.Bool(StartsTrees);
         writer.Bytes(list.WrittenSpan);
+        writer.Byte(EpochEnds.Count);
+        foreach (var (last, next) in EpochEnds)
+        {
+            writer.Long(last.Value);
+            writer.Int(next.Value);
+        }
+
         writer.Flush();
         return output.WrittenSpan.ToArray();
     }
@@ -136,4 +147,20 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     public bool ProvesHistory(QuorumConfiguration configuration) => LastZxid != Zxid.Zero
         || Condition is ReplicaCondition.Damaged or ReplicaCondition.Diverged
         || (Condition == ReplicaCondition.HistoryLost && !configuration.IsWitness(Server));
+
+    private static EpochEnd[] ReadEpochEnds(ref FixedWidthReader reader)
+    {
+        var ends = new EpochEnd[reader.Byte("number of epochs")];
+        for (var i = 0; i < ends.Length; i++)
+        {
+            ends[i] = new EpochEnd(new Zxid(reader.Long("end of an epoch")), new Epoch(reader.Int("next epoch")));
+        }
+
+        return ends;
+    }
 }
+
+/// <summary>The end of an epoch in a history. A snapshot does not show which earlier zxids it contains.</summary>
+/// <param name="Last">The last transaction of the epoch.</param>
+/// <param name="Next">The epoch of the next transaction.</param>
+public readonly record struct EpochEnd(Zxid Last, Epoch Next);

@@ -123,6 +123,9 @@ public abstract record ZabEffect : Effect
         /// <summary>The condition of this server's data.</summary>
         public ReplicaCondition Condition { get; init; }
 
+        /// <summary>For a foreign replica: what the host must store as <see cref="RecoveredHistory.Rivals"/>.</summary>
+        public IReadOnlyList<StoredRival> Rivals { get; init; } = [];
+
         /// <summary>
         /// Whether this looking server's disk hangs. It takes no part in elections until a further change reports that
         /// the disk works.

@@ -402,4 +402,7 @@ public sealed record RecoveredHistory(
 
     /// <summary>Why the server has no data. Ignored if it has entered an epoch.</summary>
     public EmptyReason EmptyReason { get; init; }
+
+    /// <summary>The servers for whose history this one had stopped; empty if it had not.</summary>
+    public IReadOnlyList<StoredRival> Rivals { get; init; } = [];
 }

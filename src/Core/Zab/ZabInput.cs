@@ -90,7 +90,14 @@ public abstract record ZabInput
     /// ends when the tree serves, or after the init timeout, so it never covers a later loss.
     /// </summary>
     /// <param name="Leader">The <see cref="RecoveryPlan.Leader"/>.</param>
-    public sealed record RecoveryOrdered(ServerId Leader) : ZabInput;
+    public sealed record RecoveryOrdered(ServerId Leader) : ZabInput
+    {
+        /// <summary>The highest epoch that a lost history is known to have had.</summary>
+        public Epoch Lost { get; init; }
+
+        /// <summary>Whether the operator states that the empty voters have never had data.</summary>
+        public bool AreEmptyVotersNew { get; init; }
+    }
 
     /// <summary><see cref="ZabPeer.NextDeadline"/> has passed.</summary>
     public sealed record Tick : ZabInput;

@@ -38,7 +38,7 @@ public sealed class ZabPeer
     private bool _restarting;
     private bool _isWithdrawn;
     private (ReplicaCondition Condition, string Reason)? _exclusion;
-    private (ServerId Leader, long Until)? _order;
+    private (ZabInput.RecoveryOrdered Given, long Until)? _order;
     private CopiedState? _copiedState;
     private long _channels;
     private long _requests;
@@ -77,6 +77,11 @@ public sealed class ZabPeer
         _role = new LookingRole(this);
         _acceptedBefore = AcceptedEpoch;
         _currentBefore = CurrentEpoch;
+        if (history.Rivals.Count > 0)
+        {
+            Survey.Recall(history.Rivals);
+            CompareHistories();
+        }
     }
 
     /// <summary>This server.</summary>
@@ -180,6 +185,7 @@ public sealed class ZabPeer
 
     /// <summary>The monotonic time in ms at which a <see cref="ZabInput.Tick"/> is due, or null.</summary>
     public long? NextDeadline => _restarting ? null
+        : _leaving is not null && IsExcluded ? 0
         : Phase != ZabPhase.Broadcast && _disk.Due is { } due && !(_role.NextTick < due) ? due
         : _role.NextTick;
 
@@ -221,7 +227,10 @@ public sealed class ZabPeer
     internal PeerSurvey Survey { get; }
 
     /// <summary>Whether the operator has ordered that the tree continues with this server's data.</summary>
-    internal bool IsOrderedToLead => _order?.Leader == Self;
+    internal bool IsOrderedToLead => OwnOrder is not null;
+
+    /// <summary>That order, or null.</summary>
+    internal ZabInput.RecoveryOrdered? OwnOrder => _order?.Given.Leader == Self ? _order.Value.Given : null;
 
     /// <summary>Whether the tree only copies that of another ensemble, so that an empty start loses nothing.</summary>
     internal Func<bool> IsCopy { get; init; } = static () => false;
@@ -501,6 +510,7 @@ public sealed class ZabPeer
             AwaitedVoters = AwaitsVoters && Role == ReplicaRole.Looking,
             IsNeeded = hasLed && !History.Configurations.IsQuorumWithout([Self]),
             Condition = Condition,
+            Rivals = Condition == ReplicaCondition.Foreign ? Survey.ToStored() : [],
             DiskHangs = _isWithdrawn,
             UnresponsiveLeader = unresponsive,
             ForeignLeader = foreign,
@@ -592,13 +602,13 @@ public sealed class ZabPeer
             case ZabInput.RecoveryOrdered order:
                 if (Phase != ZabPhase.Broadcast)
                 {
-                    SetOrder((order.Leader, now.Monotonic + Options.InitTimeout), now, effects);
+                    SetOrder((order, now.Monotonic + Options.InitTimeout), now, effects);
                     Survey.ForgetEarlierReports();
                     Reconsider(now, effects);
                 }
 
                 break;
-            case ZabInput.Elected elected when History.IsLost && _order is { } own && own.Leader != elected.Leader:
+            case ZabInput.Elected elected when History.IsLost && _order?.Given is { } own && own.Leader != elected.Leader:
                 SetOrder(null, now, effects);
                 break;
             case ZabInput.Elected elected:
@@ -663,7 +673,7 @@ public sealed class ZabPeer
 
     private sealed record CopiedState(Zxid Zxid, IStateWriter Writer);
 
-    private void SetOrder((ServerId Leader, long Until)? order, Now now, List<Effect> effects)
+    private void SetOrder((ZabInput.RecoveryOrdered Given, long Until)? order, Now now, List<Effect> effects)
     {
         var wasLost = IsHistoryLost;
         _order = order;

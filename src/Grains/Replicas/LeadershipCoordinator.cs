@@ -42,7 +42,7 @@ internal sealed class LeadershipCoordinator(
     {
         if (input is QuorumPeerInput.RoleChanged { Change: var change })
         {
-            loader.OnConditionChanged(change.Condition, change.Reason);
+            loader.OnRoleChanged(change);
         }
 
         List<Effect> effects = [];

@@ -165,7 +165,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _peers = new ReplicaPeers(_context.Transport, _context.Tree, _context.Created, received, new GrainCallTransport(_context, _loaded.Incarnation, received, _logger));
         _effects = new ReplicaEffectExecutor(_context, _core, _loaded.Storage, generation, Queue, Clients, TransactionLogClient, Standby, _leadership, Metrics, _treesListed, _logger);
         _surveyor = new PeerSurveyor(_context, _core, Queue, Step);
-        _loader.OnConditionChanged(_core.Summary.Condition, "its history is lost and must be copied from a leader");
+        _loader.OnLoaded(_core.Summary.Condition, _core.Status.StateDifference);
         _ensemble.Begin();
         _leadership.HandleInput(new QuorumPeerInput.Loaded(_loaded.Storage.Recovered.LastLogged, _loaded.Storage.Recovered.CurrentEpoch, _core.Status.IsHistoryLost));
         if (!_context.IsRoot && (_context.Standby.IsPaired || _context.Standby.State.Lineage != default))
@@ -639,7 +639,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             case ReplicaEvent.RecoveryOrdered(var order):
                 if (_loader.TryAccept(order, _core!.Summary) && order.Step == RecoveryStep.Elect)
                 {
-                    Step(new ReplicaInput.Zab(new ZabInput.RecoveryOrdered(order.Leader)));
+                    Step(new ReplicaInput.Zab(order.ToInput()));
                 }
 
                 break;

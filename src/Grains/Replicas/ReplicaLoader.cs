@@ -96,17 +96,17 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         }
     }
 
-    /// <summary>Called when the core is created, and when its role changes.</summary>
-    public void OnConditionChanged(ReplicaCondition condition, string reason)
-    {
-        if (condition is not (ReplicaCondition.Foreign or ReplicaCondition.Diverged))
-        {
-            Set(condition, condition == ReplicaCondition.HistoryLost ? Damage ?? reason : null);
-            return;
-        }
+    /// <summary>Called when the core is created.</summary>
+    public void OnLoaded(ReplicaCondition condition, string? difference) => Set(
+        condition,
+        condition == ReplicaCondition.HistoryLost
+            ? Damage ?? "its history is lost and must be copied from a leader"
+            : difference);
 
-        Set(condition, reason);
-        logger.LogCritical("Tree {Tree}: this server cannot join the others: {Reason}", context.Tree, reason);
+    /// <summary>Stores an exclusion or its end, so that a restart does not change it.</summary>
+    public void OnRoleChanged(ZabEffect.RoleChanged change)
+    {
+        var (before, condition, reason) = (Condition, change.Condition, change.Reason);
         try
         {
             if (condition == ReplicaCondition.Diverged)
@@ -114,13 +114,26 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
                 DamagedReplicaQuarantine.MarkDiverged(context.Directory);
                 MustReload = true;
             }
+            else if (condition == ReplicaCondition.Foreign || before == ReplicaCondition.Foreign)
+            {
+                OriginFiles.WriteRivals(DiskFileSystem.Instance, context.Directory, change.Rivals);
+            }
         }
         catch (Exception error) when (error is StorageException or IOException or UnauthorizedAccessException)
         {
             logger.LogCritical(
-                "Tree {Tree}: the data cannot be marked as wrong, so move it away before the next start: {Reason}",
+                "Tree {Tree}: the data cannot be marked as {Condition}, so check the disk. If the data is wrong, move "
+                + "it away before the next start: {Reason}",
                 context.Tree,
+                condition,
                 error.Message);
+        }
+
+        var isLost = condition == ReplicaCondition.HistoryLost;
+        Set(condition, change.IsExcluded ? reason : isLost ? Damage ?? reason : null);
+        if (change.IsExcluded)
+        {
+            logger.LogCritical("Tree {Tree}: this server cannot join the others: {Reason}", context.Tree, reason);
         }
     }
 
@@ -203,7 +216,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             else
             {
                 await Task.Run(() => ReplicaSalvage.Keep(options, logger));
-                await Task.Run(() => RestoredReplica.Mark(options.Directory));
+                await Task.Run(() => RestoredReplica.Mark(options.Directory, order.Lost));
             }
         }
         catch (StorageException error)

@@ -135,7 +135,11 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     {
         StandbyAction.SetRecord => replica.Standby.CommandAsync(new StandbyCommand.SetRecord(request.Record.Length == 0 ? null : StandbyRecord.Decode(request.Record)), CallTimeout),
         StandbyAction.LeavePair => replica.Standby.CommandAsync(
-            new StandbyCommand.LeavePair(request.Number, request.From, request.To, request.IsStated), CallTimeout),
+            new StandbyCommand.LeavePair(request.Number, request.From, request.To, request.IsStated)
+            {
+                UnknownPromotions = request.Generation,
+            },
+            CallTimeout),
         StandbyAction.Reconfigure => replica.Standby.CommandAsync(
             new StandbyCommand.Reconfigure(request.Joining, request.Leaving, request.Members), CallTimeout),
         StandbyAction.Switch when tree == TreeName.Root => SwitchAsync(request.Number),

@@ -162,7 +162,7 @@ internal sealed class FileVerification(
 
         var asked = replica.InspectAsync(core =>
             core.Status is { Phase: ZabPhase.Broadcast } status && replica.Storage == storage
-                ? new History(status.CurrentEpoch, status.LastCommitted, core.Gaps)
+                ? new History(status.CurrentEpoch, status.LastCommitted, core.Gaps, core.EpochEnds)
                 : null);
         if (Task.WaitAny([asked, _stopping.Task], RepairInterval) != 0 || asked.Result is not { } history)
         {
@@ -175,7 +175,7 @@ internal sealed class FileVerification(
         var space = isDiskShort && now > progress.Since ? 0
             : isSettled ? SetAsideRecords.MaxUnneededBytes
             : long.MaxValue;
-        storage.Engine.ReviewSets(history.Epoch, history.Gaps, space);
+        storage.Engine.ReviewSets(history.Epoch, history.Gaps, space, history.Ends);
         progress.NextReview = isSettled ? now + ReviewInterval : 0;
         if (storage.Verifier.Repair(history.Committed) && now >= progress.NextSnapshot)
         {
@@ -210,7 +210,8 @@ internal sealed class FileVerification(
         }
     }
 
-    private sealed record History(Epoch Epoch, Zxid Committed, IReadOnlyList<HistoryGap> Gaps);
+    private sealed record History(
+        Epoch Epoch, Zxid Committed, IReadOnlyList<HistoryGap> Gaps, IReadOnlyList<EpochEnd> Ends);
 
     private sealed class Progress
     {

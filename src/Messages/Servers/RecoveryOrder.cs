@@ -12,7 +12,13 @@ namespace GrainKeeper.Contracts.Servers;
 /// <param name="Promised">The highest known accepted epoch, for a replica that cannot read its own.</param>
 internal sealed record RecoveryOrder(RecoveryStep Step, long Stamp, ServerId Leader, Epoch Promised)
 {
-    private const int Length = 20;
+    private const int Length = 28;
+
+    /// <inheritdoc cref="ZabInput.RecoveryOrdered.Lost"/>
+    public Epoch Lost { get; init; }
+
+    /// <inheritdoc cref="ZabInput.RecoveryOrdered.AreEmptyVotersNew"/>
+    public bool AreEmptyVotersNew { get; init; }
 
     /// <summary>Decodes an order; null if it is malformed.</summary>
     public static RecoveryOrder? Decode(ReadOnlySpan<byte> bytes)
@@ -24,14 +30,23 @@ internal sealed record RecoveryOrder(RecoveryStep Step, long Stamp, ServerId Lea
 
         var reader = new CallReader(bytes);
         var (step, stamp, leader, promised) = ((RecoveryStep)reader.Int(), reader.Long(), reader.Int(), reader.Int());
+        var (lost, areNew) = (reader.Int(), reader.Int());
         return Enum.IsDefined(step) && leader is >= 0 and <= ServerId.Max && promised is >= 0 and < int.MaxValue
+            && lost is >= 0 and < int.MaxValue && areNew is 0 or 1
             ? new RecoveryOrder(step, stamp, new ServerId(leader), new Epoch(promised))
+            {
+                Lost = new Epoch(lost),
+                AreEmptyVotersNew = areNew == 1,
+            }
             : null;
     }
 
     /// <summary>Proves knowledge of the ensemble's secret. The stamp binds the proof to one replica.</summary>
     public static byte[] Sign(ReadOnlySpan<byte> secret, ReadOnlySpan<byte> order) =>
         HMACSHA256.HashData(secret, [.. "GrainKeeper recovery order\n"u8, .. order]);
+
+    /// <summary>Returns the input for <see cref="RecoveryStep.Elect"/>.</summary>
+    public ZabInput.RecoveryOrdered ToInput() => new(Leader) { Lost = Lost, AreEmptyVotersNew = AreEmptyVotersNew };
 
     public byte[] Encode()
     {
@@ -40,6 +55,8 @@ internal sealed record RecoveryOrder(RecoveryStep Step, long Stamp, ServerId Lea
         writer.Long(Stamp);
         writer.Int(Leader.Value);
         writer.Int(Promised.Value);
+        writer.Int(Lost.Value);
+        writer.Int(AreEmptyVotersNew ? 1 : 0);
         return writer.Written.ToArray();
     }
 }

@@ -53,7 +53,10 @@ public sealed record StandbyRequest
     /// <summary>The number of the switch or of the promotion.</summary>
     public long Number { get; init; }
 
-    /// <summary>For <see cref="StandbyAction.Promote"/>: the generation to begin.</summary>
+    /// <summary>
+    /// For <see cref="StandbyAction.Promote"/>: the generation to begin. For <see cref="StandbyAction.LeavePair"/>:
+    /// the number of the other ensemble's unknown promotions.
+    /// </summary>
     public int Generation { get; init; }
 
     /// <summary>For <see cref="StandbyAction.SetRecord"/>: the encoded record; empty ends the pair.</summary>

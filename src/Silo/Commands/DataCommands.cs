@@ -1,5 +1,6 @@
 using System.CommandLine;
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Hosting;
@@ -27,14 +28,28 @@ internal static class AcceptLossCommand
         {
             Description = "Keeps an intact replica of a stopped server, and states that it is an older copy",
         };
+        var above = new Option<string?>(HighestToken.Option)
+        {
+            Description = $"{HighestToken.Description}; needs --restored",
+        };
         command.Add(restored);
+        command.Add(above);
         command.SetAction(parse => Run(
-            TreePath.Resolve(parse.GetValue(directory)!), parse.GetValue(yes), parse.GetValue(restored)));
+            TreePath.Resolve(parse.GetValue(directory)!),
+            parse.GetValue(yes),
+            parse.GetValue(restored),
+            parse.GetValue(above)));
         return command;
     }
 
-    private static int Run(string directory, bool isDecided, bool isRestored)
+    private static int Run(string directory, bool isDecided, bool isRestored, string? above)
     {
+        if ((above is null ? Zxid.Zero : isRestored ? HighestToken.Parse(above) : null) is not { } highest)
+        {
+            Console.Error.WriteLine($"error: nothing was changed. {HighestToken.Malformed}, and --restored");
+            return ExitCodes.BadConfiguration;
+        }
+
         if (!Directory.Exists(directory))
         {
             Console.Error.WriteLine($"error: {directory} does not exist; give a replica's directory, for example dataDir/trees/root");
@@ -51,8 +66,20 @@ internal static class AcceptLossCommand
         {
             if (isRestored)
             {
-                RestoredReplica.Mark(Path.GetFullPath(directory));
+                var epoch = RestoredReplica.Mark(Path.GetFullPath(directory), highest.Epoch);
                 Console.WriteLine($"The replica in {directory} is marked as restored.");
+                if (above is null)
+                {
+                    Console.WriteLine($"{HighestToken.Assumption}.");
+                }
+                else if (epoch <= highest.Epoch)
+                {
+                    Console.Error.WriteLine(
+                        "error: its tokens stay lower, because it belongs to a pair. Before clients start, end the "
+                        + $"pair, and run 'gk raise-epoch {HighestToken.Option} {above}'");
+                    return ExitCodes.CannotStart;
+                }
+
                 return ExitCodes.Stopped;
             }
 

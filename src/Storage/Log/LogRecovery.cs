@@ -207,6 +207,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
                 segment.Path,
                 end,
                 scanner.Damage ?? "zeros before other bytes");
+            KeepTornEnd(segment, file, end, scanner.Last ?? segment.Header.After);
         }
 
         if (!any)
@@ -227,6 +228,27 @@ internal sealed class LogRecovery(IFileSystem files, string directory, ILogger l
         }
 
         return true;
+    }
+
+    /// <summary>
+    /// Sets the readable records after a torn one aside. Damage to the last writes before a crash looks the same, and
+    /// those may have been acknowledged.
+    /// </summary>
+    private void KeepTornEnd(LogSegment segment, IStorageFile file, long offset, Zxid last)
+    {
+        try
+        {
+            if (TailInspector.FindRecord(file, segment.Header.Salt, offset, last, onlyProof: false) is not null
+                && FindLast(segment.Path) is { } end && end > last)
+            {
+                var aside = new SetAsideRecords(files, directory, logger);
+                aside.CopyEnd(aside.Begin(end), segment.Path, last);
+            }
+        }
+        catch (DiskFullException)
+        {
+            logger.LogWarning("The disk has no space to keep the torn end of {File}", segment.Path);
+        }
     }
 
     /// <summary>

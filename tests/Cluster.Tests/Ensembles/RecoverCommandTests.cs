@@ -1,4 +1,5 @@
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
@@ -41,7 +42,12 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 1, "the ensemble is not new", ["init", .. Administrator]);
         await ExpectAsync(cluster, 2, "that only server 2, 3 had", ["recover", .. Administrator]);
         await ExpectAsync(cluster, 1, "only the administrator", "recover", "--yes");
-        await ExpectAsync(cluster, 0, "serve: root, orders", ["recover", "--yes", .. Administrator]);
+        await ExpectAsync(cluster, 2, "add --above with its highest token", "recover");
+        await ExpectAsync(cluster, 2, "needs a whole token", "recover", "--above", "1000000");
+        await ExpectAsync(cluster, 1, "omit --new-servers", "recover", "--yes", "--new-servers");
+        string[] above = ["--above", $"{1_000_000L << 32}"];
+        await ExpectAsync(cluster, 0, "serve: root, orders", ["recover", "--yes", .. above, .. Administrator]);
+        await ExpectAsync(cluster, 1, "run 'gk raise-epoch --above", "recover", "--above", $"{1L << 60}");
         Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(2, "/", "orders"));
         Assert.Equal(["lineage"], await cluster.ChildrenAsync(2, "/zookeeper/config", "orders"));
         await WaitForReadinessAsync(cluster, null, null);
@@ -63,12 +69,30 @@ public sealed class RecoverCommandTests
 
         await ExpectAsync(cluster, 1, "has two histories", ["recover", "--yes", .. Administrator]);
         await ExpectAsync(cluster, 1, "has two histories", "status");
+        await Eventually.Is(
+            () => Task.FromResult(ConditionOfFirst() == ReplicaCondition.Foreign),
+            () => "server 1 does not stop",
+            Ensemble.TimeoutMilliseconds);
+        await cluster.KillAsync(1);
+        await cluster.KillAsync(2);
+        await cluster.KillAsync(3);
+        await cluster.StartAsync(1);
+        await Eventually.Is(
+            () => Task.FromResult(ConditionOfFirst() == ReplicaCondition.Foreign),
+            () => "server 1 has forgotten its stop",
+            Ensemble.TimeoutMilliseconds);
+        await cluster.StartAsync(2, 3);
+        await cluster.WaitForFullMeshAsync();
         await ExpectAsync(
             cluster, 0, "all writes of the history of server 2, 3", ["recover", "-y", "--from", "1", .. Administrator]);
 
         Assert.Equal(["zookeeper"], await cluster.ChildrenAsync(3, "/"));
         Assert.Equal(["old", "zookeeper"], await cluster.ChildrenAsync(3, "/", "orders"));
         Assert.NotEmpty(Directory.GetFiles(Path.Combine(Orders(cluster, 3), "..", "root"), "damaged-*log*"));
+        Assert.Empty(Directory.GetFiles(Path.Combine(Orders(cluster, 1), "..", "root"), "foreign"));
+
+        ReplicaCondition? ConditionOfFirst() =>
+            cluster.Running.Single(s => s.Id == 1).Services.GetRequiredService<TreeHosts>().GetCondition("root");
     }
 
     [Fact]

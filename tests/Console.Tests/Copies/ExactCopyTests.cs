@@ -70,8 +70,10 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         await GkAsync(target, ["setquota", "/zzz", "-B", "100"]);
         await GkAsync(target, ["set", "/zzz/over", "other"]);
         await GkAsync(target, ["setquota", "/zzz", "-B", "1"]);
-        Assert.Empty((await GkAsync(target, ["restore", "-", "--yes"], backup)).Error);
+        var highest = $"{original.LastApplied.Value + (1_000_000L << 32)}";
+        Assert.Empty((await GkAsync(target, ["restore", "-", "--yes", "--above", highest], backup)).Error);
         Assert.Equal(Describe(original), Describe(await TreeAsync(target)));
+        await AssertTokensIncreaseAsync(target, original, 1_000_000 + EpochFloor.Margin);
         return target;
     }
 

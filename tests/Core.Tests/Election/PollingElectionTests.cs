@@ -29,6 +29,23 @@ public sealed class PollingElectionTests
     }
 
     [Fact]
+    public void Leader_of_another_history_is_ignored_until_it_reconnects()
+    {
+        var probe = Probe(3, Three);
+        probe.Step(new ElectionInput.StartLooking(Zxid.Zero, new Epoch(1)) { ForeignLeader = new ServerId(2) });
+        Assert.Equal((ReplicaRole.Looking, 3), ReportLeader(poll: 1));
+        probe.Step(new ElectionInput.PeerConnected(new ServerId(2)));
+        Assert.Equal((ReplicaRole.Following, 2), ReportLeader(poll: 2));
+
+        (ReplicaRole, int) ReportLeader(long poll)
+        {
+            var reply = new VoteReply(poll, VoteFor(2, 8, 1), ReplicaRole.Leading);
+            probe.Receive(2, reply).Receive(1, reply with { State = ReplicaRole.Following });
+            return (probe.Election.State, probe.Election.CurrentVote.Leader.Value);
+        }
+    }
+
+    [Fact]
     public void Poll_without_a_quorum_adopts_the_best_vote_and_polls_again()
     {
         var probe = Probe(1, Three).StartLooking();

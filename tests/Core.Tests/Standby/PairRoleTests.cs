@@ -75,11 +75,28 @@ public class PairRoleTests
         _server.Restart();
         Elect();
 
-        var complete = isPromoted ? _standby.PromotionEpoch(4) : _standby.FollowingEpoch(1);
+        var complete = isPromoted ? _standby.PromotionEpoch(6) : _standby.FollowingEpoch(1);
         Assert.Equal(
             new Lineage(complete, _standby.ActiveEpoch(1), isPromoted ? 0 : 7) { Id = isPromoted ? 7 : ~7 },
             _server.StandbyEffects.OfType<ReplicaEffect.StandbyChanged>().Last().State.Lineage);
         Assert.Equal((PairRole.Alone, true), State);
+    }
+
+    [Theory]
+    [InlineData(0, 5)]
+    [InlineData(4, 9)]
+    public void Detach_skips_the_generations_of_the_other_ensembles_unknown_promotions(int stated, int generation)
+    {
+        Assert.Null(Command(new StandbyCommand.SetRecord(_standby)));
+        Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
+        Assert.Null(Command(new StandbyCommand.Promote(9, 2, IsStated: true)));
+
+        _server.Command(
+            new StandbyCommand.LeavePair(7, PairRole.Active, PairRole.Alone) { UnknownPromotions = stated });
+
+        Assert.Equal((PairRole.Alone, true), State);
+        Assert.Equal(_standby.PromotionEpoch(generation + 1), _server.Peer.CurrentEpoch);
+        Assert.Equal(_server.Peer.CurrentEpoch, LineageNode.Read(_server.State.Tree).CompleteFrom);
     }
 
     [Fact]

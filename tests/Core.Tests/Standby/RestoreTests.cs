@@ -1,5 +1,6 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
@@ -94,6 +95,81 @@ public class RestoreTests
         Assert.Equal(first.Value + 1, second.Value);
     }
 
+    [Theory]
+    [InlineData(10, 2)]
+    [InlineData(3_600, 10)]
+    [InlineData(86_400, 60)]
+    [InlineData(28 * 86_400, 300)]
+    public void Quick_second_restore_skips_several_elections_of_the_first(long ageInSeconds, long secondsBetween)
+    {
+        Assert.InRange(Find(ageInSeconds + secondsBetween) - Find(ageInSeconds), 8, 100);
+
+        int Find(long age) => RestoreEpoch.Find(
+            _ensemble[1].State, isRoot: true, _copied.Epoch, default, _ensemble.Now.Wall + (age * 1_000)).Value;
+    }
+
+    [Theory]
+    [InlineData(5 * 65_536)]
+    [InlineData(895_000)]
+    [InlineData(1_000_007)]
+    public void Recovery_exceeds_the_known_epoch_of_switches_or_a_migration_with_exact_tokens(int lost)
+    {
+        _ensemble[2].Empty(EmptyReason.Unknown);
+        _ensemble[3].Empty(EmptyReason.Unknown);
+
+        var (lineage, epoch) = Lead(1, order: new(new ServerId(1)) { Lost = new Epoch(lost) });
+
+        Assert.InRange(epoch.Value, lost + 100_000, lost + 210_000);
+        Assert.Equal(epoch, lineage.CompleteFrom);
+    }
+
+    [Fact]
+    public void Growing_by_new_servers_skips_no_epoch_and_loses_nothing()
+    {
+        _ensemble[1].Empty(EmptyReason.Unknown);
+        _ensemble[2].Empty(EmptyReason.Unknown);
+
+        var (lineage, epoch) = Lead(3, order: new(new ServerId(3)) { AreEmptyVotersNew = true });
+
+        Assert.Equal((default(Lineage), _last.Epoch.Next()), (lineage, epoch));
+        Assert.Equal(_program.SessionId, Attach(_program, _last));
+    }
+
+    [Fact]
+    public void Tree_from_before_the_restore_of_the_root_skips_the_epochs_since_then()
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        new TestClient(server).Connect();
+
+        server.Run(new ReplicaInput.RootStandbyChanged(new RootStandbyState(null, 0, 0)
+        {
+            Lineage = new Lineage(new Epoch(300_000), default, 0),
+            LineageStoredAt = server.Ensemble.Now.Wall - 86_400_000,
+        }));
+
+        Assert.Equal((300_144, true), (server.Peer.CurrentEpoch.Value, server.Core.Status.Serving));
+    }
+
+    [Fact]
+    public void Replica_learns_the_ends_of_epochs_only_from_serving_peers_of_its_history()
+    {
+        Lead(3);
+        new TestClient(_ensemble[3]).Connect();
+        var (summary, older) = (_ensemble[3].Core.Summary, new EpochEnd(_copied, new Epoch(9)));
+        Assert.Equal([new EpochEnd(_last, _last.Epoch.Next())], summary.EpochEnds);
+
+        Assert.Contains(older, Report(summary));
+        Assert.DoesNotContain(older, Report(summary with { Serves = false }));
+        Assert.DoesNotContain(older, Report(summary with { History = new HistoryId(77) }));
+
+        IReadOnlyList<EpochEnd> Report(ReplicaSummary peer)
+        {
+            var received = ReplicaSummary.Decode((peer with { EpochEnds = [older] }).Encode());
+            _ensemble[1].Step(new ReplicaInput.Zab(new ZabInput.PeerSurveyed(peer.Server, received)));
+            return _ensemble[1].Core.EpochEnds;
+        }
+    }
+
     [Fact]
     public void Replacing_a_minority_of_the_disks_loses_nothing()
     {
@@ -149,10 +225,16 @@ public class RestoreTests
         .Connect(session: before.SessionId, password: before.Password, seen: seen.Value).SessionId;
 
     /// <summary>Starts all servers. A restore needs a second election, for its epoch.</summary>
-    private (Lineage Lineage, Epoch Epoch) Lead(int leader, Epoch accepted = default)
+    private (Lineage Lineage, Epoch Epoch) Lead(
+        int leader, Epoch accepted = default, ZabInput.RecoveryOrdered? order = null)
     {
         _ensemble.Servers.ForEach(s => s.Restart());
         _ensemble[leader].Peer.NoteAcceptedEpoch(accepted);
+        if (order is not null)
+        {
+            _ensemble[leader].Step(new ReplicaInput.Zab(order));
+        }
+
         for (var i = 0; i < 2 && !_ensemble[leader].Core.Status.Serving; i++)
         {
             _ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.Zab(new ZabInput.Elected(new ServerId(leader)))));

@@ -79,8 +79,10 @@ public sealed class FoundingTests
         Assert.Equal(ZabPhase.Broadcast, net[2].Peer.Phase);
     }
 
-    [Fact]
-    public void Only_the_history_with_the_newer_list_serves_even_after_the_connection_breaks()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Only_the_history_with_the_newer_list_serves_even_after_the_connection_breaks(bool restarts)
     {
         var (small, grown) = (Start(3), Start(5, version: Z(0, 1)));
         small.Lead(2, 1, 2).Propose("new");
@@ -90,6 +92,14 @@ public sealed class FoundingTests
         Survey(grown, 5, small[2].Peer.Summary);
         Survey(small, 2, grown[5].Peer.Summary);
         small[2].Step(new ZabInput.PeerSurveyed(grown[5].Id, null));
+        if (restarts)
+        {
+            small[2].StoredRivals = small[2].Effects.OfType<ZabEffect.RoleChanged>().Last().Rivals;
+            small.Crash(2);
+            small[2].Start();
+            small.Elect(2, 1, 2);
+            small.Settle();
+        }
 
         Assert.Equal((ReplicaCondition.Foreign, ZabPhase.Election), (small[2].Peer.Condition, small[2].Peer.Phase));
         Assert.Equal(ZabPhase.Broadcast, grown[5].Peer.Phase);

@@ -47,7 +47,19 @@ public sealed class RecoveryPlanTests
     public void Consent_covers_only_plans_that_give_up_nothing_more(string later, bool isCovered) =>
         Assert.Equal(isCovered, Plan(later, 0).IsCoveredBy(Plan("C5 D3 E - -", 0)));
 
-    private static RecoveryPlan Plan(string servers, int from)
+    [Theory]
+    [InlineData("C5 E E", true)]
+    [InlineData("C5 E -", false)]
+    [InlineData("C5 E D3", false)]
+    [InlineData("C5 L E", false)]
+    [InlineData("D5 E E", false)]
+    public void Servers_count_as_new_only_if_all_run_without_a_trace_of_data(string servers, bool areNew)
+    {
+        var plan = Plan(servers, 0, grows: true);
+        Assert.Equal((areNew, areNew), (!plan.MayLoseWrites, plan.Obstacle is null));
+    }
+
+    private static RecoveryPlan Plan(string servers, int from, bool grows = false)
     {
         var words = servers.Split(' ');
         var list = new QuorumConfiguration(Zxid.Zero, ZabNetwork.Majority(words.Length).Members
@@ -64,7 +76,8 @@ public sealed class RecoveryPlanTests
         });
         return RecoveryPlan.For(
             [.. replicas.Where((_, i) => words[i] != "-").Select(r => ReplicaSummary.Decode(r.Encode()))],
-            from == 0 ? null : new ServerId(from))!;
+            from == 0 ? null : new ServerId(from),
+            grows)!;
     }
 
     private static ReplicaCondition ConditionOf(char letter) => letter switch

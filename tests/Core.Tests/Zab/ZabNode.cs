@@ -50,13 +50,15 @@ internal sealed class ZabNode : ReplicaHarness
     /// <summary>The protocol violations of peers that this server has reported.</summary>
     public List<string> Faults { get; } = [];
 
+    public IReadOnlyList<StoredRival> StoredRivals { get; set; } = [];
+
     public int Restarts { get; private set; }
 
     public void Start()
     {
         Assert.False(IsUp);
         IsUp = true;
-        var history = Disk.Recover(RecentOnStart);
+        var history = Disk.Recover(RecentOnStart) with { Rivals = StoredRivals };
         Application = new FakeApplication { ClientsAt = ClientsAt };
         Application.Load(Disk);
         Application.OnDeliver = (before, txn) => _network.OnDelivered(this, before, txn);

@@ -24,6 +24,7 @@ public sealed class PollingElection : IElection
     private long _extendedInPoll;
     private Zxid _lastZxid;
     private Epoch _currentEpoch;
+    private ServerId? _foreign;
 
     /// <summary>Creates an election. Use <see cref="ElectionFactory"/>, which checks the arguments.</summary>
     internal PollingElection(ServerId self, QuorumConfiguration configuration, ElectionOptions options)
@@ -58,6 +59,7 @@ public sealed class PollingElection : IElection
         {
             case ElectionInput.StartLooking start:
                 (_lastZxid, _currentEpoch, _started) = (start.LastZxid, start.CurrentEpoch, true);
+                _foreign = start.ForeignLeader;
                 Round++;
                 State = ReplicaRole.Looking;
                 CurrentVote = InitialVote;
@@ -178,6 +180,7 @@ public sealed class PollingElection : IElection
         // The answer to an earlier poll may contain a vote that its sender has changed since.
         if (Looks && _polling && reply.Poll == _poll)
         {
+            _foreign = from == _foreign && reply.State != ReplicaRole.Leading ? null : _foreign;
             _replies[from] = reply;
             CountWhenComplete(now, effects);
         }
@@ -202,6 +205,12 @@ public sealed class PollingElection : IElection
         if (_configuration.Votes(Self))
         {
             votes[Self] = CurrentVote;
+        }
+
+        if (_foreign is { } foreign)
+        {
+            // Otherwise servers that try to follow a foreign leader would direct each other to it forever.
+            votes.Remove(foreign);
         }
 
         // A vote for a server that did not answer must not elect it, because it is probably down (ZOOKEEPER-569).
@@ -236,6 +245,7 @@ public sealed class PollingElection : IElection
 
     private void Connect(ServerId peer, Now now, List<Effect> effects)
     {
+        _foreign = peer == _foreign ? null : _foreign;
         _down.Remove(peer);
         if (!Looks || !Voters().Contains(peer))
         {

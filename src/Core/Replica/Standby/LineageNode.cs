@@ -27,6 +27,9 @@ internal static class LineageNode
     public static Lineage Read(DataTree tree) =>
         tree.TryFind(_stored, out var node) ? Lineage.Decode(node.Data) ?? default : default;
 
+    /// <summary>Returns the wall-clock time at which it was stored, or null.</summary>
+    public static long? ReadTime(DataTree tree) => tree.TryFind(_stored, out var node) ? node.Stat.Mtime : null;
+
     /// <summary>Returns the stored gaps, oldest first.</summary>
     public static IReadOnlyList<HistoryGap> ReadGaps(DataTree tree) => tree.TryFind(_stored, out var node)
         ? [.. Encoding.ASCII.GetString(node.Data).Split(' ').Select(ParseGap).OfType<HistoryGap>()]

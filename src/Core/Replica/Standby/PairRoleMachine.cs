@@ -21,6 +21,7 @@ internal sealed class PairRoleMachine(
 {
     private (long Ticket, PairRole From, PairRole To)? _leaving;
     private bool _mayEndLease;
+    private int _unknownPromotions;
 
     // The last transaction before the detachment. If another leader has detached the ensemble, it is unknown, and all
     // earlier transactions count as lost.
@@ -67,6 +68,7 @@ internal sealed class PairRoleMachine(
         }
 
         (_leaving, _mayEndLease) = ((ticket, command.From, command.To), command.IsStated);
+        _unknownPromotions = command.UnknownPromotions;
         return CommandResult.Pending;
     }
 
@@ -132,10 +134,12 @@ internal sealed class PairRoleMachine(
         record.IsDetached ? new HistoryGap(_lastShared, peer.CurrentEpoch) : null;
 
     /// <summary>
-    /// A replaced ensemble that has not returned may have served in the next generation, after a promotion of its own.
+    /// A replaced ensemble that has not returned may have served in later generations, after promotions of its own.
     /// Once the pair has ended it cannot report that, so this ensemble counts those epochs as lost, and skips them.
     /// </summary>
     private Epoch FindUnknownEpochs(StandbyRecord record) => record is { IsActive: true, AwaitsReturn: true }
-        ? record.PromotionEpoch(Math.Max(record.Generation, record.GenerationOf(peer.CurrentEpoch)) + 2)
+        ? record.PromotionEpoch(Math.Min(
+            Math.Max(record.Generation, record.GenerationOf(peer.CurrentEpoch)) + (2 * _unknownPromotions),
+            record.GenerationOf(new Epoch(int.MaxValue))))
         : Epoch.None;
 }

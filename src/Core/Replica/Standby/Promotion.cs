@@ -51,6 +51,13 @@ internal sealed class Promotion(
             return CommandResult.Refused(problem);
         }
 
+        if (pair.IsLeader && peer.Application.IsStateReleased)
+        {
+            // The end of this leadership restarts the core, which would lose the ticket.
+            pair.Leave("a promotion ends the incomplete copy of the other ensemble's state");
+            return CommandResult.Refused($"server {peer.Self} loads its data after an incomplete copy: try again");
+        }
+
         _ticket.Give(number, Now);
         return CommandResult.Done;
     }

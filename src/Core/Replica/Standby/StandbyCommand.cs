@@ -23,7 +23,18 @@ public abstract record StandbyCommand
     /// Whether the sender has seen that the standby has left the pair, or the operator has stated that it is stopped.
     /// If not, an active ensemble with a lease leaves only after it has informed the standby.
     /// </param>
-    public sealed record LeavePair(long Pair, PairRole From, PairRole To, bool IsStated = false) : StandbyCommand;
+    public sealed record LeavePair(long Pair, PairRole From, PairRole To, bool IsStated = false) : StandbyCommand
+    {
+        /// <summary>The default and the lowest value of <see cref="UnknownPromotions"/>.</summary>
+        public const int UsualPromotions = 2;
+
+        /// <summary>Its highest value.</summary>
+        public const int MaxPromotions = 100;
+
+        /// <summary>How often a replaced ensemble may have been promoted without contact with this one.</summary>
+        public int UnknownPromotions { get; init => field = Math.Clamp(value, UsualPromotions, MaxPromotions); }
+            = UsualPromotions;
+    }
 
     /// <summary>On the root tree's leader in a detached standby: change the server list, as a client would.</summary>
     public sealed record Reconfigure(
@@ -73,6 +84,9 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
 {
     /// <summary>The lineage of the ensemble, which remains after the end of a pair.</summary>
     public Lineage Lineage { get; init; }
+
+    /// <summary>The wall-clock time at which the lineage was stored, or null.</summary>
+    public long? LineageStoredAt { get; init; }
 
     /// <summary>Whether the record was loaded from a log that no leader has confirmed since.</summary>
     internal bool MayBeUncommitted { get; init; }

@@ -539,7 +539,7 @@ internal sealed class StandbyCoordinator
     {
         var before = _root;
         _root = state;
-        _lineage.SetRoot(state.Lineage);
+        _lineage.SetRoot(state.Lineage, state.LineageStoredAt);
         if (IsLeader && before.Record is null && before.Lineage != state.Lineage && !IsPaired)
         {
             Leave("this leader's transactions must know that the ensemble was promoted, detached or restored");
@@ -639,6 +639,7 @@ internal sealed class StandbyCoordinator
         var state = new RootStandbyState(Record, Generation, until)
         {
             Lineage = _lineage.Lineage,
+            LineageStoredAt = _lineage.StoredAt,
             MayBeUncommitted = MayBeUncommitted,
         };
         if (_isRoot && state != _reported)

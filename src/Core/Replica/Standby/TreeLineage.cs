@@ -24,12 +24,16 @@ internal sealed class TreeLineage(
     private Zxid _proposed;
     private Epoch _floor;
     private Epoch _afterLoss;
+    private (Zxid Last, long Time)? _loss;
     private Epoch _aboveRemote;
     private EpochDemand? _demanded;
     private bool _mustCheckOrigin;
 
     /// <summary>The lineage. That of the root tree applies to all trees; another tree may have lost more.</summary>
     public Lineage Lineage { get; private set; }
+
+    /// <summary>The wall-clock time at which the root tree has stored its lineage, or null.</summary>
+    public long? StoredAt { get; private set; }
 
     /// <summary>Why this leader needs a later epoch; null if it does not, or if this server does not lead.</summary>
     public EpochDemand? Unmet => !IsLeader ? null
@@ -72,14 +76,18 @@ internal sealed class TreeLineage(
 
     /// <summary>Chooses the epoch of a prospective leader.</summary>
     /// <param name="next">The lowest epoch that ZAB permits.</param>
-    public Epoch Choose(Epoch next)
+    /// <param name="time">The wall-clock time.</param>
+    public Epoch Choose(Epoch next, long time)
     {
         var pair = readPair();
         _floor = EpochFloor.Read(state.Tree);
         next = Epoch.Max(Epoch.Max(next, _afterLoss), FindLowest(pair).Lowest);
         if (pair.Record is not { } record)
         {
-            return next;
+            // A copy from before the root tree's restore may replace a history that has continued from there.
+            var isOlder = !isRoot && peer.LastLogged != Zxid.Zero && peer.CurrentEpoch < _root.FirstEpoch;
+            var later = _root.FirstEpoch.Value + Lineage.EpochsOfTime(time - (StoredAt ?? time));
+            return isOlder ? Epoch.Max(next, new Epoch((int)Math.Min(later, EpochFloor.Max))) : next;
         }
 
         if (pair.Promotion is { } promoted)
@@ -100,16 +108,18 @@ internal sealed class TreeLineage(
     public bool MayLeadAfterLoss(long time)
     {
         var isExempt = state.Standby is null && (readPair().Record is not null || peer.LastLogged == Zxid.Zero);
+
+        // The lowest epoch grows with the time, so all elections for one loss use the time of the first.
+        var (last, found) = (_loss = _loss?.Last == peer.LastLogged ? _loss : (peer.LastLogged, time)).Value;
         var lowest = isExempt
             ? Epoch.None
-            : RestoreEpoch.Find(state, isRoot, peer.LastLogged.Epoch, peer.AcceptedEpoch, time);
+            : RestoreEpoch.Find(state, isRoot, last.Epoch, peer.AcceptedEpoch, found, peer.OwnOrder?.Lost ?? default);
         if (peer.AcceptedEpoch >= lowest)
         {
             return true;
         }
 
-        // The lowest epoch grows with the time, so one more saves a third election.
-        _afterLoss = lowest.Next();
+        _afterLoss = lowest;
         return false;
     }
 
@@ -166,11 +176,13 @@ internal sealed class TreeLineage(
     public void Refresh()
     {
         _stored = LineageNode.Read(state.Tree);
+        StoredAt = isRoot ? LineageNode.ReadTime(state.Tree) : StoredAt;
         Lineage = isRoot ? _stored.With(state.Standby) : _root.WithLossOfTree(_stored.CompleteFrom);
     }
 
     /// <summary>In another tree: sets the lineage of the root tree.</summary>
-    public void SetRoot(Lineage root) => (_root, Lineage) = (root, root.WithLossOfTree(_stored.CompleteFrom));
+    public void SetRoot(Lineage root, long? storedAt) =>
+        (_root, StoredAt, Lineage) = (root, storedAt, root.WithLossOfTree(_stored.CompleteFrom));
 
     /// <summary>Forgets the proposal and the demand of the last leadership.</summary>
     public void EndLeadership() => (_proposed, _demanded) = (Zxid.Zero, null);

@@ -24,9 +24,12 @@ public sealed class ReplicaState
     /// <summary>After this many replayed bytes, the final number of nodes is estimated again.</summary>
     private const int ForecastStep = 1024 * 1024;
 
+    private const int MaxEpochEnds = 32;
+
     private readonly ReplyBodyBuilder _replayed = new();
     private readonly NodePrefetcher _prefetcher = new();
     private NodeCountEstimator _forecast;
+    private long _lastTime;
     private int _sinceForecast;
     private int _nodesBefore;
 
@@ -48,6 +51,9 @@ public sealed class ReplicaState
     /// <summary>Whether a zxid belongs to transactions that a promotion, detachment or restore has lost.</summary>
     internal bool IsCutOff(Zxid zxid) => Standby?.IsCutOff(zxid) == true
         || (zxid.Counter != 0 && LineageNode.ReadGaps(Tree).Any(g => g.Contains(zxid)));
+
+    /// <summary>Where the last epochs have ended, as far as this state has applied their transactions.</summary>
+    internal EpochEnd[] EpochEnds { get; private set; } = [];
 
     /// <summary>The sessions.</summary>
     public SessionTable Sessions { get; private set; } = new();
@@ -177,6 +183,12 @@ public sealed class ReplicaState
         var change = Membership.ChangeOf(kind, payload);
         var reader = new TxnReader(change);
         var header = reader.Header;
+        _lastTime = header.Time;
+        if (zxid.Counter == 1 && LastApplied != Zxid.Zero)
+        {
+            EpochEnds = [.. EpochEnds.TakeLast(MaxEpochEnds - 1), new EpochEnd(LastApplied, zxid.Epoch)];
+        }
+
         if (IsWitness)
         {
             Tree.ApplyPart(zxid, change, SystemPaths.IsKeptByWitness, listener);
@@ -260,6 +272,21 @@ public sealed class ReplicaState
         }
     }
 
+    /// <summary>Returns the wall-clock ms of the last change. Directly after a snapshot, it reads all nodes.</summary>
+    internal long FindLastChange()
+    {
+        for (var pending = new Stack<NodeRef>(_lastTime == 0 ? [Tree.Root] : []); pending.TryPop(out var node);)
+        {
+            _lastTime = Math.Max(_lastTime, node.Stat.Mtime);
+            foreach (var child in node.Children)
+            {
+                pending.Push(child);
+            }
+        }
+
+        return _lastTime;
+    }
+
     /// <summary>Records that a snapshot of the present content has begun. Transactions that are applied from now on follow the snapshot.</summary>
     internal void SnapshotBegun() => ReplayCost = ReplayBytes = 0;
 
@@ -301,6 +328,7 @@ public sealed class ReplicaState
         EventAclHistory = EventAclHistory.Of(tree);
         Sessions = sessions;
         IsReleased = false;
+        (EpochEnds, _lastTime) = ([], 0);
         Restores++;
         SnapshotBegun();
     }

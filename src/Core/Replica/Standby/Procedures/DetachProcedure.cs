@@ -19,6 +19,9 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
     /// <summary>From <see cref="PairStep.Confirm"/> on: the result of the command, for the operator.</summary>
     public string Consequence { get; private set; } = string.Empty;
 
+    /// <summary>At <see cref="PairStep.Confirm"/>: what the operator also confirms; empty for nothing.</summary>
+    public string Assumption { get; private set; } = string.Empty;
+
     /// <summary>The leader of the other ensemble, if that answers and belongs to this pair.</summary>
     private PairServerView? Partner => Other.Leader?.Pair == Own.Leader!.Pair ? Other.Leader : null;
 
@@ -59,6 +62,9 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
             detachesOther = Problem is null;
         }
 
+        Assumption = Partner is not null ? string.Empty
+            : $". If {own.RemoteName} was promoted more than {UnknownPromotions} times since their last contact, "
+                + "state the number with --promotions, so that fencing tokens increase";
         NeedsStatement = own.Lease > 0 && Other.Leader is null;
         Consequence = $"{own.Name} continues without a standby" + (
             detachesOther ? $". {DescribeClosed(own.RemoteName)}"

@@ -24,6 +24,9 @@ public abstract class PairProcedure
     /// <summary>Whether the operator accepts that trees with <see cref="MixedHistories"/> begin to serve.</summary>
     public bool AcceptsMixedHistories { get; init; }
 
+    /// <inheritdoc cref="StandbyCommand.LeavePair.UnknownPromotions"/>
+    public int UnknownPromotions { get; init; } = StandbyCommand.LeavePair.UsualPromotions;
+
     /// <summary>Why the last step failed; null if it succeeded.</summary>
     private protected string? Problem { get; private set; }
 
@@ -60,6 +63,9 @@ public abstract class PairProcedure
         var leader = ViewOf(side).Leader!;
         return ToLeader(side, leader.KnowsRoles
             ? new StandbyCommand.LeavePair(leader.Pair, from ?? leader.Role, to, isStated)
+            {
+                UnknownPromotions = UnknownPromotions,
+            }
             : new StandbyCommand.SetRecord(null));
     }
 

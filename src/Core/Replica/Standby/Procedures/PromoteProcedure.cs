@@ -7,6 +7,14 @@ namespace GrainKeeper.Core.Replica.Standby.Procedures;
 /// <param name="isStated">Whether the operator will state that the other ensemble is stopped, despite a lease.</param>
 public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
 {
+    /// <summary>
+    /// Milliseconds to wait for a leader. If the other ensemble fails during a full copy, the leader loads its data
+    /// again, and this ensemble elects one.
+    /// </summary>
+    public const int LeaderTimeout = 30_000;
+
+    private const int Pause = 500;
+
     /// <summary>Milliseconds added to the wait. Safety does not depend on it: the servers check the lease.</summary>
     private const int LeaseMargin = 500;
 
@@ -18,10 +26,9 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
 
     private protected override IEnumerable<PairStep> Run()
     {
-        yield return new PairStep.Read(PairSide.Own);
-        if ((FindMissingPair() ?? FindObstacle(Own.Leader!)) is { } obstacle)
+        foreach (var step in ReadWithLeader([]))
         {
-            yield return new PairStep.End(obstacle);
+            yield return step;
         }
 
         var leader = Own.Leader!;
@@ -39,11 +46,22 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
 
         // The tickets precede the statement, so that a start of the other ensemble after it invalidates them.
         var (ready, refusal) = (new List<PairServerView>(), string.Empty);
-        foreach (var server in Own.Servers.Where(s => s.Problem is null))
+        var running = Own.Servers.Where(s => s.Problem is null).Select(s => s.Id).ToList();
+        for (var attempt = 0; attempt < 2 && !ready.Exists(s => s.Id == leader.Id); attempt++)
         {
-            yield return new PairStep.Send(PairSide.Own, server.Id, new StandbyCommand.GiveTicket(number), false);
-            ready.AddRange(Problem is null ? [server] : []);
-            refusal = Problem ?? refusal;
+            foreach (var step in ReadWithLeader(running))
+            {
+                yield return step;
+            }
+
+            ready.Clear();
+            leader = Own.Leader!;
+            foreach (var server in Own.Servers.Where(s => s.Problem is null))
+            {
+                yield return new PairStep.Send(PairSide.Own, server.Id, new StandbyCommand.GiveTicket(number), false);
+                ready.AddRange(Problem is null ? [server] : []);
+                refusal = Problem ?? refusal;
+            }
         }
 
         if (ready.Count(s => s.IsVoter) <= Own.Servers.Count(s => s.IsVoter) / 2)
@@ -59,8 +77,12 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
             yield return new PairStep.Wait(wait + LeaseMargin);
         }
 
-        yield return new PairStep.Read(PairSide.Own);
-        if ((FindMissingPair() ?? FindMixedHistories() ?? FindNewInconsistency(leader)) is { } change)
+        foreach (var step in ReadWithLeader([]))
+        {
+            yield return step;
+        }
+
+        if ((FindMixedHistories() ?? FindNewInconsistency(leader)) is { } change)
         {
             yield return new PairStep.End(change);
         }
@@ -81,6 +103,27 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
             $"{leader.Name} belongs to no pair, and its data may be old: 'gk standby detach' lets it serve on its own",
         _ => null,
     };
+
+    /// <summary>Reads this ensemble until it has a leader, and ends the procedure if it cannot be promoted.</summary>
+    /// <param name="awaited">Servers that should be loaded too, because they could be elected without a ticket.</param>
+    private IEnumerable<PairStep> ReadWithLeader(List<int> awaited)
+    {
+        yield return new PairStep.Read(PairSide.Own);
+        for (var left = LeaderTimeout; left > 0 && MustWait(); left -= Pause)
+        {
+            yield return new PairStep.Wait(Pause);
+            yield return new PairStep.Read(PairSide.Own);
+        }
+
+        if ((FindMissingPair() ?? FindObstacle(Own.Leader!)) is { } obstacle)
+        {
+            yield return new PairStep.End(obstacle);
+        }
+
+        // A server that loads its data reports no pair.
+        bool MustWait() => Own.Servers.Any(s => (awaited.Contains(s.Id) && s.Pair == 0)
+            || (Own.Leader is null && s is { Problem: null, Role: not PairRole.Migrating }));
+    }
 
     /// <summary>The last part of a copy may have arrived after the operator has seen the consequences.</summary>
     private string? FindNewInconsistency(PairServerView before) =>
