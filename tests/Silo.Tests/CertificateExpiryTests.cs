@@ -49,9 +49,10 @@ public sealed class CertificateExpiryTests : IDisposable
         using var monitor = new CertificateMonitor(_file.Load(PeerTls), NullLogger<CertificateMonitor>.Instance);
         monitor.Check(DateTime.UtcNow);
 
-        var line = $"warning: TLS: {monitor.Problem}; see docs/use/security.md\n";
+        var line = $"warning: TLS: {monitor.Problems.SingleOrDefault()}; see docs/use/security.md\n";
         Assert.Equal(warning is null ? string.Empty : line, errors.ToString());
-        var problem = monitor.Problem?.Replace(_file.Directory + "/", string.Empty, StringComparison.Ordinal);
+        var problem = monitor.Problems.SingleOrDefault()?.ToString()
+            .Replace(_file.Directory + "/", string.Empty, StringComparison.Ordinal);
         Assert.Equal(warning, problem?.Split('\n').Single()[..warning!.Length]);
         Assert.Equal(new[] { until, authority, list }, monitor.Expiries.Select(e => (e.Until - Today).Days));
     }

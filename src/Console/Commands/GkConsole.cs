@@ -149,7 +149,7 @@ internal static class GkConsole
         }
         catch (GrainKeeperException e)
         {
-            await terminal.Error.WriteLineAsync($"gk: {e.Message}{Remedy(e)}");
+            await terminal.Error.WriteLineAsync($"gk: {e.Message}{Remedy(e, parsed)}");
             return ExitCode.Failed;
         }
         catch (Exception e) when (e is TimeoutException or IOException or UnauthorizedAccessException)
@@ -164,13 +164,17 @@ internal static class GkConsole
         }
     }
 
-    private static string Remedy(GrainKeeperException error) => error.Code switch
+    /// <summary>Whether the command has an option that the command line does not use.</summary>
+    private static bool Omits(ParseResult parsed, string option) => parsed.CommandResult.Command.Options
+        .Any(o => o.Name == option && parsed.GetResult(o) is not { Implicit: false });
+
+    private static string Remedy(GrainKeeperException error, ParseResult parsed) => error.Code switch
     {
         ErrorCode.NoNode when error is NoNodeException { IsChrootMissing: true } => string.Empty,
-        ErrorCode.NoNode when error.Message.StartsWith("create ", StringComparison.Ordinal) => " (create it first, or add --parents)",
+        ErrorCode.NoNode when Omits(parsed, "--parents") => " (create it first, or add --parents)",
         ErrorCode.NoNode => " (check the parent with 'gk ls', or create the node first)",
         ErrorCode.NodeExists => " (use 'gk set' to replace its data)",
-        ErrorCode.NotEmpty when error is NotEmptyException { Path: not null } && error.Message.StartsWith("delete ", StringComparison.Ordinal) => " (add --recursive to delete them, too)",
+        ErrorCode.NotEmpty when Omits(parsed, "--recursive") => " (add --recursive to delete them, too)",
         ErrorCode.BadVersion => " (read the node again and retry with its present version)",
         ErrorCode.NoAuth => " (give credentials in the variable GK_AUTH, for example digest:user:password)",
         ErrorCode.InvalidAcl => " ('auth' stands for the session's identities: give credentials in the variable GK_AUTH)",

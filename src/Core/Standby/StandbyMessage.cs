@@ -173,9 +173,27 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     private static int Number(ref CompactReader reader, string what) => (int)Math.Min(reader.Unsigned32(what), int.MaxValue);
 }
 
+/// <summary>The refusals of the other ensemble on which a decision depends.</summary>
+internal enum RefusalKind
+{
+    /// <summary>The reason is only for the operator.</summary>
+    Other,
+
+    /// <summary>The server does not know the pair.</summary>
+    NotInPair,
+
+    /// <summary>Its ensemble is a detached standby.</summary>
+    Detached,
+
+    /// <summary>Its version cannot read a request for permission that states an epoch.</summary>
+    EpochNotSupported,
+}
+
 /// <summary>The response to a <see cref="StandbyQuestion"/>.</summary>
 public abstract record StandbyAnswer
 {
+    private const string HasLeft = " has left the pair";
+
     private StandbyAnswer()
     {
     }
@@ -184,13 +202,21 @@ public abstract record StandbyAnswer
     public static Refused NotInPair { get; } = new(0, null, "this ensemble does not belong to the pair");
 
     /// <summary>Returns the reason in a detached standby's refusals. The text is part of the protocol.</summary>
-    internal static string DescribeDetached(StandbyEnsemble standby) => $"{standby.Name} has left the pair";
+    internal static string DescribeDetached(StandbyEnsemble standby) => standby.Name + HasLeft;
 
     /// <summary>This server cannot serve the request, or cannot serve it now.</summary>
     /// <param name="Generation">The highest generation that this server knows; 0 if it belongs to no pair or to a different pair.</param>
     /// <param name="Leader">The leader of the tree, if that is another server.</param>
     /// <param name="Reason">The reason.</param>
-    public sealed record Refused(int Generation, ServerId? Leader, string Reason) : StandbyAnswer;
+    public sealed record Refused(int Generation, ServerId? Leader, string Reason) : StandbyAnswer
+    {
+        /// <summary>The kind. The protocol has only the text, so this is the one place that reads it.</summary>
+        internal RefusalKind Kind => this == NotInPair ? RefusalKind.NotInPair
+            : Reason.EndsWith(HasLeft, StringComparison.Ordinal) ? RefusalKind.Detached
+            : Reason.StartsWith(StandbyQuestion.Permission.UnknownEpoch, StringComparison.Ordinal)
+                ? RefusalKind.EpochNotSupported
+                : RefusalKind.Other;
+    }
 
     /// <summary>The committed transactions that directly follow the requested zxid.</summary>
     /// <param name="Committed">The last committed transaction.</param>

@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts.Monitoring;
+
 namespace GrainKeeper.Grains.Hosting;
 
 /// <summary>Monitors the machine of this server. Thread-safe.</summary>
@@ -5,4 +7,7 @@ public interface IMachineMonitor
 {
     /// <summary>The problems and their remedies, one per line; null if the machine has none.</summary>
     string? Problem { get; }
+
+    /// <summary>The same problems as values; null if the monitor has only their texts.</summary>
+    Problem[]? Problems => null;
 }

@@ -56,7 +56,14 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     public static bool TakeOver() => Interlocked.Exchange(ref _isTakenOver, 1) == 0;
 
     /// <summary>The problem and its remedy; null if no threads have been blocked for a minute.</summary>
-    public string? Problem => ForcedSize == 0 ? null : "something blocks the threads of this process (its own code, a slow disk, or too little processor time), and the thread pool " + Describe() + ". Code should wait for tasks with await, not with Wait or Result";
+    public string? Problem => Blockage is { } text ? $"{text}. {Remedy}" : null;
+
+    /// <summary>That problem alone.</summary>
+    internal string? Blockage => ForcedSize == 0 ? null
+        : "something blocks the threads of this process (its own code, a slow disk, or too little processor time), "
+            + $"and the thread pool {Describe()}";
+
+    internal static string Remedy => "Code should wait for tasks with await, not with Wait or Result";
 
     /// <summary>Checks the pool once.</summary>
     /// <param name="now">The monotonic time in ms.</param>

@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.KeyStores;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Transport;
@@ -79,7 +80,8 @@ internal sealed record CertificateExpiry(
         string[] problems;
         try
         {
-            problems = [.. FindProblems(FilesOf(configuration).SelectMany(Read), DateTime.UtcNow)];
+            var found = FindProblems(FilesOf(configuration).SelectMany(Read), DateTime.UtcNow);
+            problems = [.. found.Select(problem => problem.ToString())];
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
         {
@@ -90,7 +92,7 @@ internal sealed record CertificateExpiry(
     }
 
     /// <summary>Describes those that are invalid or expire soon, with the remedy; authorities come last.</summary>
-    public static IEnumerable<string> FindProblems(IEnumerable<CertificateExpiry> all, DateTime now) => all
+    public static IEnumerable<Problem> FindProblems(IEnumerable<CertificateExpiry> all, DateTime now) => all
         .Where(e => e.From > now || e.Until - now < e.Notice)
         .OrderBy(e => e.Kind == "authority").ThenBy(e => e.Until)
         .Select(e => e.Describe(now)).Distinct().Take(MaxProblems);
@@ -115,11 +117,13 @@ internal sealed record CertificateExpiry(
 
     private static string Text(DateTime time) => time.ToString("yyyy-MM-dd HH:mm 'UTC'", CultureInfo.InvariantCulture);
 
-    private string Describe(DateTime now) => $"the {Kind} {Name} in {Source} " + (IsRevoked
-        ? "is revoked, and new connections that need it fail: replace it"
-        : From > now ? $"is not valid before {Text(From)}: check the clock, or use the previous file until then"
-        : $"{(Until < now ? "expired" : "expires")} on {Text(Until)}, and new connections that need it fail from "
-            + "then on: replace it");
+    private Problem Describe(DateTime now) => new(
+        ProblemKind.Certificate,
+        $"the {Kind} {Name} in {Source} " + (IsRevoked ? "is revoked, and new connections that need it fail"
+            : From > now ? $"is not valid before {Text(From)}"
+            : $"{(Until < now ? "expired" : "expires")} on {Text(Until)}, and new connections that need it fail from "
+                + "then on"),
+        !IsRevoked && From > now ? "Check the clock, or use the previous file until then" : "Replace it");
 }
 
 /// <summary>The certificate file and the trust store of a port.</summary>

@@ -1,4 +1,5 @@
 using System.Security.Cryptography;
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Configuration;
@@ -12,7 +13,7 @@ namespace GrainKeeper.Silo.Hosting;
 /// connections outlive them, so nothing else would show the expiry until a server or client must connect again.
 /// </summary>
 internal sealed partial class CertificateMonitor(ServerConfiguration configuration, ILogger<CertificateMonitor> logger)
-    : IMachineMonitor, IHostedService, IDisposable
+    : IHostedService, IDisposable
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan LogInterval = TimeSpan.FromHours(6);
@@ -20,13 +21,13 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
     private readonly TlsFiles[] _files = [.. CertificateExpiry.FilesOf(configuration)];
     private readonly Dictionary<TlsFiles, CertificateReloader<List<CertificateExpiry>>> _loaded = [];
     private readonly Lock _gate = new();
-    private Dictionary<string, DateTime> _loggedAt = [];
+    private Dictionary<Problem, DateTime> _loggedAt = [];
     private ITimer? _timer;
     private volatile CertificateExpiry[] _expiries = [];
-    private volatile string? _problem;
+    private volatile Problem[] _problems = [];
 
-    /// <inheritdoc/>
-    public string? Problem => _problem;
+    /// <summary>The problems at the last check.</summary>
+    public IReadOnlyList<Problem> Problems => _problems;
 
     /// <summary>The certificates and lists at the last check.</summary>
     public IReadOnlyList<CertificateExpiry> Expiries => _expiries;
@@ -62,7 +63,7 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
 
         try
         {
-            List<string> problems = [];
+            List<Problem> problems = [];
             var overdue = _files.Any(f => f.Restrictions.ChecksRevocation)
                 ? RevocationListCache.Shared.FindOverdue()
                 : [];
@@ -72,7 +73,7 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
                 .. overdue.Select(d => CertificateExpiry.OfList(d.Address, d.Issuer, d.Until, TimeSpan.MaxValue)),
             ];
             problems.AddRange(CertificateExpiry.FindProblems(_expiries, now));
-            _problem = problems.Count > 0 ? string.Join('\n', problems) : null;
+            _problems = [.. problems];
             _loggedAt = problems.Distinct().ToDictionary(problem => problem, problem => LogIfDue(problem, now));
         }
         finally
@@ -81,7 +82,7 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
         }
     }
 
-    private List<CertificateExpiry> Read(TlsFiles files, List<string> problems)
+    private List<CertificateExpiry> Read(TlsFiles files, List<Problem> problems)
     {
         List<CertificateExpiry> expiries = [];
         string? failure;
@@ -103,14 +104,17 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
 
         if (failure is not null)
         {
-            problems.Add($"a certificate file cannot be loaded; repair it before the next start: {failure}");
+            problems.Add(new Problem(
+                ProblemKind.Certificate,
+                $"a certificate file cannot be loaded: {failure.TrimEnd('.')}",
+                "Repair it before the next start"));
         }
 
         return expiries;
     }
 
     /// <returns>The time at which the problem was last logged.</returns>
-    private DateTime LogIfDue(string problem, DateTime now)
+    private DateTime LogIfDue(Problem problem, DateTime now)
     {
         if (_loggedAt.TryGetValue(problem, out var last) && (now - last).Duration() < LogInterval)
         {
@@ -122,5 +126,5 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
     }
 
     [LoggerMessage(LogLevel.Warning, "Certificates: {Problem}.")]
-    private partial void LogProblem(string problem);
+    private partial void LogProblem(Problem problem);
 }

@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
@@ -11,7 +12,9 @@ namespace GrainKeeper.Silo.Hosting;
 /// problem in the log and in the health report when less is free than snapshots and logs may still need, or when the disk will soon be full
 /// at the rate of the last minutes.
 /// </summary>
-internal sealed partial class DiskSpaceMonitor(ServerConfiguration configuration, ITreeStatusSource trees, ILogger<DiskSpaceMonitor> logger) : IMachineMonitor, IHostedService, IDisposable
+internal sealed partial class DiskSpaceMonitor(
+    ServerConfiguration configuration, ITreeStatusSource trees, ILogger<DiskSpaceMonitor> logger)
+    : IHostedService, IDisposable
 {
     /// <summary>
     /// The maximum disk usage of a replica, in snapshots: the snapshots that are kept, the one being written, and the log since the oldest
@@ -26,10 +29,10 @@ internal sealed partial class DiskSpaceMonitor(ServerConfiguration configuration
     private readonly Queue<(long At, long Free)> _seen = new();
     private ITimer? _timer;
     private long _logAfter;
-    private volatile string? _problem;
+    private volatile Problem? _problem;
 
     /// <summary>The problem and its remedy; null while there is enough space.</summary>
-    public string? Problem => _problem;
+    public Problem? Problem => _problem;
 
     /// <summary>The free bytes for this server, and the size of the disk in bytes; null if the system does not report them.</summary>
     public (long Free, long Size)? Space => Platform.SpaceOf(configuration.LogDirectory);
@@ -80,8 +83,14 @@ internal sealed partial class DiskSpaceMonitor(ServerConfiguration configuration
             var needed = Needed;
             _problem = free >= needed && left > Urgent
                 ? null
-                : $"the disk of {configuration.LogDirectory} has {Megabytes(free)} MB left, and logs and snapshots may need {Megabytes(needed)} MB more"
-                    + (left < 24 * Urgent ? $"; at the present rate it is full in {Math.Max(1, (int)(left / 60))} minutes" : string.Empty) + ". Free some space, or move the data to a larger disk: writes of clients are refused before the disk is full";
+                : new Problem(
+                    ProblemKind.DiskSpace,
+                    $"the disk of {configuration.LogDirectory} has {Megabytes(free)} MB left, and logs and snapshots "
+                        + $"may need {Megabytes(needed)} MB more" + (left < 24 * Urgent
+                            ? $"; at the present rate it is full in {Math.Max(1, (int)(left / 60))} minutes"
+                            : string.Empty),
+                    "Free some space, or move the data to a larger disk: writes of clients are refused before the "
+                        + "disk is full");
         }
 
         if (_problem is { } problem && now >= _logAfter)
@@ -94,5 +103,5 @@ internal sealed partial class DiskSpaceMonitor(ServerConfiguration configuration
     private static long Megabytes(long bytes) => bytes / (1024 * 1024);
 
     [LoggerMessage(LogLevel.Warning, "Disk: {Problem}.")]
-    private partial void LogProblem(string problem);
+    private partial void LogProblem(Problem problem);
 }

@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
@@ -14,16 +15,22 @@ internal sealed class MachineMonitor(
     CertificateMonitor certificates) : IMachineMonitor
 {
     /// <inheritdoc/>
-    public string? Problem =>
-        new[] { disk.Problem, capacityMonitor.Problem, load.Problem, threads.Problem, certificates.Problem }
-            .OfType<string>().ToArray() is { Length: > 0 } problems ? string.Join('\n', problems) : null;
+    public string? Problem => Problems is [_, ..] all ? string.Join<Problem>('\n', all) : null;
+
+    /// <inheritdoc/>
+    public Problem[] Problems =>
+    [
+        .. new[] { disk.Problem, capacityMonitor.Problem, load.Problem, threads.Problem }.OfType<Problem>(),
+        .. certificates.Problems,
+    ];
 }
 
 /// <summary>
 /// Warns in the log and in the health report when the servers have little capacity left for data in memory or on disk. When it is
 /// exhausted, writes that need more are refused.
 /// </summary>
-internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<CapacityMonitor> logger) : IMachineMonitor, IHostedService, IDisposable
+internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<CapacityMonitor> logger)
+    : IHostedService, IDisposable
 {
     /// <summary>
     /// The capacity is low when it is less than the memory divided by this number, and also small compared to the data of the trees. Without the
@@ -38,10 +45,10 @@ internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<C
     private const int LogInterval = 600_000;
     private ITimer? _timer;
     private long _logAfter;
-    private volatile string? _problem;
+    private volatile Problem? _problem;
 
     /// <summary>The remaining capacity and the remedy; null while there is enough.</summary>
-    public string? Problem => _problem;
+    public Problem? Problem => _problem;
 
     public Task StartAsync(CancellationToken cancellationToken)
     {
@@ -67,7 +74,11 @@ internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<C
         var capacity = samples.Select(t => t.DataCapacity).DefaultIfEmpty(long.MaxValue).Min();
         _problem = capacity >= Math.Min(memory / LowMemoryDivisor, Math.Max(LittleBytes, samples.Sum(t => t.Status.DataBytes) / LowDataDivisor))
             ? null
-            : $"the servers have capacity for {Math.Max(0, capacity) >> 20} MB more data in memory and on disk, and refuse requests that need more (SystemError). Delete unused nodes, free disk space, or enlarge the disks or the memory (docs/use/overload.md)";
+            : new Problem(
+                ProblemKind.Capacity,
+                $"the servers have capacity for {Math.Max(0, capacity) >> 20} MB more data in memory and on disk, and "
+                    + "refuse requests that need more (SystemError)",
+                "Delete unused nodes, free disk space, or enlarge the disks or the memory (docs/use/overload.md)");
         if (_problem is { } problem && now >= _logAfter)
         {
             _logAfter = now + LogInterval;
@@ -76,7 +87,7 @@ internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<C
     }
 
     [LoggerMessage(LogLevel.Warning, "Capacity: {Problem}.")]
-    private partial void LogProblem(string problem);
+    private partial void LogProblem(Problem problem);
 }
 
 /// <summary>
@@ -84,14 +95,15 @@ internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<C
 /// </summary>
 /// <param name="pool">The guard of the thread pool.</param>
 /// <param name="logger">The log.</param>
-internal sealed partial class BlockedThreadMonitor(ThreadPoolStarvationGuard pool, ILogger<BlockedThreadMonitor> logger) : IMachineMonitor, IHostedService, IDisposable
+internal sealed partial class BlockedThreadMonitor(ThreadPoolStarvationGuard pool, ILogger<BlockedThreadMonitor> logger)
+    : IHostedService, IDisposable
 {
     private const int Interval = 10_000;
     private ITimer? _timer;
-    private volatile string? _problem;
+    private volatile Problem? _problem;
 
     /// <summary>The number of blocked threads and the remedy; null while none are blocked.</summary>
-    public string? Problem => _problem;
+    public Problem? Problem => _problem;
 
     public Task StartAsync(CancellationToken cancellationToken)
     {
@@ -111,7 +123,9 @@ internal sealed partial class BlockedThreadMonitor(ThreadPoolStarvationGuard poo
     internal void Check()
     {
         var isNew = _problem is null;
-        _problem = pool.Problem is { } problem ? problem + " (docs/use/hosting.md)" : null;
+        _problem = pool.Blockage is { } text
+            ? new Problem(ProblemKind.BlockedThreads, text, $"{ThreadPoolStarvationGuard.Remedy} (docs/use/hosting.md)")
+            : null;
         if (isNew && _problem is { } newProblem)
         {
             LogProblem(newProblem);
@@ -119,5 +133,5 @@ internal sealed partial class BlockedThreadMonitor(ThreadPoolStarvationGuard poo
     }
 
     [LoggerMessage(LogLevel.Warning, "Threads: {Problem}.")]
-    private partial void LogProblem(string problem);
+    private partial void LogProblem(Problem problem);
 }

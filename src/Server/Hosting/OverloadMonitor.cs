@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;
@@ -9,7 +10,9 @@ namespace GrainKeeper.Silo.Hosting;
 /// Reports when clients are throttled because they send more requests than the server can process. The overload is logged once, and shown in the
 /// health report while it lasts. The operator needs this report, because most clients cannot be notified that they are throttled.
 /// </summary>
-internal sealed partial class OverloadMonitor(ITreeStatusSource trees, EndpointStatistics statistics, ILogger<OverloadMonitor> logger) : IMachineMonitor, IHostedService, IDisposable
+internal sealed partial class OverloadMonitor(
+    ITreeStatusSource trees, EndpointStatistics statistics, ILogger<OverloadMonitor> logger)
+    : IHostedService, IDisposable
 {
     private const int Interval = 5_000;
     private const int LogInterval = 60_000;
@@ -30,10 +33,10 @@ internal sealed partial class OverloadMonitor(ITreeStatusSource trees, EndpointS
     private int _checks;
     private long _since;
     private long _logAfter;
-    private volatile string? _problem;
+    private volatile Problem? _problem;
 
     /// <summary>The overload, the client with the most requests, and the remedy; null while there is no overload.</summary>
-    public string? Problem => _problem;
+    public Problem? Problem => _problem;
 
     public Task StartAsync(CancellationToken cancellationToken)
     {
@@ -79,16 +82,21 @@ internal sealed partial class OverloadMonitor(ITreeStatusSource trees, EndpointS
         }
     }
 
-    private string Describe(int heldBack, long waiting)
+    private Problem Describe(int heldBack, long waiting)
     {
         var busiest = statistics.Open.MaxBy(c => c.Outstanding);
         var largest = busiest is null ? string.Empty : FormattableString.Invariant($", {busiest.Outstanding} of them from client {busiest.Remote}, session 0x{busiest.SessionId:x}");
-        return FormattableString.Invariant($"clients send more requests than the server can process: {waiting} requests are waiting{largest}, and the server reads nothing more from {heldBack} {(heldBack == 1 ? "client" : "clients")} until these are answered")
-            + $". Reduce the load of {(busiest is null ? "the clients" : "that client")}, or find out why the servers are slow (docs/use/overload.md)";
+        return new Problem(
+            ProblemKind.Overload,
+            $"clients send more requests than the server can process: {waiting} requests are waiting{largest}, and the "
+                + $"server reads nothing more from {heldBack} {(heldBack == 1 ? "client" : "clients")} until these are "
+                + "answered",
+            $"Reduce the load of {(busiest is null ? "the clients" : "that client")}, or find out why the servers are "
+                + "slow (docs/use/overload.md)");
     }
 
     [LoggerMessage(LogLevel.Warning, "Overload: {Problem}.")]
-    private partial void LogOverload(string problem);
+    private partial void LogOverload(Problem problem);
 
     [LoggerMessage(LogLevel.Information, "Overload: ended after {Seconds} s.")]
     private partial void LogOver(long seconds);

@@ -120,7 +120,7 @@ internal sealed class ServerMeter(
     {
         meter.CreateObservableGauge(
             "grainkeeper.certificate.expiring",
-            () => certificates.Problem is null ? 0 : 1,
+            () => certificates.Problems.Count == 0 ? 0 : 1,
             description: "1 when a certificate or revocation list expires soon, or is unusable");
         meter.CreateObservableGauge(
             "grainkeeper.certificate.expiry",

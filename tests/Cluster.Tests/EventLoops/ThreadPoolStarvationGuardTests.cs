@@ -65,7 +65,7 @@ public sealed class ThreadPoolStarvationGuardTests : IDisposable
 
         Assert.Equal([20, 60, 180], _minimums);
         _watch.Check();
-        Assert.Contains("was given 180.", _watch.Problem, StringComparison.Ordinal);
+        Assert.Contains("was given 180.", $"{_watch.Problem}", StringComparison.Ordinal);
         Assert.Equal(250, CheckAfter(100, waiting: 0, done: 1_300));
         CheckAfter(59_000, waiting: 0, done: 1_300);
         Assert.Equal([20, 60, 180], _minimums);
@@ -97,7 +97,7 @@ public sealed class ThreadPoolStarvationGuardTests : IDisposable
 
         Assert.Equal([20, 60, 180, 540, 1_000], _minimums);
         _watch.Check();
-        Assert.Contains("the maximum", _watch.Problem, StringComparison.Ordinal);
+        Assert.Contains("the maximum", _watch.Problem?.Text, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -108,7 +108,7 @@ public sealed class ThreadPoolStarvationGuardTests : IDisposable
         CheckAfter(100, waiting: 300, done: 1_000);
         Assert.Equal([20], _minimums);
         _watch.Check();
-        Assert.Contains("call ThreadPool.SetMinThreads instead", _watch.Problem, StringComparison.Ordinal);
+        Assert.Contains("call ThreadPool.SetMinThreads instead", _watch.Problem?.Text, StringComparison.Ordinal);
         CheckAfter(60_000, waiting: 0, done: 1_300);
         _watch.Check();
         Assert.Null(_watch.Problem);

@@ -63,13 +63,13 @@ internal sealed class LeaseRelease(StandbyCoordinator pair, RemoteCalls calls)
 
     private void AskForDepartures(StandbyRecord record)
     {
-        var (departed, detached) = (_departed, StandbyAnswer.DescribeDetached(record.Remote));
+        var departed = _departed;
         for (var i = 0; i < record.Remote.Servers.Count; i++)
         {
             var (server, question) = (i, new StandbyQuestion.Position(record.Pair, record.Generation));
             calls.Ask(server, question, pair.Now.Monotonic, answer =>
             {
-                if (answer == StandbyAnswer.NotInPair || (answer as StandbyAnswer.Refused)?.Reason == detached)
+                if (answer is StandbyAnswer.Refused { Kind: RefusalKind.NotInPair or RefusalKind.Detached })
                 {
                     departed.Add(server);
                 }

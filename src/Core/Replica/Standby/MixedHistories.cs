@@ -17,7 +17,7 @@ public static class MixedHistories
 
     /// <summary>Returns the first such inconsistency among one server's replicas, or null.</summary>
     public static string? Find(IEnumerable<StandbyStatus?> trees) =>
-        trees.Select(t => t?.Inconsistency).FirstOrDefault(IsDescribedBy);
+        trees.Select(t => t?.Inconsistency).FirstOrDefault(text => !string.IsNullOrEmpty(text));
 
     /// <summary>Compares the record of a tree with that of the root tree. Empty if they have one history.</summary>
     internal static string Describe(string tree, StandbyRecord? own, StandbyRecord root)

@@ -234,8 +234,7 @@ internal sealed class StandbyPermission(
     private void Ask(int server, StandbyQuestion.Permission question, StandbyRecord record) =>
         calls.Ask(server, question, Now, answer =>
         {
-            if (question.Epoch != Epoch.None && answer is StandbyAnswer.Refused { Reason: var reason }
-                && reason.StartsWith(StandbyQuestion.Permission.UnknownEpoch, StringComparison.Ordinal)
+            if (question.Epoch != Epoch.None && answer is StandbyAnswer.Refused { Kind: RefusalKind.EpochNotSupported }
                 && Record?.Remote.Servers.SequenceEqual(record.Remote.Servers) == true)
             {
                 Ask(server, question with { Epoch = Epoch.None }, record);

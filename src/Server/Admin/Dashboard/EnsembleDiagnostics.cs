@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text.Json.Serialization;
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
@@ -53,8 +54,8 @@ internal static class EnsembleDiagnostics
 
         foreach (var server in servers.Where(s => s.Current?.ServerListWarning is not null))
         {
-            var parts = server.Current!.ServerListWarning!.Split(". ", 2);
-            findings.Add(new Finding(HealthLevel.Weakened, $"Server {server.Id}: {parts[0]}.", $"{parts[^1]}."));
+            var problem = Problem.FromLine(ProblemKind.ServerList, server.Current!.ServerListWarning!);
+            findings.Add(FindingOf(server.Id.Value, problem));
         }
 
         findings.AddRange(servers.Where(s => s.Current?.SetAsideWarning is not null).Select(server => new Finding(
@@ -67,7 +68,8 @@ internal static class EnsembleDiagnostics
     /// <summary>Reports problems of trees other than the root tree, and of the servers' machines.</summary>
     /// <param name="leaderless">The trees without a leader, and for how long, in ms.</param>
     /// <param name="problems">The problems of the servers' machines.</param>
-    public static IEnumerable<Finding> EvaluateTreesAndMachines(IReadOnlyList<(string Tree, long For)> leaderless, IReadOnlyDictionary<int, string> problems)
+    public static IEnumerable<Finding> EvaluateTreesAndMachines(
+        IReadOnlyList<(string Tree, long For)> leaderless, IEnumerable<(int Server, Problem Problem)> problems)
     {
         var lasting = leaderless.Where(t => t.Tree != HealthProbe.Root && t.For > LongElection).Select(t => t.Tree).ToArray();
         if (lasting.Length > 0)
@@ -78,10 +80,9 @@ internal static class EnsembleDiagnostics
                 "Search the servers' logs for the name of the tree: its data may be damaged on too many servers.");
         }
 
-        foreach (var (server, problem) in problems.OrderBy(p => p.Key).SelectMany(p => p.Value.Split('\n'), (p, line) => (p.Key, line)))
+        foreach (var (server, problem) in problems.OrderBy(p => p.Server))
         {
-            var end = problem.IndexOf(". ", StringComparison.Ordinal);
-            yield return new Finding(HealthLevel.Weakened, $"Server {server}: {(end < 0 ? problem : problem[..(end + 1)])}", end < 0 ? "See its log." : problem[(end + 2)..] + ".");
+            yield return FindingOf(server, problem);
         }
     }
 
@@ -115,6 +116,9 @@ internal static class EnsembleDiagnostics
             : null;
         return (summary, finding);
     }
+
+    private static Finding FindingOf(int server, Problem problem) =>
+        new(HealthLevel.Weakened, $"Server {server}: {problem.Text}.", $"{problem.Remedy}.");
 
     private static string WithoutLeader(IReadOnlyList<ObservedServer> servers, QuorumConfiguration quorum, long leaderlessFor, List<Finding> findings)
     {

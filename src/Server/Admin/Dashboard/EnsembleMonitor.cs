@@ -63,7 +63,8 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
         var (summary, findings) = EnsembleDiagnostics.Evaluate(servers, ensemble.Quorum, Math.Min(now - LedAt, LeaderlessHereFor()));
         if (leader is not null && rest.IsCompletedSuccessfully)
         {
-            findings = [.. findings.Concat(EnsembleDiagnostics.EvaluateTreesAndMachines(trees.Leaderless, rest.Result.Problems)).OrderByDescending(f => f.Condition)];
+            var further = EnsembleDiagnostics.EvaluateTreesAndMachines(trees.Leaderless, rest.Result.OfMachines);
+            findings = [.. findings.Concat(further).OrderByDescending(f => f.Condition)];
         }
 
         if (leader is not null && pair is { IsCompletedSuccessfully: true, Result: { } report })

@@ -146,7 +146,12 @@ internal sealed record TreeView(
 /// <param name="Trees">The trees by name, with the root tree first.</param>
 /// <param name="Problems">The problems of the servers' machines, by server.</param>
 /// <param name="Silent">The servers that did not respond.</param>
-internal sealed record TreesView(IReadOnlyList<TreeView> Trees, IReadOnlyDictionary<int, string> Problems, IReadOnlyList<int> Silent);
+internal sealed record TreesView(
+    IReadOnlyList<TreeView> Trees, IReadOnlyDictionary<int, string> Problems, IReadOnlyList<int> Silent)
+{
+    /// <summary>The same problems as values, which the route does not send.</summary>
+    internal IReadOnlyList<(int Server, Problem Problem)> OfMachines { get; init; } = [];
+}
 
 /// <summary>Queries the trees of all servers when a page requests them. Concurrent requests share one query. Thread-safe.</summary>
 internal sealed class TreeMonitor(ServerFanOut round, IServerQueries queries)
@@ -195,6 +200,10 @@ internal sealed class TreeMonitor(ServerFanOut round, IServerQueries queries)
             _leaderlessSince.TryRemove(tree, out _);
         }
 
-        return new TreesView(trees, servers.Where(s => s.Status.Problem is not null).ToDictionary(s => s.Id, s => s.Status.Problem!), silent);
+        var texts = servers.Where(s => s.Status.Problem is not null).ToDictionary(s => s.Id, s => s.Status.Problem!);
+        return new TreesView(trees, texts, silent)
+        {
+            OfMachines = [.. servers.SelectMany(s => s.Status.ReadProblems(), (s, problem) => (s.Id, problem))],
+        };
     }
 }

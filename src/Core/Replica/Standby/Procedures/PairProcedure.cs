@@ -74,7 +74,7 @@ public abstract class PairProcedure
     /// replicas, so this needs no leaders in the other trees.
     /// </summary>
     private protected string? FindMixedHistories() => AcceptsMixedHistories
-        || Own.Servers.FirstOrDefault(s => MixedHistories.IsDescribedBy(s.Inconsistency)) is not { } server ? null
+        || Own.Servers.FirstOrDefault(s => s.HasMixedHistories) is not { } server ? null
         : $"{server.Inconsistency}. Nothing has changed. Let this ensemble finish its copy; "
             + "if the other one is lost permanently, add --accept-mixed-trees";
 

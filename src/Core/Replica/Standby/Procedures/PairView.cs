@@ -67,4 +67,7 @@ public sealed record PairServerView(int Id, string Host, bool IsVoter)
 
     /// <summary>On a standby's leader: why its trees may be inconsistent; empty if they cannot be.</summary>
     public string Inconsistency { get; init; } = string.Empty;
+
+    /// <summary>Whether that is <see cref="MixedHistories"/>. Servers send only the text.</summary>
+    internal bool HasMixedHistories => MixedHistories.IsDescribedBy(Inconsistency);
 }
