@@ -136,6 +136,7 @@
       <Type Name="Orleans.Serialization.Codecs.TupleCopier`2[[Orleans.MembershipEntry,Orleans.Core],[System.String,System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.TupleCopier`2[[Orleans.Runtime.SiloAddress,Orleans.Core.Abstractions],[System.DateTime,System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.TupleCopier`3[[Orleans.Runtime.GrainId,Orleans.Core.Abstractions],[System.String,System.Private.CoreLib],[System.Int32,System.Private.CoreLib]]" Dynamic="Required All" />
+      <Type Name="Orleans.Serialization.Codecs.UntypedCodecWrapper`1[[GrainKeeper.Contracts.Monitoring.ProblemKind,GrainKeeper.Contracts]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.UntypedCodecWrapper`1[[Orleans.GrainDirectory.UnregistrationCause,Orleans.Core]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.UntypedCodecWrapper`1[[Orleans.Runtime.Messaging.NetworkProtocolVersion,Orleans.Core]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.Codecs.ValueTupleCodec`2[[Orleans.Placement.Repartitioning.Edge,Orleans.Core],[System.UInt64,System.Private.CoreLib]]" Dynamic="Required All" />
@@ -236,6 +237,7 @@
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+CopierHolder`1[[System.ValueTuple`2[[Orleans.Runtime.GrainId,Orleans.Core.Abstractions],[System.Int32,System.Private.CoreLib]],System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+CopierHolder`1[[System.ValueTuple`2[[System.Collections.Immutable.ImmutableHashSet`1[[Orleans.Runtime.GrainId,Orleans.Core.Abstractions]],System.Collections.Immutable],[System.Int64,System.Private.CoreLib]],System.Private.CoreLib]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+FieldCodecHolder`1[[GrainKeeper.Contracts.Administration.ConsistentCutResponse,GrainKeeper.Contracts]]" Dynamic="Required All" />
+      <Type Name="Orleans.Serialization.ServiceCollectionExtensions+FieldCodecHolder`1[[GrainKeeper.Contracts.Monitoring.ProblemKind,GrainKeeper.Contracts]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+FieldCodecHolder`1[[GrainKeeper.Contracts.Peers.PeerBatchOutcome,GrainKeeper.Contracts]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+FieldCodecHolder`1[[GrainKeeper.Contracts.Servers.ServerPhase,GrainKeeper.Messages]]" Dynamic="Required All" />
       <Type Name="Orleans.Serialization.ServiceCollectionExtensions+FieldCodecHolder`1[[GrainKeeper.Contracts.Servers.ServerRole,GrainKeeper.Messages]]" Dynamic="Required All" />
