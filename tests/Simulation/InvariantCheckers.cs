@@ -11,7 +11,7 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation;
 
 /// <summary>Combines all checks of one run.</summary>
-public sealed class InvariantCheckers : IServerListener
+public sealed class InvariantCheckers
 {
     private readonly EventLoop _loop;
     private readonly Trace _trace;
@@ -35,6 +35,9 @@ public sealed class InvariantCheckers : IServerListener
             Broadcast.Shortened += BuildModel;
         }
     }
+
+    /// <summary>Raised after the checks of each step.</summary>
+    public event Action<SimServer, IReadOnlyList<Effect>>? StepChecked;
 
     /// <summary>ZAB's properties.</summary>
     public BroadcastChecker Broadcast { get; }
@@ -63,14 +66,14 @@ public sealed class InvariantCheckers : IServerListener
     /// <summary>The number of checked steps.</summary>
     public long Steps { get; private set; }
 
-    /// <inheritdoc/>
-    public void Started(CheckedServer server) => Broadcast.Started(server);
+    /// <summary>Called when a replica was loaded.</summary>
+    public void Started(SimServer server) => Broadcast.Started(server);
 
-    /// <inheritdoc/>
-    public void Stopped(CheckedServer server) => Broadcast.Stopped(server.Id);
+    /// <summary>Called when a replica has lost its memory.</summary>
+    public void Stopped(SimServer server) => Broadcast.Stopped(server.Id);
 
-    /// <inheritdoc/>
-    public void Stepped(CheckedServer server, IReadOnlyList<Effect> effects)
+    /// <summary>Checks a step, before its effects are executed.</summary>
+    public void Stepped(SimServer server, IReadOnlyList<Effect> effects)
     {
         Steps++;
         var status = server.Status!;
@@ -94,10 +97,12 @@ public sealed class InvariantCheckers : IServerListener
                 throw new PropertyViolatedException("only committed state is shown", $"server {server.Id} answers a client while its state is at {status.LastApplied}, which is not committed");
             }
         }
+
+        StepChecked?.Invoke(server, effects);
     }
 
     /// <summary>Compares the states of all serving servers.</summary>
-    public void CompareStates(IEnumerable<CheckedServer> servers)
+    public void CompareStates(IEnumerable<SimServer> servers)
     {
         foreach (var server in servers)
         {
@@ -108,8 +113,8 @@ public sealed class InvariantCheckers : IServerListener
         }
     }
 
-    /// <inheritdoc/>
-    public void DiskChanged(CheckedServer server) => Broadcast.DiskChanged(server);
+    /// <summary>Checks the durable data of a server after a change.</summary>
+    public void DiskChanged(SimServer server) => Broadcast.DiskChanged(server);
 
     /// <summary>Creates the model of the committed sequence, and the checks that depend on it.</summary>
     [MemberNotNull(nameof(Model), nameof(States), nameof(Sequence), nameof(Clients))]

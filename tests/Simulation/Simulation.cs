@@ -6,7 +6,6 @@ using GrainKeeper.Simulation.Channels;
 using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Clients;
 using GrainKeeper.Simulation.Faults;
-using GrainKeeper.Simulation.Network;
 using GrainKeeper.Simulation.Servers;
 using GrainKeeper.Simulation.Transactions;
 
@@ -22,7 +21,7 @@ public sealed class Simulation
     private readonly EventLoop _loop = new();
     private readonly SimulationProfile _profile;
     private readonly Trace _trace;
-    private readonly World _world;
+    private readonly SimEnsemble _world;
     private readonly InvariantCheckers _judges;
     private readonly SimRandom _random;
     private readonly FaultInjector _faults;
@@ -35,25 +34,12 @@ public sealed class Simulation
         _profile = profile;
         _random = new SimRandom((ulong)seed);
         _trace = new Trace(_loop, listener);
-        var setup = new ServerSetup(profile);
-        _judges = new InvariantCheckers(_loop, setup.Configuration, _trace, profile.Bare);
-        _world = new World(profile, _loop, _trace) { Network = new SimNetwork(_loop, _random.Fork(), profile, _trace), Quorum = new QuorumRule(setup.Configuration.Members) };
-        for (var i = 1; i <= profile.Servers; i++)
+        _world = new SimEnsemble(profile, _loop, _trace, _random);
+        _judges = _world.Checks;
+        foreach (var server in _world.Servers.Where(_ => profile.PartyPause > 0))
         {
-            var server = new SimServer(profile.IdOf(i), _world, setup, _random.Fork(), _judges);
-            if (profile.PartyPause > 0)
-            {
-                var random = new SimRandom((ulong)((seed * 100) + i));
-                server.PartyHost = new(_world, server, random, _judges.PartyRecords, _judges.Transactions);
-            }
-
-            _world.Servers.Add(server);
-            _world.Network.Attach(server);
-        }
-
-        for (var i = 0; i < profile.Clients; i++)
-        {
-            _world.Clients.Add(new SimClient(i, _world, _random.Fork(), _judges.Clients));
+            var random = new SimRandom((ulong)((seed * 100) + profile.PlaceOf(server.Id)));
+            server.PartyHost = new(_world, server, random, _judges.PartyRecords, _judges.Transactions);
         }
 
         if (profile.Channels)
@@ -64,7 +50,6 @@ public sealed class Simulation
             _world.Network.Broken = channels.Cut;
         }
 
-        _judges.Broadcast.Disks = [.. _world.Servers];
         _faults = new FaultInjector(_world, _random.Fork(), new SimRandom(~(ulong)seed));
     }
 

@@ -35,7 +35,7 @@ public sealed record SimulationProfile
     /// <summary>The maximum time in which the ensemble must elect a leader, commit and converge after the faults.</summary>
     public long HealingTime { get; init; } = 30 * EventLoop.Second;
 
-    /// <summary>The number of clients.</summary>
+    /// <summary>The number of clients whose replies are compared with the model; 0 for no model.</summary>
     public int Clients { get; init; } = 3;
 
     /// <summary>The mean pause between a client's requests.</summary>
@@ -61,6 +61,12 @@ public sealed record SimulationProfile
 
     /// <summary>The probability that a message is lost silently, duplicated or reordered during chaos.</summary>
     public double Chaos { get; init; }
+
+    /// <summary>
+    /// Whether a lost message may be reported seconds later, and to the receiver too. That can end a leadership long
+    /// after the last fault.
+    /// </summary>
+    public bool ReportsLossesLate { get; init; } = true;
 
     /// <summary>Whether each message is encoded and decoded.</summary>
     public bool UseCodecs { get; init; }

@@ -177,7 +177,8 @@ public sealed record StandbyRecord
         ArgumentNullException.ThrowIfNull(configuration);
         var voters = configuration.Participants;
         var tolerated = configuration.Version == Zxid.Zero ? 0 : 1;
-        return QuorumOverlap.CountDifferent(voters, Own.Servers.Select(s => s.Id)) <= tolerated
+        return (HasVoters(configuration)
+                || QuorumOverlap.CountDifferent(voters, Own.Servers.Select(s => s.Id)) <= tolerated)
             && voters.All(s => configuration.WeightOf(s) == 1 && configuration.CanLead(s)) ? null
             : $"servers {string.Join(", ", voters)} vote, but the pair began with {string.Join(", ", Own.Servers.Select(s => s.Id))}: restore that server list, or end the pair";
     }

@@ -55,12 +55,13 @@ public sealed class DiskImage
     public Zxid LastSnapshot => _snapshots.Count > 0 ? _snapshots[^1].Zxid : Zxid.Zero;
 
     /// <summary>Whether the transaction is in the log or before the log's start.</summary>
-    public bool Covers(Zxid zxid) => zxid <= LogStart || IndexOf(zxid) >= 0;
+    public bool Covers(Zxid zxid) => zxid <= LogStart || (zxid <= Last && IndexOf(zxid) >= 0);
 
     /// <summary>Returns the index of the first transaction after a zxid.</summary>
     public int FirstAfter(Zxid zxid)
     {
-        int low = 0, high = _log.Count;
+        // Most searches are for one of the last transactions.
+        int high = _log.Count, low = high > 4 && _log[high - 4].Zxid <= zxid ? high - 3 : 0;
         while (low < high)
         {
             var middle = (low + high) / 2;

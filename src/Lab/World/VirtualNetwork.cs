@@ -8,7 +8,7 @@ namespace GrainKeeper.Lab.World;
 /// <param name="spacing">The minimum interval between the arrivals of two messages on a link.</param>
 public abstract class VirtualNetwork(EventLoop loop, long spacing = 0)
 {
-    private readonly Dictionary<(INetworkEndpoint From, INetworkEndpoint To), NetworkLink> _links = [];
+    private readonly Dictionary<Direction, NetworkLink> _links = [];
 
     /// <summary>Virtual time.</summary>
     protected EventLoop Loop => loop;
@@ -53,9 +53,9 @@ public abstract class VirtualNetwork(EventLoop loop, long spacing = 0)
     /// <summary>Returns the link from one process to another.</summary>
     protected NetworkLink LinkOf(INetworkEndpoint from, INetworkEndpoint to)
     {
-        if (!_links.TryGetValue((from, to), out var networkLink))
+        if (!_links.TryGetValue(new(from, to), out var networkLink))
         {
-            _links[(from, to)] = networkLink = new NetworkLink();
+            _links[new(from, to)] = networkLink = new NetworkLink();
         }
 
         return networkLink;
@@ -97,6 +97,8 @@ public abstract class VirtualNetwork(EventLoop loop, long spacing = 0)
         a.PeerConnected(b.Id);
         b.PeerConnected(a.Id);
     }
+
+    private readonly record struct Direction(INetworkEndpoint From, INetworkEndpoint To);
 }
 
 /// <summary>A sender and receiver of messages: a process that can end and start again.</summary>

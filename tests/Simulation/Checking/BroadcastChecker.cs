@@ -206,12 +206,14 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
             return;
         }
 
-        if (view.Leading == status.CurrentEpoch)
+        if (view.Leading != status.CurrentEpoch)
         {
-            return;
+            CheckNewLeader(server, view, status.CurrentEpoch);
         }
+    }
 
-        var epoch = status.CurrentEpoch;
+    private void CheckNewLeader(ICheckedServer server, ServerView view, Epoch epoch)
+    {
         view.Leading = epoch;
         var me = (server.Id, server.Core);
         Require(_leaders.TryAdd(epoch, me) || _leaders[epoch] == me, "one leader per epoch", server.Id, $"leads epoch {epoch}, which server {_leaders[epoch].Server} led");

@@ -53,7 +53,12 @@ public sealed class StateChecker(TreeModel? model, TransactionRecordChecker comm
 
     private void Compare(string subject, IReadOnlyList<StateFact> facts, Zxid applied)
     {
-        var expected = model!.Facts().Concat(commits.Facts()).Concat(transactions.Facts()).ToDictionary(f => f.Name, StringComparer.Ordinal);
+        var expected = new Dictionary<string, StateFact>(facts.Count, StringComparer.Ordinal);
+        foreach (var fact in model!.Facts().Concat(commits.Facts()).Concat(transactions.Facts()))
+        {
+            expected.Add(fact.Name, fact);
+        }
+
         foreach (var fact in facts.Where(f => !f.IsOfResults))
         {
             if (!expected.Remove(fact.Name, out var right))

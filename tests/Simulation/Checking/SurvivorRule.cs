@@ -12,7 +12,7 @@ public static class SurvivorRule
     /// <summary>Whether the servers can serve alone.</summary>
     /// <param name="world">The world.</param>
     /// <param name="left">The servers.</param>
-    public static bool CanServe(World world, IEnumerable<SimServer> left)
+    public static bool CanServe(SimEnsemble world, IEnumerable<SimServer> left)
     {
         // Servers that have lost their data have no vote. Once a history exists, that applies to all empty servers.
         var isNew = world.Servers.TrueForAll(s => s.Image.HistoryId == default && s.Image.Last == Zxid.Zero);

@@ -43,6 +43,28 @@ public static class FileFaults
         return image;
     }
 
+    /// <summary>
+    /// Damages files that others can replace: the newest snapshot, or all that it includes. The replica stays complete.
+    /// </summary>
+    public static void DamageRedundant(DiskImage image, SimRandom random)
+    {
+        if (image is not { Lost: null, Snapshots: [.., var newest] })
+        {
+            return;
+        }
+
+        if (random.Chance(0.5))
+        {
+            var later = image.Read(newest.Zxid, image.Last, int.MaxValue)!.ToList();
+            image.Install(newest);
+            later.ForEach(image.Append);
+        }
+        else if (WithoutLastSnapshot(image) is var older && older.Last == image.Last)
+        {
+            image.Restore(older);
+        }
+    }
+
     /// <summary>Returns what a server reports about damaged files.</summary>
     public static ReplicaSummary Summarize(ServerId server, DiskImage readable) => new(server, ReplicaCondition.Damaged)
     {

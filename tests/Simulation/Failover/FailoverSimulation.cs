@@ -1,8 +1,6 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Clients;
-using GrainKeeper.Simulation.Network;
 using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Failover;
@@ -18,32 +16,14 @@ public sealed class FailoverSimulation
 
     private readonly EventLoop _loop = new();
     private readonly SimRandom _random;
-    private readonly World _world;
+    private readonly SimEnsemble _world;
     private readonly InvariantCheckers _judges;
 
     private FailoverSimulation(long seed, SimulationProfile profile, Action<string>? listener)
     {
         _random = new SimRandom((ulong)seed);
-        var trace = new Trace(_loop, listener);
-        var setup = new ServerSetup(profile);
-        _judges = new InvariantCheckers(_loop, setup.Configuration, trace, bare: false);
-        _world = new World(profile, _loop, trace)
-        {
-            Network = new SimNetwork(_loop, _random.Fork(), profile, trace),
-            Quorum = new QuorumRule(setup.Configuration.Members),
-        };
-        for (var i = 1; i <= profile.Servers; i++)
-        {
-            _world.Servers.Add(new SimServer(profile.IdOf(i), _world, setup, _random.Fork(), _judges));
-            _world.Network.Attach(_world.Servers[^1]);
-        }
-
-        for (var i = 0; i < profile.Clients; i++)
-        {
-            _world.Clients.Add(new SimClient(i, _world, _random.Fork(), _judges.Clients));
-        }
-
-        _judges.Broadcast.Disks = [.. _world.Servers];
+        _world = new SimEnsemble(profile, _loop, new Trace(_loop, listener), _random);
+        _judges = _world.Checks;
         _world.Servers.ForEach(s => s.Start());
         _world.Clients.ForEach(c => c.Start());
     }

@@ -10,13 +10,13 @@ internal sealed class LibraryProgram : ILogger
     /// <summary>How long a process may take to notice that its lease has ended.</summary>
     public const long Reaction = 5 * EventLoop.Millisecond;
 
-    private readonly World _world;
+    private readonly SimEnsemble _world;
     private readonly SimRandom _random;
     private readonly LibraryChecker _checker;
     private readonly bool _expectsFailures;
     private readonly List<Call> _calls = [];
 
-    public LibraryProgram(string name, World world, SimRandom random, LibraryChecker checker, bool expectsFailures)
+    public LibraryProgram(string name, SimEnsemble world, SimRandom random, LibraryChecker checker, bool expectsFailures)
     {
         (Name, _world, _random, _checker, _expectsFailures) = (name, world, random, checker, expectsFailures);
         Threads = new VirtualScheduler(world.Loop, random.Fork()) { Stepped = CountSteps };

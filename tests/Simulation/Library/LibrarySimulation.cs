@@ -1,8 +1,6 @@
 using GrainKeeper.Core;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.History;
-using GrainKeeper.Simulation.Checking;
-using GrainKeeper.Simulation.Network;
 using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Library;
@@ -11,7 +9,7 @@ namespace GrainKeeper.Simulation.Library;
 /// Runs programs that use the real .NET client with all its recipes, against real cores. Only the client's clock,
 /// transport and scheduler are replaced. In every fifth seed only the programs' threads stall, and no call may fail.
 /// </summary>
-public sealed class LibrarySimulation : IServerListener
+public sealed class LibrarySimulation
 {
     private const long Millisecond = EventLoop.Millisecond;
     private const long Second = EventLoop.Second;
@@ -19,8 +17,7 @@ public sealed class LibrarySimulation : IServerListener
 
     private readonly EventLoop _loop = new();
     private readonly SimRandom _random;
-    private readonly World _world;
-    private readonly InvariantCheckers _servers;
+    private readonly SimEnsemble _world;
     private readonly LibraryChecker _checker;
     private readonly List<LibraryWorkload> _workloads = [];
     private readonly bool _hasOutages;
@@ -35,22 +32,11 @@ public sealed class LibrarySimulation : IServerListener
             SnapshotEvery = _random.Pick([40, 100_000]),
             RecentTxns = _random.Pick([5, 1_000]),
             MaxBatchBytes = 10_000,
+            Clients = 0,
         };
-        var (trace, setup) = (new Trace(_loop, listener), new ServerSetup(profile));
-        _servers = new InvariantCheckers(_loop, setup.Configuration, trace, bare: true);
-        _servers.Broadcast.Committed += committed => _checker.Committed(committed.Txn);
-        _world = new World(profile, _loop, trace)
-        {
-            Network = new SimNetwork(_loop, _random.Fork(), profile, trace),
-            Quorum = new QuorumRule(setup.Configuration.Members),
-        };
-        for (var i = 1; i <= profile.Servers; i++)
-        {
-            _world.Servers.Add(new SimServer(profile.IdOf(i), _world, setup, _random.Fork(), this));
-            _world.Network.Attach(_world.Servers[^1]);
-        }
-
-        _servers.Broadcast.Disks = [.. _world.Servers];
+        _world = new SimEnsemble(profile, _loop, new Trace(_loop, listener), _random);
+        _world.Checks.Broadcast.Committed += committed => _checker.Committed(committed.Txn);
+        _world.Checks.StepChecked += ReadHistory;
         _world.Servers.ForEach(s => s.Start());
     }
 
@@ -69,15 +55,8 @@ public sealed class LibrarySimulation : IServerListener
         return simulation._checker.Successes;
     }
 
-    void IServerListener.Started(CheckedServer server) => _servers.Started(server);
-
-    void IServerListener.Stopped(CheckedServer server) => _servers.Stopped(server);
-
-    void IServerListener.DiskChanged(CheckedServer server) => _servers.DiskChanged(server);
-
-    void IServerListener.Stepped(CheckedServer server, IReadOnlyList<Effect> effects)
+    private static void ReadHistory(SimServer server, IReadOnlyList<Effect> effects)
     {
-        _servers.Stepped(server, effects);
         foreach (var read in effects.OfType<ReplicaEffect.ReadHistory>())
         {
             var page = new HistoryPageBuilder(read.Query, server.Image.LogStart);

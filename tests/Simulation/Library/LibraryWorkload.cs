@@ -15,13 +15,13 @@ internal sealed class LibraryWorkload
 
     private readonly SimRandom _random;
     private readonly LibraryChecker _checker;
-    private readonly World _world;
+    private readonly SimEnsemble _world;
     private readonly GrainKeeperClient _client;
     private readonly (string Name, CallKind Kind, Func<CancellationToken, Task> Work)[][] _themes;
     private SubtreeSnapshot? _snapshot;
     private long _streamed;
 
-    public LibraryWorkload(LibraryProgram program, World world, SimRandom random, LibraryChecker checker)
+    public LibraryWorkload(LibraryProgram program, SimEnsemble world, SimRandom random, LibraryChecker checker)
     {
         (Program, _world, _random, _checker, _client) = (program, world, random, checker, program.Client);
         var (mutex, shared) = (new DistributedLock(_client, "/l/one"), new DistributedReadWriteLock(_client, "/l/rw"));

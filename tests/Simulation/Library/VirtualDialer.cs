@@ -7,7 +7,7 @@ using GrainKeeper.Core.Replica;
 namespace GrainKeeper.Simulation.Library;
 
 /// <summary>The network of one program. Each direction can stall on its own, and connections can break.</summary>
-internal sealed class VirtualDialer(World world, SimRandom random, int keptResults) : IServerDialer
+internal sealed class VirtualDialer(SimEnsemble world, SimRandom random, int keptResults) : IServerDialer
 {
     private readonly int _latency = random.Pick([200, 2_000, 20_000]);
     private Action<string>? _break;

@@ -1,6 +1,4 @@
 using GrainKeeper.Core.Zab;
-using GrainKeeper.Simulation.Checking;
-using GrainKeeper.Simulation.Network;
 using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Liveness;
@@ -20,7 +18,7 @@ public sealed class LivenessSimulation
 
     private readonly EventLoop _loop = new();
     private readonly SimRandom _random;
-    private readonly World _world;
+    private readonly SimEnsemble _world;
     private readonly InvariantCheckers _judges;
     private readonly List<string> _faults = [];
     private long _lastFault;
@@ -29,21 +27,8 @@ public sealed class LivenessSimulation
     public LivenessSimulation(long seed, SimulationProfile profile, Action<string>? listener = null)
     {
         _random = new SimRandom((ulong)seed);
-        var trace = new Trace(_loop, listener);
-        var setup = new ServerSetup(profile);
-        _judges = new InvariantCheckers(_loop, setup.Configuration, trace, profile.Bare);
-        _world = new World(profile, _loop, trace)
-        {
-            Network = new SimNetwork(_loop, _random.Fork(), profile, trace),
-            Quorum = new QuorumRule(setup.Configuration.Members),
-        };
-        for (var i = 1; i <= profile.Servers; i++)
-        {
-            _world.Servers.Add(new SimServer(profile.IdOf(i), _world, setup, _random.Fork(), _judges));
-            _world.Network.Attach(_world.Servers[^1]);
-        }
-
-        _judges.Broadcast.Disks = [.. _world.Servers];
+        _world = new SimEnsemble(profile, _loop, new Trace(_loop, listener), _random);
+        _judges = _world.Checks;
         _world.Servers.ForEach(s => _loop.After(_random.Between(0, 200 * EventLoop.Millisecond), s.Start));
         Run(_random.Between(EventLoop.Second, 2 * EventLoop.Second));
         Run(profile.HealingTime, untilAllServe: true);

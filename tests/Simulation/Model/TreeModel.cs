@@ -72,10 +72,9 @@ public sealed class TreeModel
 
     /// <summary>Returns the expected facts of a server's state.</summary>
     public IEnumerable<StateFact> Facts() =>
-        [
-            .. _nodes.Where(n => !StateFact.IsOwn(n.Key)).Select(n => new StateFact(n.Key, n.Value.Stat, n.Value.Value)),
-            .. _sessions.Where(s => s.Value.Closed is null).Select(s => StateFact.OfSession(s.Key, s.Value.Timeout)),
-        ];
+        _nodes.Where(n => !StateFact.IsOwn(n.Key)).Select(n => new StateFact(n.Key, n.Value.Stat, n.Value.Value))
+            .Concat(_sessions.Where(s => s.Value.Closed is null)
+                .Select(s => StateFact.OfSession(s.Key, s.Value.Timeout)));
 
     /// <summary>Returns the first change of a node's data or existence after a zxid.</summary>
     public NodeChange? FirstDataChange(string path, Zxid after) => First(_dataChanges, path, after);

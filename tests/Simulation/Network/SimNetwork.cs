@@ -7,10 +7,17 @@ namespace GrainKeeper.Simulation.Network;
 /// The links between servers. Normally each is FIFO, and a loss is reported with a delay to the sender (and often to the receiver). During <see cref="HasMessageFaults"/>,
 /// messages are also lost silently, duplicated and reordered, which only the numbers of <see cref="Core.Zab.ZabEnvelope"/> reveal.
 /// </summary>
-public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfile profile, Trace trace)
-    : UnreliableNetwork(loop)
+public sealed class SimNetwork(
+    EventLoop loop, SimRandom random, SimulationProfile profile, Trace trace, IReadOnlyList<SimServer> servers)
+    : VirtualNetwork(loop)
 {
-    private readonly List<SimServer> _servers = [];
+    private (SimServer? Server, long Until) _heldBack;
+
+    /// <summary>The number of lost messages.</summary>
+    public long Lost { get; private set; }
+
+    /// <summary>A further condition under which messages have faults, or null.</summary>
+    public Func<bool>? HasMessageFaultsWhile { get; set; }
 
     /// <summary>Whether messages are lost silently, duplicated and reordered.</summary>
     public bool HasMessageFaults { get; set; }
@@ -18,13 +25,10 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
     /// <summary>Called when a connection breaks; null if ZAB's messages do not use connections.</summary>
     public Action<SimServer, SimServer>? Broken { get; set; }
 
-    /// <summary>Adds the next server.</summary>
-    public void Attach(SimServer server) => _servers.Add(server);
-
     /// <summary>Sends a message.</summary>
     public void Send(SimServer from, ServerId receiver, PeerMessage message)
     {
-        var to = _servers[profile.PlaceOf(receiver) - 1];
+        var to = servers[profile.PlaceOf(receiver) - 1];
         if (!to.Running || !Passes(from, to))
         {
             Lost++;
@@ -33,9 +37,33 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
         }
 
         var wire = profile.UseCodecs ? MessageCodecs.RoundTrip(message) : message;
-        var chaos = HasMessageFaults && random.Chance(profile.Chaos);
+        var chaos = (HasMessageFaults || HasMessageFaultsWhile?.Invoke() == true) && random.Chance(profile.Chaos);
         var delay = Delay() + (from.IsWitness || to.IsWitness ? profile.WitnessDelay : 0);
+        delay += from == _heldBack.Server || to == _heldBack.Server ? Math.Max(0, _heldBack.Until - Loop.Now) : 0;
         Deliver(from, to, wire, delay, chaos ? random : null);
+    }
+
+    /// <summary>Runs an action in another server, as a call does. Calls may overtake each other.</summary>
+    public void Call(SimServer from, SimServer to, Action action) =>
+        Carry(from, to, Delay(), () => to.Deliver(action), inOrder: false);
+
+    /// <summary>Holds back the messages from and to a server for a while. No connection breaks.</summary>
+    public void HoldBack(SimServer server, long duration) => _heldBack = (server, Loop.Now + duration);
+
+    /// <summary>Interrupts all connections of a server for a while.</summary>
+    public void Isolate(SimServer server, long duration)
+    {
+        // If a leader detects its isolation late, the others replace it while it still assumes that it leads.
+        var isUnaware = random.Chance(0.5);
+        var late = Math.Min(duration, 3 * EventLoop.Second);
+        foreach (var peer in servers.Where(s => s != server))
+        {
+            Cut(server, peer, Loop.Now + duration);
+            Cut(peer, server, Loop.Now + duration);
+            ReportLoss(server, peer, isUnaware ? late : random.Between(0, EventLoop.Second));
+            ReportLoss(peer, server, random.Between(0, isUnaware ? 10 * EventLoop.Millisecond : EventLoop.Second));
+            ConnectAfter(duration, server, peer);
+        }
     }
 
     /// <summary>Breaks the connection of two servers; it is restored after <paramref name="down"/> microseconds.</summary>
@@ -59,7 +87,7 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
     /// <summary>Ends all partitions and breaks.</summary>
     public override void Heal()
     {
-        var cut = _servers.SelectMany(from => _servers.Where(to => !Passes(from, to)).Select(to => (from, to))).ToList();
+        var cut = servers.SelectMany(from => servers.Where(to => !Passes(from, to)).Select(to => (from, to))).ToList();
         base.Heal();
         foreach (var (from, to) in cut)
         {
@@ -71,7 +99,7 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
     /// <summary>Called when a server's process has ended: its peers usually detect this immediately, but not behind a partition.</summary>
     public void Ended(SimServer server)
     {
-        foreach (var peer in _servers.Where(s => s != server))
+        foreach (var peer in servers.Where(s => s != server))
         {
             var quick = LinkOf(peer, server).CutUntil < long.MaxValue && random.Chance(0.8);
             ReportLoss(peer, server, quick ? random.Between(0, 5 * EventLoop.Millisecond) : LossDelay());
@@ -81,10 +109,37 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
     /// <summary>Called when a server's process has started: its links are established.</summary>
     public void Started(SimServer server)
     {
-        foreach (var peer in _servers.Where(s => s != server))
+        foreach (var peer in servers.Where(s => s != server))
         {
             ConnectAfter(random.Between(0, 20 * EventLoop.Millisecond), server, peer);
         }
+    }
+
+    /// <summary>Delivers a message in order, or with a fault that <paramref name="chaos"/> chooses.</summary>
+    private void Deliver(VirtualServer from, VirtualServer to, PeerMessage message, long delay, SimRandom? chaos)
+    {
+        switch (chaos?.Below(4))
+        {
+            case null:
+                Pass(inOrder: true);
+                break;
+            case 0:
+                Lost++;
+                break;
+            case 1:
+                Pass(chaos.Between(0, 300 * EventLoop.Millisecond));
+                break;
+            case 2:
+                Pass();
+                Pass(chaos.Between(0, 5 * EventLoop.Second), anyIncarnation: true);
+                break;
+            default:
+                Pass(chaos.Between(0, 5 * EventLoop.Second), anyIncarnation: true);
+                break;
+        }
+
+        void Pass(long late = 0, bool inOrder = false, bool anyIncarnation = false) =>
+            Carry(from, to, delay + late, () => to.Receive(from.Id, message), () => Lost++, inOrder, anyIncarnation);
     }
 
     private void ReportLoss(SimServer from, SimServer to, long delay)
@@ -96,7 +151,7 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
         }
 
         networkLink.IsLossReported = true;
-        var notifyReceiver = random.Chance(0.5);
+        var notifyReceiver = profile.ReportsLossesLate && random.Chance(0.5);
         Loop.After(delay, () =>
         {
             networkLink.IsLossReported = false;
@@ -109,7 +164,7 @@ public sealed class SimNetwork(EventLoop loop, SimRandom random, SimulationProfi
         });
     }
 
-    private long LossDelay() => random.Chance(0.5)
-        ? random.Between(0, 100 * EventLoop.Millisecond)
+    private long LossDelay() => !profile.ReportsLossesLate ? random.Between(0, 200 * EventLoop.Millisecond)
+        : random.Chance(0.5) ? random.Between(0, 100 * EventLoop.Millisecond)
         : random.Between(0, 3 * EventLoop.Second);
 }

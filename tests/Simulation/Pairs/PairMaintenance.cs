@@ -172,9 +172,9 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         world.RunUntil(world.Loop.Now + random.Between(0, Second / 2));
 
         // A promotion may lose the leader's last transaction, and so end the sessions that have seen it.
-        (world.Network.IsPartitioned, world.PromotedAt) = (true, long.MaxValue);
+        (world.Line.IsPartitioned, world.PromotedAt) = (true, long.MaxValue);
         PromoteByLease(active.Other);
-        (world.Network.IsPartitioned, world.PromotedAt) = (false, world.Loop.Now);
+        (world.Line.IsPartitioned, world.PromotedAt) = (false, world.Loop.Now);
         Await("an ensemble serves after an interrupted detach", () => Active is not null);
     }
 
@@ -217,7 +217,7 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
             server.Empty();
         }
 
-        TreesOf(standby).ToList().ForEach(tree => tree.BeginHistory(world));
+        TreesOf(standby).ToList().ForEach(tree => tree.BeginHistory());
         PairOperator.StartAll(standby);
         world.RunUntil(world.Loop.Now + (8 * Second));
         world.Recovery.Found(standby);
@@ -257,10 +257,10 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
     /// </summary>
     private void PromoteEarly(PairEnsemble standby, PairServer late)
     {
-        world.Network.Delay(late, 15 * Second);
+        late.Home.Network.HoldBack(late, 15 * Second);
         Await("a standby gets a copy", () => standby.Servers.All(s => s.Status!.Standby is { LeaseWait: > 0 } status
             && status.Record.IsComplete));
-        (world.Network.IsPartitioned, var accepted) = (true, 0);
+        (world.Line.IsPartitioned, var accepted) = (true, 0);
         var host = new PairProcedureHost(world, standby, NewPromotion(isStated: false))
         {
             ReachesOther = false,
@@ -278,7 +278,7 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         Await("a command ends", () => host.End is not null);
         world.PromotedAt = world.Loop.Now;
         world.RunUntil(world.Loop.Now + (3 * Second));
-        (world.Network.IsPartitioned, world.PromotedAt) = (false, world.Loop.Now);
+        (world.Line.IsPartitioned, world.PromotedAt) = (false, world.Loop.Now);
     }
 
     /// <summary>Waits until the standby is complete, and returns the active ensemble.</summary>

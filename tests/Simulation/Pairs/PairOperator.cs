@@ -129,7 +129,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     }
 
     /// <summary>Whether both ensembles work, and the standby has everything.</summary>
-    private bool IsReady(PairEnsemble active) => !world.Network.IsPartitioned
+    private bool IsReady(PairEnsemble active) => !world.Line.IsPartitioned
         && world.Trees.All(t => t.All(e => e.IsHealthy))
         && active.Leader?.Status!.Standby is { Record: { IsComplete: true, AwaitsReturn: false } }
         && world.Trees.All(t => t[world.IndexOf(active.Other)].Leader?.Status!.Standby is { IsCaughtUp: true });
@@ -141,7 +141,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private void SwitchSlowly(PairEnsemble active)
     {
         _busyUntil = Loop.Now + Second;
-        world.Network.Stall(active.Other, random.Between(Second, 2 * Second));
+        world.Line.Stall(active.Other, random.Between(Second, 2 * Second));
         Loop.After(Second / 4, () =>
         {
             if (active.Leader is { IsAwake: true } leader)
@@ -290,9 +290,9 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private void CutOff(PairEnsemble active)
     {
         Begin(22 * Second);
-        world.Network.IsPartitioned = true;
+        world.Line.IsPartitioned = true;
         Loop.After(Second / 10, () => Promote(active.Other, active));
-        Loop.After(random.Between(8 * Second, 15 * Second), () => world.Network.IsPartitioned = false);
+        Loop.After(random.Between(8 * Second, 15 * Second), () => world.Line.IsPartitioned = false);
         Loop.After(22 * Second, End);
     }
 
@@ -382,9 +382,9 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     {
         Begin(40 * Second);
         world.SplitUntil = Loop.Now + (35 * Second);
-        world.Network.IsPartitioned = true;
+        world.Line.IsPartitioned = true;
         Promote(active.Other, active, isFalse: true);
-        Loop.After(18 * Second, () => world.Network.IsPartitioned = false);
+        Loop.After(18 * Second, () => world.Line.IsPartitioned = false);
         Loop.After(35 * Second, () =>
         {
             world.PromotedAt = Loop.Now;

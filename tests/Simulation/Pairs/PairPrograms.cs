@@ -208,7 +208,7 @@ public sealed class PairPrograms : IDisposable
             var transaction = programs._transactions[branch.Split('/')[0]];
 
             // The worst moment: one database has committed, and the standby lacks the decision.
-            death = !programs._world.Network.IsPartitioned ? death : transaction.IsCommittedInDatabase ? 0.9 : 0.02;
+            death = !programs._world.Line.IsPartitioned ? death : transaction.IsCommittedInDatabase ? 0.9 : 0.02;
             if (random.Chance(death))
             {
                 process.Die();
@@ -246,7 +246,7 @@ public sealed class PairPrograms : IDisposable
         private async Task FinishAsync(string branch, bool commit)
         {
             await programs.DelayAsync(Millisecond);
-            if (programs._world.Network.IsPartitioned)
+            if (programs._world.Line.IsPartitioned)
             {
                 throw new IOException("the worker reaches the database over the line between the ensembles");
             }

@@ -53,7 +53,7 @@ public sealed class PairReconfigurer(PairSimulation world, SimRandom random) : P
         if (World.IsPaired && Random.Chance(0.1))
         {
             // The standby misses the change, and may be promoted without it.
-            World.Network.Stall(ensemble.Other, Random.Between(Second, 4 * Second));
+            World.Line.Stall(ensemble.Other, Random.Between(Second, 4 * Second));
             World.Disturb();
         }
 

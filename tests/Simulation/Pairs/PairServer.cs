@@ -1,9 +1,7 @@
 using System.Collections.Immutable;
-using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reconfiguration;
@@ -20,10 +18,8 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>The replicas of one tree in one of the two ensembles of a pair.</summary>
-public sealed class PairEnsemble
+public sealed class PairEnsemble : SimEnsemble
 {
-    private static readonly byte[] _secret = Encoding.ASCII.GetBytes("both ensembles have this secret");
-
     private Zxid _newestVersion;
 
     /// <summary>Creates an ensemble whose servers are not running.</summary>
@@ -35,46 +31,41 @@ public sealed class PairEnsemble
     /// <param name="spares">The number of further servers, which are not in the original list.</param>
     public PairEnsemble(
         string name, PairEnsemble? root, PairSimulation world, int servers, int snapshotEvery, int spares = 0)
+        : base(
+            ProfileOf(servers, name == "a" && world.Has(Features.Witness), snapshotEvery),
+            world.Loop,
+            world.Trace,
+            world.Random,
+            world.Runs[root is null ? 0 : 1])
     {
         Name = name;
-        var witness = name == "a" && world.Has(Features.Witness) ? servers : 0;
+        var witness = Profile.HasWitness ? servers : 0;
         Machines = [.. Enumerable.Range(1, servers + spares).Select(id => new ServerEntry(
             new ServerId(id), $"{name}{id}", 1, 2, id == witness ? MemberRole.Witness : MemberRole.Participant))];
         Current = List = [.. Machines.Take(servers)];
-        Configuration = new MembershipList(Zxid.Zero, List).ToQuorum();
         EverVoted = [.. Configuration.Participants];
-        Options = new ReplicaOptions
+        Options = Options with
         {
             Tree = root is null ? "root" : "t",
-            TickTime = 1_000,
             SkipAcl = true,
             Reconfiguration = true,
             Membership = Encoding.UTF8.GetBytes(MembershipListFormat.Format(List)),
-            Secret = _secret,
-            SnapshotEvery = snapshotEvery,
-            SnapshotSliceBytes = 1_000,
+            MaxUntakenBytes = new ReplicaOptions().MaxUntakenBytes,
             StandbyRangeBytes = 1_500,
             MaxBytesBesideCopy = world.Random.Below(3) == 0 ? 0 : new ReplicaOptions().MaxBytesBesideCopy,
-            Zab = ShippedOptions.Zab with
-            {
-                RecentTxns = 20,
-                InitTimeout = 5_000,
-                ExplicitFounding = world.Has(Features.ExplicitFounding),
-            },
+            Zab = Options.Zab with { ExplicitFounding = world.Has(Features.ExplicitFounding) },
         };
         Servers = [.. Machines.Select(m => new PairServer(m.Id, this, world, root?.Servers[m.Id.Value - 1]))];
         FullServers = [.. Servers.Where(s => !s.IsWitness)];
-        BeginHistory(world);
+        base.Servers.AddRange(Servers);
+        Network.HasMessageFaultsWhile = () => Loop.Now < world.MessageFaultsUntil && world.MayFail;
     }
-
-    /// <summary>Checks its steps, its states and its replies.</summary>
-    public InvariantCheckers Checks { get; private set; }
 
     /// <summary>Its name.</summary>
     public string Name { get; }
 
     /// <summary>Its replicas.</summary>
-    public IReadOnlyList<PairServer> Servers { get; }
+    public new IReadOnlyList<PairServer> Servers { get; }
 
     /// <summary>Its replicas, except a witness.</summary>
     public IReadOnlyList<PairServer> FullServers { get; }
@@ -98,12 +89,6 @@ public sealed class PairEnsemble
     /// <summary>The other ensemble.</summary>
     public PairEnsemble Other { get; set; } = null!;
 
-    /// <summary>Its quorum configuration before any reconfiguration.</summary>
-    public QuorumConfiguration Configuration { get; }
-
-    /// <summary>The options of its replicas.</summary>
-    public ReplicaOptions Options { get; }
-
     /// <summary>What it has committed and acknowledged.</summary>
     public PairHistory History { get; } = new();
 
@@ -114,9 +99,10 @@ public sealed class PairEnsemble
     public PairServer? Leader => Servers.Where(s => s.Status is { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast }).MaxBy(s => s.Status!.CurrentEpoch);
 
     /// <summary>The leader that could acknowledge a write now, because a quorum follows it; null if there is none.</summary>
-    public PairServer? AcknowledgingLeader => Servers.FirstOrDefault(leader => leader.IsAwake && leader.Status is { Role: ReplicaRole.Leading, Serving: true, Standby: null or { Mode: StandbyMode.Active } } status
-        && leader.Process.Quorum.IsQuorum(
-            [.. Servers.Where(s => s == leader || Follows(s, status)).Select(s => s.Id)]));
+    public PairServer? AcknowledgingLeader => Servers.FirstOrDefault(
+        static s => s.IsAwake
+            && s.Status is { Role: ReplicaRole.Leading, Serving: true, Standby: null or { Mode: StandbyMode.Active } }
+            && HasQuorum(s));
 
     /// <summary>Whether all its servers run without interruptions and follow a leader.</summary>
     public bool IsHealthy => Servers.All(s => s.IsAwake && s.Status?.Phase == ZabPhase.Broadcast && Servers.All(p => p == s || s.CanReach(p)));
@@ -145,15 +131,10 @@ public sealed class PairEnsemble
         [.. Current.UnionBy([Machines[server.Value - 1] with { Role = MemberRole.Observer }], s => s.Id)]).ToQuorum();
 
     /// <summary>Makes the checks forget everything, because all servers are new.</summary>
-    [MemberNotNull(nameof(Checks))]
-    public void BeginHistory(PairSimulation world)
+    public void BeginHistory()
     {
-        Checks = new(world.Loop, Configuration, world.Trace, bare: false, world.Runs[Options.Tree == "root" ? 0 : 1]);
-        Checks.Broadcast.Disks = Servers;
-        if (Other?.Checks.Broadcast is { } other)
-        {
-            (Checks.Broadcast.Source, other.Source) = (other, Checks.Broadcast);
-        }
+        ResetChecks();
+        (Checks.Broadcast.Source, Other.Checks.Broadcast.Source) = (Other.Checks.Broadcast, Checks.Broadcast);
     }
 
     /// <summary>Compares the state of a server with the model, and with other servers' at the same zxid.</summary>
@@ -165,6 +146,24 @@ public sealed class PairEnsemble
             Checks.States.Check(server.Id, status.LastApplied, CheckedReplica.FactsOfTree(server.State));
         }
     }
+
+    private static SimulationProfile ProfileOf(int servers, bool hasWitness, int snapshotEvery) => new()
+    {
+        Participants = servers,
+        HasWitness = hasWitness,
+        TickTime = 1_000,
+        SnapshotEvery = snapshotEvery,
+        RecentTxns = 20,
+        MaxBatchBytes = 32_000,
+        MaxDiffBytes = (int)ShippedOptions.Zab.MaxDiffBytes,
+        MinDelay = 200,
+        MinFlush = 500,
+        Chaos = 0.1,
+        ReportsLossesLate = false,
+    };
+
+    private static bool HasQuorum(PairServer leader) => leader.Process.Quorum.IsQuorum(
+        [.. leader.Home.Servers.Where(s => s == leader || Follows(s, leader.Status!)).Select(s => s.Id)]);
 
     private static bool Follows(PairServer server, ReplicaStatus leader) =>
         server is { IsAwake: true, Status: { Phase: ZabPhase.Broadcast } own }
@@ -183,15 +182,14 @@ public sealed record ServerData(
     Membership? Membership);
 
 /// <summary>
-/// A server's replica of one tree in a pair of ensembles. It sends requests to the other ensemble through <see cref="PairNetwork"/>. The replicas of the same
+/// A server's replica of one tree in a pair of ensembles. It sends requests to the other ensemble through <see cref="PairLine"/>. The replicas of the same
 /// server start, stop and are suspended together.
 /// </summary>
-public sealed class PairServer : CheckedServer
+public sealed class PairServer : SimServer
 {
     private const int MaxStandstill = 8_000;
 
     private static readonly RootStandbyState _initial = new(null, 0, long.MaxValue);
-    private static readonly SimulationProfile _diskSpeed = new() { Participants = 3, MinFlush = 500 };
 
     private readonly PairEnsemble _ensemble;
     private readonly PairSimulation _world;
@@ -202,19 +200,15 @@ public sealed class PairServer : CheckedServer
     private RootStandbyState _rootState = _initial;
     private readonly PairServer? _root;
     private long _suspendedSince = long.MaxValue;
-    private long _suspendedUntil;
     private bool _startsOther;
     private Membership? _membership;
     private TreesMonitor? _trees;
     private QuorumConfiguration _configured;
-    private bool _isHeld;
     private bool _lacksTreeList;
 
     /// <summary>Creates a server that is not running.</summary>
     public PairServer(ServerId id, PairEnsemble ensemble, PairSimulation world, PairServer? root)
-        : base(
-            id, world.Loop, root?.Clock ?? MakeClock(world), new SimDisk(world.Loop, world.Random.Fork(), _diskSpeed),
-            world.Random.Fork())
+        : base(id, ensemble, world.Random.Fork(), root?.Clock ?? MakeClock(world))
     {
         (_ensemble, _world, _root, _configured) = (ensemble, world, root, ensemble.FileOf(id));
         (Roles, Acceptor) = (new TreeRoleHost(this, world), new AcceptorHost(this, world));
@@ -223,17 +217,9 @@ public sealed class PairServer : CheckedServer
             root.OtherTree = this;
 
             // The tree is newer than the server's other data.
-            Image.EmptyReason = EmptyReason.NothingToRecover;
-        }
-
-        if (IsWitness)
-        {
-            Image.Lose();
+            Image.EmptyReason = IsWitness ? EmptyReason.Unknown : EmptyReason.NothingToRecover;
         }
     }
-
-    /// <inheritdoc/>
-    public override bool IsWitness => _ensemble.Configuration.IsWitness(Id);
 
     /// <summary>The coordinators and participants of its tree.</summary>
     public TreeRoleHost Roles { get; }
@@ -336,13 +322,30 @@ public sealed class PairServer : CheckedServer
     public ReplicaState? State => (Replica as ReplicaCoreAdapter)?.State;
 
     /// <inheritdoc/>
-    protected override IServerListener? Listener => _removed is null ? _ensemble.Checks : null;
+    protected override InvariantCheckers? Checks => _removed is null ? base.Checks : null;
 
     /// <inheritdoc/>
-    protected override IEnumerable<VirtualServer> Ensemble => _ensemble.Servers;
+    protected override QuorumConfiguration StoredQuorum => Process.Quorum;
 
     /// <summary>Whether messages pass between it and another server of its ensemble.</summary>
-    public bool CanReach(PairServer peer) => _world.Network.CanTalk(this, peer);
+    public bool CanReach(PairServer peer) => _ensemble.Network.CanTalk(this, peer);
+
+    /// <summary>For the root tree: runs an action in a replica of any tree. Calls may be lost.</summary>
+    public void Call(PairServer to, Action action, double loss = 0.01)
+    {
+        if (to.Running && _ensemble.Network.Passes(this, to.Process)
+            && !(_world.IsFaulty && _world.Random.Chance(loss)))
+        {
+            _ensemble.Network.Call(this, to, action);
+        }
+    }
+
+    /// <summary>For the root tree: interrupts the server's connections within its ensemble.</summary>
+    public void Isolate(long duration)
+    {
+        OtherTree?.Isolate(duration);
+        _ensemble.Network.Isolate(this, duration);
+    }
 
     /// <summary>Whether its tree has a node with the acknowledged value.</summary>
     public bool Has(AcknowledgedNode node) => Frames.Value(Read(node.Path)) == node.Value;
@@ -431,13 +434,13 @@ public sealed class PairServer : CheckedServer
     public void Hold()
     {
         Crash();
-        _isHeld = true;
+        IsAway = true;
     }
 
     /// <summary>Starts a server that was kept down.</summary>
     public void Release()
     {
-        _isHeld = false;
+        IsAway = false;
         Start();
     }
 
@@ -489,12 +492,11 @@ public sealed class PairServer : CheckedServer
         : "down";
 
     /// <summary>Starts the process.</summary>
-    public void Start()
+    public override void Start()
     {
-        if (!Running && !_isHeld)
+        if (!Running && !IsAway)
         {
-            Begin();
-            _world.Network.Started(this);
+            base.Start();
             _startsOther = true;
             if (_root is null)
             {
@@ -507,12 +509,12 @@ public sealed class PairServer : CheckedServer
     public void Suspend(long duration)
     {
         _suspendedSince = _world.Loop.Now;
-        _suspendedUntil = _world.Loop.Now + duration;
+        PausedUntil = _world.Loop.Now + duration;
         IsAwake = false;
         OtherTree?.Suspend(duration);
         _world.Loop.After(duration, () =>
         {
-            if (!IsPaused())
+            if (!Paused)
             {
                 _suspendedSince = long.MaxValue;
                 Work();
@@ -521,16 +523,14 @@ public sealed class PairServer : CheckedServer
     }
 
     /// <summary>Ends the process.</summary>
-    public void Crash()
+    public override void Crash()
     {
         if (Running)
         {
-            _world.Trace.Write(Name, $"crashes");
-            End();
+            base.Crash();
             Acceptor.Resign();
             _trees = null;
-            _world.Network.Ended(this);
-            (_suspendedSince, _suspendedUntil, _rootState) = (long.MaxValue, 0, _initial);
+            (_suspendedSince, PausedUntil, _rootState) = (long.MaxValue, 0, _initial);
             OtherTree?.Crash();
         }
     }
@@ -540,21 +540,15 @@ public sealed class PairServer : CheckedServer
     /// <param name="completed">Receives the problem, or null.</param>
     public void Command(StandbyCommand command, Action<string?> completed) => Post(new ReplicaInput.StandbyCommanded(_world.Expect(completed), command));
 
-    /// <inheritdoc/>
-    protected override IElection MakeElection() => ElectionFactory.Create(
-        3,
-        Id,
-        Process.Quorum,
-        new ElectionOptions { Secret = _ensemble.Options.Secret, ResendMax = 2_000 },
-        (Incarnation * 1_000) + Id.Value);
+    /// <summary>Keeps the clock and a suspension, because they belong to all replicas of the server.</summary>
+    protected override void Starting() => _world.Trace.Write(Name, $"starts, log to {Disk.Image.Last}");
 
     /// <inheritdoc/>
     protected override IReplica MakeReplica()
     {
         _keptLog = null;
         var history = DiskImageRecovery.Begin(Disk.Image, recent: 10);
-        var state = new ReplicaState { IsWitness = IsWitness };
-        DiskImageRecovery.Load(Disk.Image, state.BeginRestore, state.Replay);
+        var state = LoadState();
         var zab = _ensemble.Options.Zab with { IsWitness = IsWitness };
         zab = HasLongSyncLimit ? zab with { SyncTimeout = 10_000, LearnsSilence = false } : zab;
         var options = _ensemble.Options with { Zab = zab };
@@ -587,12 +581,6 @@ public sealed class PairServer : CheckedServer
     }
 
     /// <inheritdoc/>
-    protected override bool IsPaused() => _world.Loop.Now < _suspendedUntil;
-
-    /// <inheritdoc/>
-    protected override void Send(ServerId to, PeerMessage message) => _world.Network.Send(this, _ensemble.Servers[to.Value - 1], message);
-
-    /// <inheritdoc/>
     protected override void Stepped(IReadOnlyList<Effect> effects)
     {
         IsAwake = true;
@@ -600,16 +588,8 @@ public sealed class PairServer : CheckedServer
         _lacksTreeList &= Status!.Phase != ZabPhase.Broadcast;
         if (_startsOther && !_lacksTreeList)
         {
-            // The root tree contains the list of the other trees, so they start only after its first step.
-            var incarnation = Incarnation;
             _startsOther = false;
-            _world.Loop.After(_world.Random.Between(EventLoop.Millisecond, 20 * EventLoop.Millisecond), () =>
-            {
-                if (Running && incarnation == Incarnation)
-                {
-                    OtherTree?.Start();
-                }
-            });
+            StartOtherTree(Incarnation);
         }
 
         _world.Checker.Stepped(this);
@@ -634,10 +614,7 @@ public sealed class PairServer : CheckedServer
             }
         }
 
-        if (_world.Trace.On && effect is ZabEffect.RoleChanged or ReplicaEffect.AskRemote or ReplicaEffect.StandbyChanged or ReplicaEffect.StandbyCommandCompleted)
-        {
-            _world.Trace.Write(Name, $"{(effect is ReplicaEffect.AskRemote ask ? $"asks {ask.Server + 1}: {StandbyQuestion.Decode(ask.Question.Span)}" : effect.ToString())}");
-        }
+        base.Before(effect);
     }
 
     /// <inheritdoc/>
@@ -648,7 +625,7 @@ public sealed class PairServer : CheckedServer
             case ReplicaEffect.AskRemote ask:
                 if (RootState.Record is { } record && ask.FindReceiver(record) is { } receiver)
                 {
-                    _world.Network.Ask(this, _ensemble.Other.Servers[receiver.Id.Value - 1], ask);
+                    _world.Line.Ask(this, _ensemble.Other.Servers[receiver.Id.Value - 1], ask);
                 }
 
                 break;
@@ -664,7 +641,7 @@ public sealed class PairServer : CheckedServer
                 _world.Trace.Write(Name, $"keeps the server list: {refused.Reason}");
                 break;
             case ReplicaEffect.AnswerRemote answer:
-                _world.Network.Answer(this, answer);
+                _world.Line.Answer(this, answer);
                 break;
             case ReplicaEffect.StandbyCommandCompleted completed:
                 _world.Completed(completed);
@@ -712,11 +689,21 @@ public sealed class PairServer : CheckedServer
         (world.Random.Between(0L, 1_000L) * 7) + 2,
         world.Random.Between(-world.ClockDrift, world.ClockDrift));
 
+    /// <summary>The root tree contains the list of the other trees, so they start only after its first step.</summary>
+    private void StartOtherTree(int incarnation) =>
+        _world.Loop.After(_world.Random.Between(EventLoop.Millisecond, 20 * EventLoop.Millisecond), () =>
+        {
+            if (Running && incarnation == Incarnation)
+            {
+                OtherTree?.Start();
+            }
+        });
+
     private void Lose()
     {
         Image.Lose();
         _lacksTreeList = _root is null;
-        Listener?.DiskChanged(this);
+        Checks?.DiskChanged(this);
     }
 
     private void Learn(Membership membership)

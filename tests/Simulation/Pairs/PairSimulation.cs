@@ -5,6 +5,7 @@ using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Clients;
+using GrainKeeper.Simulation.Disk;
 using GrainKeeper.Simulation.Migration;
 
 namespace GrainKeeper.Simulation.Pairs;
@@ -51,7 +52,7 @@ public sealed class PairSimulation
     {
         Random = new SimRandom((ulong)seed);
         Trace = new Trace(Loop, listener);
-        Network = new PairNetwork(Loop, Random.Fork(), this);
+        Line = new PairLine(Random.Fork(), this);
 
         // A run with a snapshot after every 30 transactions takes several times as long as the others.
         var snapshots = Random.Pick([30, 200, 200, 200, 1_000, 1_000, 1_000, 10_000, 10_000, 10_000]);
@@ -80,7 +81,7 @@ public sealed class PairSimulation
         foreach (var tree in Trees)
         {
             (tree[0].Other, tree[1].Other) = (tree[1], tree[0]);
-            tree[1].BeginHistory(this);
+            tree[1].BeginHistory();
         }
 
         _operator = new PairOperator(this, Random.Fork(), Lease, disaster);
@@ -132,8 +133,11 @@ public sealed class PairSimulation
     /// <summary>The trace.</summary>
     public Trace Trace { get; }
 
-    /// <summary>The network.</summary>
-    public PairNetwork Network { get; }
+    /// <summary>The link between the ensembles.</summary>
+    public PairLine Line { get; }
+
+    /// <summary>Virtual time until which messages within an ensemble are lost, duplicated and reordered.</summary>
+    public long MessageFaultsUntil { get; private set; }
 
     /// <summary>Checks each step.</summary>
     public PairChecker Checker { get; }
@@ -261,7 +265,7 @@ public sealed class PairSimulation
         switch (Random.Below(6))
         {
             case 0 or 1:
-                Network.Stall(tree, duration);
+                Line.Stall(tree, duration);
                 break;
             case 2:
                 tree.Leader?.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault")));
@@ -304,6 +308,11 @@ public sealed class PairSimulation
     public void Restart(PairServer server, long after)
     {
         server.Crash();
+        if (Has(Features.DamagedFiles) && MayFail && !server.IsWitness && Random.Chance(0.3))
+        {
+            FileFaults.DamageRedundant(Random.Pick(server.Replicas).Disk.Image, Random);
+        }
+
         Loop.After(after, server.Start);
     }
 
@@ -523,14 +532,17 @@ public sealed class PairSimulation
         switch (Random.Pick(_faults))
         {
             case 0:
-                Network.IsPartitioned = true;
-                Loop.After(Random.Between(100 * EventLoop.Millisecond, 8 * EventLoop.Second), () => Network.IsPartitioned = Loop.Now < SplitUntil && Network.IsPartitioned);
+                Line.IsPartitioned = true;
+                Loop.After(
+                    Random.Between(100 * EventLoop.Millisecond, 8 * EventLoop.Second),
+                    () => Line.IsPartitioned = Loop.Now < SplitUntil && Line.IsPartitioned);
                 break;
             case 1:
-                Network.Isolate(Random.Pick(ensemble.Servers), Random.Between(100 * EventLoop.Millisecond, 5 * EventLoop.Second));
+                Random.Pick(ensemble.Servers)
+                    .Isolate(Random.Between(100 * EventLoop.Millisecond, 5 * EventLoop.Second));
                 break;
             case 6 or 7 when Random.Pick(Trees)[IndexOf(ensemble)].Leader is { } leader:
-                Network.Isolate(leader.Process, Random.Between(EventLoop.Second, 5 * EventLoop.Second));
+                leader.Process.Isolate(Random.Between(EventLoop.Second, 5 * EventLoop.Second));
                 break;
             case 2:
                 var outage = Random.Between(EventLoop.Second, 8 * EventLoop.Second);
@@ -555,7 +567,7 @@ public sealed class PairSimulation
                 Random.Pick(ensemble.Servers).SetClock(Random.Between(-3_000L, 3_000L));
                 break;
             case 10:
-                Network.MessageFaultsUntil = Loop.Now + Random.Between(0, 2 * EventLoop.Second);
+                MessageFaultsUntil = Loop.Now + Random.Between(0, 2 * EventLoop.Second);
                 break;
             case 11 or 12:
                 var disk = Random.Pick(Random.Pick(ensemble.Servers).Replicas).Disk;
@@ -592,8 +604,8 @@ public sealed class PairSimulation
 
     private void Heal()
     {
-        Network.IsPartitioned = false;
-        Network.Heal();
+        Line.IsPartitioned = false;
+        Trees.SelectMany(t => t).ToList().ForEach(e => e.Network.Heal());
         _modelled.ForEach(m => m.Finish());
         RunUntil(Loop.Now + (26 * EventLoop.Second));
         foreach (var server in KnownTrees[0].SelectMany(e => e.Servers))

@@ -140,7 +140,7 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
             var arrived = Delays.Watch(delivery, hosts.OfType<HostIncarnation>());
             if (process.Replicas[tree].KnownLeader is { } leader)
             {
-                world.Network.Call(process, leader, Receive, loss: arrived is not null && _sparesThreePhase ? 0 : 0.01);
+                process.Call(leader, Receive, loss: arrived is not null && _sparesThreePhase ? 0 : 0.01);
 
                 void Receive()
                 {
@@ -151,7 +151,7 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
         }
         else if (process.Home.Servers.FirstOrDefault(s => s.Id.Value == delivery.FindSite(descriptor)) is { } server)
         {
-            world.Network.Call(process, server, () => server.Acceptor.Current?.Receive(delivery));
+            process.Call(server, () => server.Acceptor.Current?.Receive(delivery));
         }
     }
 

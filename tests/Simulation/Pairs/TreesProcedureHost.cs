@@ -98,8 +98,8 @@ public sealed class TreesProcedureHost(PairSimulation world, PairServer server, 
         else if (ReplicaOf(tree).KnownLeader is { } leader)
         {
             var answer = Limit(CallTimeout, Continue);
-            world.Network.Call(server, leader, () => ask(
-                leader, problem => world.Network.Call(leader.Process, server, () => answer(problem))));
+            server.Call(leader, () => ask(
+                leader, problem => leader.Process.Call(server, () => answer(problem))));
         }
         else
         {

@@ -42,7 +42,7 @@ public sealed class CheckedReplica(ReplicaCore core, ReplicaState state) : Repli
     /// <summary>Returns the facts of a state's nodes and sessions.</summary>
     public static List<StateFact> FactsOfTree(ReplicaState state)
     {
-        var facts = new List<StateFact>();
+        var facts = new List<StateFact>(state.Tree.Count + state.Sessions.Count);
         Collect(state.Tree.Root, facts);
         foreach (var (session, timeout) in state.Sessions.ToArray())
         {

@@ -1,5 +1,6 @@
 using GrainKeeper.Core;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Servers;
@@ -26,6 +27,7 @@ public static class EffectFormatter
         ZabEffect.SnapshotInstallChunk chunk => $"write {chunk.Data.Length} bytes of a received state",
         ReplicaEffect.SendToClient send => $"{send.Bytes.Length} bytes to connection {send.Connection}",
         ReplicaEffect.SnapshotChunk chunk => $"{chunk.Data.Length} bytes of a snapshot at {chunk.Zxid}{(chunk.Last ? ", the last" : "")}",
+        ReplicaEffect.AskRemote ask => $"asks {ask.Server + 1}: {StandbyQuestion.Decode(ask.Question.Span)}",
         _ => $"{effect}",
     };
 

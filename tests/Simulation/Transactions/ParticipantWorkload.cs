@@ -19,13 +19,13 @@ public sealed class ParticipantWorkload : TreeRoleEnvironment
     private static readonly TransactionDescriptor _descriptor =
         new(CommitProtocol.TwoPhase, [TreeTransactionChecker.Tree.Participant], 0);
 
-    private readonly World _world;
+    private readonly SimEnsemble _world;
     private readonly SimRandom _random;
     private readonly TreeTransactionChecker _transactions;
 
     /// <summary>Continues from the records of the tree's participants.</summary>
     public ParticipantWorkload(
-        World world,
+        SimEnsemble world,
         VirtualClock clock,
         TreeLogCalls log,
         TransactionLogEvent.LeadershipStarted started,

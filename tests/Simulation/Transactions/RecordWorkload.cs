@@ -11,7 +11,7 @@ namespace GrainKeeper.Simulation.Transactions;
 /// random, and begins transactions in which the tree takes part.
 /// </summary>
 public sealed class RecordWorkload(
-    World world,
+    SimEnsemble world,
     SimServer server,
     SimRandom random,
     TransactionRecordChecker checker,
