@@ -1,4 +1,5 @@
 using GrainKeeper.Simulation.Library;
+using GrainKeeper.Testing.Shared;
 
 namespace GrainKeeper.Simulation.Tests;
 
@@ -11,7 +12,7 @@ public sealed class LibraryTests
         var succeeded = new SortedSet<string>(StringComparer.Ordinal);
         var command = new SeedCommand(
             "--client", (seed, to) => succeeded.UnionWith(LibrarySimulation.Run(seed, to).Keys));
-        for (var seed = 1; seed <= GateSeeds.Client; seed++)
+        for (var seed = 1; seed <= TestDepth.Of(gate: 30, whole: DefaultSeeds.Client); seed++)
         {
             var failure = command.Try(seed);
             Assert.True(failure is null, failure);

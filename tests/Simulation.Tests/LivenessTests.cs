@@ -1,4 +1,5 @@
 using GrainKeeper.Simulation.Liveness;
+using GrainKeeper.Testing.Shared;
 
 namespace GrainKeeper.Simulation.Tests;
 
@@ -10,7 +11,7 @@ public sealed class LivenessTests
     [Fact]
     public void Writes_resume_despite_permanent_faults_outside_a_majority()
     {
-        for (var seed = 1; seed <= GateSeeds.Liveness; seed++)
+        for (var seed = 1; seed <= TestDepth.Of(gate: 21, whole: DefaultSeeds.Liveness); seed++)
         {
             var failure = SeedCommand.Liveness.Try(seed);
             Assert.True(failure is null, failure);

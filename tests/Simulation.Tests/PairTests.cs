@@ -11,9 +11,12 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Properties_hold_for_all_seeds_and_their_combinations_of_features()
     {
         // Most rules of tests/BrokenRules/run need more seeds than the gate runs.
-        var seeds = TestDepth.Of(gate: 10, whole: GateSeeds.Combined);
+        var seeds = TestDepth.Of(gate: 5, whole: DefaultSeeds.Combined);
 
-        var seen = PairSimulationCommand.RunAll(Features.None, 1, seeds, Environment.ProcessorCount, keepGoing: false);
+        // With a pair, the first five seeds have one disaster each.
+        var required = TestDepth.Of(gate: Features.Pair | Features.Trees, whole: Features.None);
+
+        var seen = PairSimulationCommand.RunAll(required, 1, seeds, Environment.ProcessorCount, keepGoing: false);
 
         output.WriteLine($"{seen}\n{seen.Met}");
         Assert.True(seen.Failures.Count == 0, seen.Failures.Values.FirstOrDefault());
@@ -33,12 +36,17 @@ public sealed class PairTests(ITestOutputHelper output)
     }
 
     [Fact]
+    public void Migrated_ensemble_keeps_its_nodes_despite_foreign_disks() =>
+        Hold(6, Features.Migration | Features.ForeignDisk);
+
+    [Fact]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
         var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();
+        var required = Features.Programs | TestDepth.Of(gate: Features.Witness, whole: Features.Pair);
 
         // The worker's continuations run at once only on a thread without the test's synchronization context.
-        Runner.RunSeeds(1, 2, 1, _ => PairSimulation.Run(1, Features.Pair | Features.Programs), Add);
+        Runner.RunSeeds(1, 2, 1, _ => PairSimulation.Run(1, required), Add);
 
         Assert.Equal(runs[0], runs[1]);
         Assert.Equal((null, true), (runs[0].Failure, runs[0].Used.HasFlag(Features.Programs)));
@@ -50,4 +58,7 @@ public sealed class PairTests(ITestOutputHelper output)
             return true;
         }
     }
+
+    private static void Hold(long seed, Features required = Features.None) =>
+        Assert.Empty(PairSimulationCommand.RunAll(required, seed, 1, 1, keepGoing: false).Failures.Values);
 }

@@ -1,3 +1,4 @@
+using GrainKeeper.Testing.Shared;
 using Xunit.Abstractions;
 
 namespace GrainKeeper.Simulation.Tests;
@@ -8,13 +9,13 @@ public sealed class SeedTests(ITestOutputHelper output)
     [Fact]
     public void Ensemble_properties_hold_for_all_seeds_despite_faults()
     {
-        var seen = Hold(first: 1, count: GateSeeds.Whole, bare: false);
+        var seen = Hold(first: 1, TestDepth.Of(gate: 64, whole: DefaultSeeds.Whole), bare: false);
         Assert.True(seen.AcknowledgedWrites > 50 * seen.Runs, "clients had writes acknowledged");
         Assert.True(seen.UnknownWrites > 5 * seen.Runs / 2, "some answers were lost");
         Assert.True(seen.RepeatsAnswered > 5 * seen.Runs / 2, "writes were sent again and answered");
         Assert.True(seen.LinearizableReads > 10 * seen.Runs, "linearizable reads were answered");
         Assert.True(seen.WatchEvents > 10 * seen.Runs, "watches fired");
-        Assert.True(seen.ExpiredSessions > seen.Runs / 10, "sessions expired");
+        Assert.True(seen.ExpiredSessions > seen.Runs / TestDepth.Of(gate: 30, whole: 10), "sessions expired");
         Assert.True(seen.PartyRecords > 25 * seen.Runs, "records of atomic commit were acknowledged");
         Assert.True(seen.LostPartyRecords > seen.Runs / 20, "some were lost with their leader");
         Assert.True(seen.TreeTransactions > seen.Runs / 2 && seen.TreeTransactionsGivenUp > seen.Runs / 4 && seen.LockTimeouts > seen.Runs / 7, "trees took part in transactions");
@@ -23,20 +24,29 @@ public sealed class SeedTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Zab_properties_hold_for_all_seeds_despite_faults() => AssertFaultsWereMet(Hold(first: 1, count: GateSeeds.Bare, bare: true));
+    public void Zab_properties_hold_for_all_seeds_despite_faults() =>
+        AssertFaultsWereMet(Hold(first: 1, TestDepth.Of(gate: 80, whole: DefaultSeeds.Bare), bare: true));
 
     [Fact]
-    public void Zab_properties_hold_for_all_seeds_with_witness() =>
-        Assert.True(Hold(first: 1, count: GateSeeds.Witness, bare: true, damage: true, witness: true).TakenFromWitness > GateSeeds.Witness / 4, "leaders took transactions from the witness");
+    public void Zab_properties_hold_for_all_seeds_with_witness()
+    {
+        var seeds = TestDepth.Of(gate: 40, whole: DefaultSeeds.Witness);
+        var seen = Hold(first: 1, seeds, bare: true, damage: true, witness: true);
+        Assert.True(seen.TakenFromWitness > seeds / 4, "leaders took transactions from the witness");
+    }
 
     [Fact]
-    public void Ensemble_properties_hold_with_witness() => Hold(first: 1, count: 10, bare: false, damage: true, witness: true);
+    public void Ensemble_properties_hold_with_witness() =>
+        Hold(first: 1, TestDepth.Of(gate: 4, whole: 10), bare: false, damage: true, witness: true);
 
     [Theory]
     [InlineData(60, false)]
     [InlineData(200, true)]
-    public void Committed_transactions_survive_damaged_disks(int count, bool bare) =>
-        Assert.True(Hold(first: 1, count, bare, damage: true).Damages > count / 2, "disks were damaged");
+    public void Committed_transactions_survive_damaged_disks(int count, bool bare)
+    {
+        var seen = Hold(first: 1, TestDepth.Of(gate: count / 5, whole: count), bare, damage: true);
+        Assert.True(seen.Damages > seen.Runs / 2, "disks were damaged");
+    }
 
     /// <summary>Seed 494: the end of a session, which waited behind a write for a lock, was applied after its server was lost, and after the client's writes on the next server.</summary>
     [Fact]
@@ -59,7 +69,7 @@ public sealed class SeedTests(ITestOutputHelper output)
     [InlineData(true)]
     public void Same_seed_replays_identical_run(bool bare)
     {
-        for (var seed = 1L; seed <= 20; seed++)
+        for (var seed = 1L; seed <= TestDepth.Of(gate: 3, whole: 20); seed++)
         {
             var lines = 0;
             var quiet = Simulation.Run(seed, bare: bare);

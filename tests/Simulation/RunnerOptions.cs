@@ -10,7 +10,7 @@ public sealed record RunnerOptions
     /// <summary>The usage text.</summary>
     public const string Usage = """
         usage: dotnet run -c Release --project tests/Simulation -- [options]
-          --seeds N      run N seeds, starting with --from (default: the number of the quality gate)
+          --seeds N      run N seeds, starting with --from (default: 80 to 2,000, depending on the mode)
           --from N       the first seed (default 1)
           --minutes N    run seeds for N minutes, starting with --from (default: a seed derived from the clock)
           --seed N       replay one seed
@@ -34,13 +34,13 @@ public sealed record RunnerOptions
     /// <summary>The number of seeds to run.</summary>
     public long Seeds => Wanted ?? this switch
     {
-        { Client: true } => GateSeeds.Client,
-        { Migration: true } => GateSeeds.Migration,
-        { Liveness: true } => GateSeeds.Liveness,
-        { Combined: not null } => GateSeeds.Combined,
-        { Commit: not null } => GateSeeds.Commit,
-        { Bare: true } => Witness ? GateSeeds.Witness : GateSeeds.Bare,
-        _ => GateSeeds.Whole,
+        { Client: true } => DefaultSeeds.Client,
+        { Migration: true } => DefaultSeeds.Migration,
+        { Liveness: true } => DefaultSeeds.Liveness,
+        { Combined: not null } => DefaultSeeds.Combined,
+        { Commit: not null } => DefaultSeeds.Commit,
+        { Bare: true } => Witness ? DefaultSeeds.Witness : DefaultSeeds.Bare,
+        _ => DefaultSeeds.Whole,
     };
 
     /// <summary>The first seed.</summary>

@@ -253,7 +253,16 @@ internal sealed class LabCoreFactory
         {
             Secret = Secret,
             ReadOnlyMode = readOnlyMode,
-            Zab = new ZabOptions { HeartbeatInterval = 500, SyncTimeout = 2_000, InitTimeout = 5_000 },
+
+            // As in a server whose configuration sets the sync timeout. Each round in a picture includes all servers.
+            Zab = ShippedOptions.Zab with
+            {
+                HeartbeatInterval = 500,
+                SyncTimeout = 2_000,
+                InitTimeout = 5_000,
+                LearnsSilence = false,
+                ThriftyDelay = 0,
+            },
         };
     }
 

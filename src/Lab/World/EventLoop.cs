@@ -82,20 +82,22 @@ public sealed class VirtualTimer(EventLoop loop, VirtualClock clock, SimRandom? 
         }
 
         _deadline = deadline;
-        var version = ++_version;
+        _version++;
         if (deadline is { } at)
         {
-            loop.At(clock.VirtualTimeOf(at) + (random?.Between(0, 500) ?? 0), () =>
-            {
-                if (version == _version)
-                {
-                    _deadline = null;
-                    CountWakeUp();
-                    wake();
-                }
-            });
+            Schedule(clock.VirtualTimeOf(at) + (random?.Between(0, 500) ?? 0), _version);
         }
     }
+
+    private void Schedule(long time, int version) => loop.At(time, () =>
+    {
+        if (version == _version)
+        {
+            _deadline = null;
+            CountWakeUp();
+            wake();
+        }
+    });
 
     private void CountWakeUp()
     {

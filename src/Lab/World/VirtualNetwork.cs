@@ -71,15 +71,16 @@ public abstract class VirtualNetwork(EventLoop loop, long spacing = 0)
     /// <param name="anyIncarnation">Whether a process that was restarted in the meantime also receives it.</param>
     protected void Carry(INetworkEndpoint from, INetworkEndpoint to, long delay, Action arrive, Action? miss = null, bool inOrder = true, bool anyIncarnation = false)
     {
-        var arrival = loop.Now + delay;
-        if (inOrder)
-        {
-            var networkLink = LinkOf(from, to);
-            arrival = networkLink.LastArrival = Math.Max(arrival, networkLink.LastArrival + spacing);
-        }
-
-        var incarnation = to.Incarnation;
+        var (arrival, incarnation) = (PlanArrival(from, to, delay, inOrder), to.Incarnation);
         loop.At(arrival, () => (to.Running && (anyIncarnation || to.Incarnation == incarnation) ? arrive : miss)?.Invoke());
+    }
+
+    /// <summary>Returns the time at which a message arrives. Later messages in order cannot overtake it.</summary>
+    protected long PlanArrival(INetworkEndpoint from, INetworkEndpoint to, long delay, bool inOrder)
+    {
+        var link = inOrder ? LinkOf(from, to) : null;
+        var arrival = loop.Now + delay;
+        return link is null ? arrival : link.LastArrival = Math.Max(arrival, link.LastArrival + spacing);
     }
 
     /// <summary>Notifies two servers after a delay that they are connected, if they can reach each other then.</summary>

@@ -20,10 +20,11 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     private readonly VirtualClock _clock;
     private readonly VirtualDisk _disk;
     private readonly SortedDictionary<long, IVirtualClientConnection> _clients = [];
-    private readonly Queue<Action> _work = new();
+    private readonly Queue<(Action? Action, ReplicaInput? Input, int? Core)> _work = new();
     private readonly VirtualTimer _electionAlarm;
     private readonly VirtualTimer _replicaAlarm;
     private QuorumPeer _member = new();
+    private List<Effect>? _spareEffects;
     private long _ticket;
     private bool _working;
 
@@ -36,7 +37,7 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     protected VirtualServer(ServerId id, EventLoop loop, VirtualClock clock, VirtualDisk disk, SimRandom? lateness)
     {
         (Id, _loop, _clock, _disk) = (id, loop, clock, disk);
-        _electionAlarm = new VirtualTimer(loop, clock, lateness, () => Deliver(() => StepElection(new ElectionInput.Tick())));
+        _electionAlarm = new VirtualTimer(loop, clock, lateness, () => PostToElection(new ElectionInput.Tick()));
         _replicaAlarm = new VirtualTimer(loop, clock, lateness, () => Post(new ReplicaInput.Tick()));
     }
 
@@ -77,30 +78,23 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     /// Runs an action in the process after its current step. If the process is paused, the action waits until it continues. Does
     /// nothing if the process is down.
     /// </summary>
-    public void Deliver(Action action)
-    {
-        if (Running)
-        {
-            _work.Enqueue(action);
-            Work();
-        }
-    }
+    public void Deliver(Action action) => Enqueue(action, null);
 
     /// <summary>Passes an input to the replica, as its host would.</summary>
-    public void Post(ReplicaInput input) => Deliver(() => StepReplica(input));
+    public void Post(ReplicaInput input) => Enqueue(null, input);
 
     /// <summary>Delivers a message.</summary>
-    public void Receive(ServerId from, PeerMessage message) => Deliver(() =>
+    public void Receive(ServerId from, PeerMessage message)
     {
         if (message.Election is { } vote)
         {
-            StepElection(new ElectionInput.MessageReceived(from, vote));
+            PostToElection(new ElectionInput.MessageReceived(from, vote));
         }
         else
         {
-            StepReplica(new ReplicaInput.Zab(new ZabInput.MessageReceived(from, message.Zab!)));
+            Post(new ReplicaInput.Zab(new ZabInput.MessageReceived(from, message.Zab!)));
         }
-    });
+    }
 
     /// <summary>Reports that the link to a peer has broken.</summary>
     public void PeerLost(ServerId peer) => Deliver(() =>
@@ -110,7 +104,7 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     });
 
     /// <summary>Reports that a link to a peer is established.</summary>
-    public void PeerConnected(ServerId peer) => Deliver(() => StepElection(new ElectionInput.PeerConnected(peer)));
+    public void PeerConnected(ServerId peer) => PostToElection(new ElectionInput.PeerConnected(peer));
 
     /// <summary>Transfers the leadership to another server, if this one leads.</summary>
     public void TransferLeadership(ServerId successor) =>
@@ -247,7 +241,11 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
         _working = true;
         while (!IsPaused() && _work.TryDequeue(out var next))
         {
-            next();
+            next.Action?.Invoke();
+            if (next.Input is { } input && (next.Core ?? Core) == Core)
+            {
+                StepReplica(input);
+            }
         }
 
         _working = false;
@@ -257,13 +255,7 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     protected Action<ZabInput> ForThisCore()
     {
         var core = Core;
-        return input => Deliver(() =>
-        {
-            if (core == Core)
-            {
-                StepReplica(new ReplicaInput.Zab(input));
-            }
-        });
+        return input => Enqueue(null, new ReplicaInput.Zab(input), core);
     }
 
     /// <summary>Passes an input to the replica and executes the effects.</summary>
@@ -274,13 +266,17 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
             return;
         }
 
-        var effects = new List<Effect>();
+        var effects = _spareEffects ?? [];
+        _spareEffects = null;
         Replica.Step(input, _clock.Now, effects);
         Stepped(effects);
         if (CarryOutAll(effects))
         {
             _replicaAlarm.Set(Replica?.NextDeadline);
         }
+
+        effects.Clear();
+        _spareEffects = effects;
     }
 
     /// <inheritdoc/>
@@ -336,6 +332,21 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
 
     /// <inheritdoc/>
     protected sealed override void NotifyWhenDrained(ConnectionId connection) => Post(new ReplicaInput.OutputDrained(connection));
+
+    /// <summary>Queues an action, or an input for the replica. Inputs are too frequent for a closure each.</summary>
+    private void Enqueue(Action? action, ReplicaInput? input, int? onlyForCore = null)
+    {
+        if (Running)
+        {
+            _work.Enqueue((action, input, onlyForCore));
+            Work();
+        }
+    }
+
+    private void PostToElection(ElectionInput input) => Deliver(() => StepElection(input));
+
+    private void Announce(QuorumPeerInput.Elected answer) =>
+        JoinInThisIncarnation(answer, () => CarryOut(Decide(answer)));
 
     private void Load()
     {
@@ -401,8 +412,7 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
                     Send(to, new PeerMessage(message, null));
                     break;
                 case ElectionEffect.Elected elected:
-                    var answer = new QuorumPeerInput.Elected(LeaderForReplica(elected), _ticket);
-                    JoinInThisIncarnation(answer, () => CarryOut(Decide(answer)));
+                    Announce(new QuorumPeerInput.Elected(LeaderForReplica(elected), _ticket));
                     break;
                 default:
                     Execute(effect);

@@ -1,5 +1,6 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Simulation.AtomicCommit;
+using GrainKeeper.Testing.Shared;
 using Xunit.Abstractions;
 
 namespace GrainKeeper.Simulation.Tests.AtomicCommit;
@@ -14,10 +15,12 @@ public sealed class AtomicCommitSeedTests(ITestOutputHelper output)
     public void Atomic_commit_properties_hold_for_all_seeds(CommitProtocol protocol)
     {
         var clock = System.Diagnostics.Stopwatch.StartNew();
-        var (failed, seen) = CommitSimulationRunner.Run(protocol, first: 1, count: GateSeeds.Commit, Environment.ProcessorCount, keepGoing: false);
+        var seeds = TestDepth.Of(gate: 500, whole: DefaultSeeds.Commit);
+        var (failed, seen) =
+            CommitSimulationRunner.Run(protocol, first: 1, seeds, Environment.ProcessorCount, keepGoing: false);
         output.WriteLine($"{protocol} in {clock.Elapsed.TotalSeconds:F1} s: {seen}");
         Assert.True(failed.Count == 0, failed.Count == 0 ? "" : CommitSimulationRunner.Report(failed[0]));
-        Assert.Equal(GateSeeds.Commit, seen.Runs);
+        Assert.Equal(seeds, seen.Runs);
         Assert.True(seen.Committed > seen.Runs / 2, "transactions committed");
         Assert.True(seen.Aborted > seen.Runs / 2, "transactions aborted");
         Assert.True(seen.Crashes > 5 * seen.Runs / 2, "processes died");
@@ -33,7 +36,7 @@ public sealed class AtomicCommitSeedTests(ITestOutputHelper output)
     [InlineData(CommitProtocol.PaxosCommit)]
     public void Same_seed_replays_identical_run(CommitProtocol protocol)
     {
-        for (var seed = 1L; seed <= 50; seed++)
+        for (var seed = 1L; seed <= TestDepth.Of(gate: 10, whole: 50); seed++)
         {
             var lines = 0;
             var quiet = CommitSimulation.Run(protocol, seed);

@@ -177,15 +177,19 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         var ended = status.Role == ReplicaRole.Leading && status.Phase != ZabPhase.Discovery;
         if (ended && view.EndedDiscovery != status.CurrentEpoch)
         {
-            var epoch = status.CurrentEpoch;
-            var promised = Disks.Where(d => d.Image.AcceptedEpoch >= epoch || Acknowledged(d).AcceptedEpoch >= epoch
-                || _promises.Contains((d.Id, epoch))).Select(d => d.Id).ToList();
-            Require(
-                RuleOf(server.ReplicaQuorum).IsQuorum(promised), "promises are durable", server.Id,
-                $"ends discovery of epoch {epoch}, which only {string.Join(", ", promised)} have durably promised");
+            RequirePromises(server, status.CurrentEpoch);
         }
 
         view.EndedDiscovery = ended ? status.CurrentEpoch : null;
+    }
+
+    private void RequirePromises(ICheckedServer server, Epoch epoch)
+    {
+        var promised = Disks.Where(d => d.Image.AcceptedEpoch >= epoch || Acknowledged(d).AcceptedEpoch >= epoch
+            || _promises.Contains((d.Id, epoch))).Select(d => d.Id).ToList();
+        Require(
+            RuleOf(server.ReplicaQuorum).IsQuorum(promised), "promises are durable", server.Id,
+            $"ends discovery of epoch {epoch}, which only {string.Join(", ", promised)} have durably promised");
     }
 
     private void CheckServing(ICheckedServer server, ReplicaStatus status)
@@ -287,7 +291,7 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
                 break;
             case ZabEffect.WriteHistoryId history:
                 CheckToken(server, view, history.Token);
-                var isOnly = Disks.All(d => MayCoexist(d.Image, history.Id, view.Log.Last));
+                var isOnly = IsOnly(history.Id, view.Log.Last);
                 Require(isOnly, "a history has one identity", server.Id, $"stores a second one, {history.Id}");
                 break;
             case ZabEffect.WriteCurrentEpoch current:
@@ -300,6 +304,8 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
                 break;
         }
     }
+
+    private bool IsOnly(HistoryId id, Zxid last) => Disks.All(d => MayCoexist(d.Image, id, last));
 
     /// <summary>A history that has begun without its first leader's identity adopts it as not original.</summary>
     private static bool MayCoexist(DiskImage other, HistoryId id, Zxid last) =>

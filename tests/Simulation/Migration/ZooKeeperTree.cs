@@ -85,7 +85,17 @@ internal sealed class ZooKeeperTree
         BinaryPrimitives.WriteInt32BigEndian(stat.AsSpan(40), node.Version);
         BinaryPrimitives.WriteInt32BigEndian(stat.AsSpan(44), node.CVersion);
         BinaryPrimitives.WriteInt64BigEndian(stat.AsSpan(52), node.Owner);
-        return ~Encoding.UTF8.GetBytes(path).Concat(node.Data).Concat(stat).Aggregate(uint.MaxValue, (crc, b) => (crc >> 8) ^ CrcTable[(byte)(crc ^ b)]);
+        return ~AddToCrc(AddToCrc(AddToCrc(uint.MaxValue, Encoding.UTF8.GetBytes(path)), node.Data), stat);
+    }
+
+    private static uint AddToCrc(uint crc, byte[] bytes)
+    {
+        foreach (var b in bytes)
+        {
+            crc = (crc >> 8) ^ CrcTable[(byte)(crc ^ b)];
+        }
+
+        return crc;
     }
 }
 

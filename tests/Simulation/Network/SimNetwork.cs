@@ -139,7 +139,23 @@ public sealed class SimNetwork(
         }
 
         void Pass(long late = 0, bool inOrder = false, bool anyIncarnation = false) =>
-            Carry(from, to, delay + late, () => to.Receive(from.Id, message), () => Lost++, inOrder, anyIncarnation);
+            Arrive(PlanArrival(from, to, delay + late, inOrder), from.Id, to, message, anyIncarnation);
+    }
+
+    private void Arrive(long time, ServerId from, VirtualServer to, PeerMessage message, bool anyIncarnation)
+    {
+        var incarnation = to.Incarnation;
+        Loop.At(time, () =>
+        {
+            if (to.Running && (anyIncarnation || to.Incarnation == incarnation))
+            {
+                to.Receive(from, message);
+            }
+            else
+            {
+                Lost++;
+            }
+        });
     }
 
     private void ReportLoss(SimServer from, SimServer to, long delay)

@@ -20,6 +20,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <summary>The replicas of one tree in one of the two ensembles of a pair.</summary>
 public sealed class PairEnsemble : SimEnsemble
 {
+    private readonly PairServer[] _servers;
     private Zxid _newestVersion;
 
     /// <summary>Creates an ensemble whose servers are not running.</summary>
@@ -55,7 +56,7 @@ public sealed class PairEnsemble : SimEnsemble
             MaxBytesBesideCopy = world.Random.Below(3) == 0 ? 0 : new ReplicaOptions().MaxBytesBesideCopy,
             Zab = Options.Zab with { ExplicitFounding = world.Has(Features.ExplicitFounding) },
         };
-        Servers = [.. Machines.Select(m => new PairServer(m.Id, this, world, root?.Servers[m.Id.Value - 1]))];
+        _servers = [.. Machines.Select(m => new PairServer(m.Id, this, world, root?.Servers[m.Id.Value - 1]))];
         FullServers = [.. Servers.Where(s => !s.IsWitness)];
         base.Servers.AddRange(Servers);
         Network.HasMessageFaultsWhile = () => Loop.Now < world.MessageFaultsUntil && world.MayFail;
@@ -65,7 +66,7 @@ public sealed class PairEnsemble : SimEnsemble
     public string Name { get; }
 
     /// <summary>Its replicas.</summary>
-    public new IReadOnlyList<PairServer> Servers { get; }
+    public new IReadOnlyList<PairServer> Servers => _servers;
 
     /// <summary>Its replicas, except a witness.</summary>
     public IReadOnlyList<PairServer> FullServers { get; }

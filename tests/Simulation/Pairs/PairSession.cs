@@ -195,7 +195,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
         else if (_pending is { } request && header.Xid == request.Xid)
         {
             _pending = null;
-            if (header.Error != ErrorCode.Ok)
+            if (header.Error != ErrorCode.Ok && world.Trace.On)
             {
                 Trace($"gets {header.Error} for {request.Type} {request.Path}");
             }

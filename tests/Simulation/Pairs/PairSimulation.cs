@@ -670,7 +670,7 @@ public sealed class PairSimulation
         {
             KnownTrees[i].SelectMany(e => e.FullServers).ToList().ForEach(s => s.Home.CompareState(s));
             var states = KnownTrees[i].SelectMany(e => e.FullServers).Select(NodesOf).ToList();
-            if (states.Exists(s => s.Count != states[0].Count || s.Except(states[0]).Any()))
+            if (states.Exists(s => s.Count != states[0].Count || !s.All(states[0].Contains)))
             {
                 throw new PropertyViolatedException("equal states", "servers have different nodes after the same transaction");
             }

@@ -1,10 +1,11 @@
 namespace GrainKeeper.Simulation;
 
 /// <summary>
-/// The number of seeds, starting with 1, that the quality gate runs. <c>tests/BrokenRules/run</c> shows that these seeds detect every deliberately broken rule.
+/// The number of seeds, starting with 1, that the command and the tests of a long check run. The gate runs fewer.
+/// <c>tests/BrokenRules/run</c> shows that these seeds detect every deliberately broken rule.
 /// Keep each number at twice the highest seed that this script needs to detect a broken rule.
 /// </summary>
-public static class GateSeeds
+public static class DefaultSeeds
 {
     /// <summary>Complete ensembles with clients.</summary>
     public const int Whole = 400;
@@ -15,7 +16,7 @@ public static class GateSeeds
     /// <summary>ZAB and election only, with a witness and damaged disks.</summary>
     public const int Witness = 160;
 
-    /// <summary>All features together, in a long run. The gate runs only a few, because they are slow.</summary>
+    /// <summary>All features together.</summary>
     public const int Combined = 400;
 
     /// <summary>Atomic commit. Each protocol runs this number of seeds.</summary>
