@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using System.Security.Cryptography;
 using GrainKeeper.Simulation.AtomicCommit;
+using GrainKeeper.Simulation.Pairs;
 
 namespace GrainKeeper.Simulation;
 
@@ -23,15 +24,20 @@ public static class TraceHashes
     {
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
         void Append(string line) => hash.AppendData(MemoryMarshal.AsBytes(line.AsSpan()));
+        Exception? failure = null;
         if (options.Commit is { } protocol)
         {
             CommitSimulation.Run(protocol, seed, Append);
+        }
+        else if (options.Combined is { } required)
+        {
+            failure = PairSimulation.Run(seed, required, Append).Failure;
         }
         else
         {
             Simulation.Run(seed, Append, options.Bare, options.Damage, options.Witness);
         }
 
-        return Convert.ToHexStringLower(hash.GetHashAndReset().AsSpan(0, 8));
+        return Convert.ToHexStringLower(hash.GetHashAndReset().AsSpan(0, 8)) + (failure is null ? "" : " fails");
     }
 }

@@ -122,13 +122,11 @@ public sealed class ReplicaCore : IZabApplication
         var zab = options.Zab with { AdoptsConfigurations = !_listsTrees };
         _peer = new ZabPeer(self, committed, zab, history, this, firstChannel)
         {
-            IsCopy = () => !_listsTrees && _standby!.Role == PairRole.Standby,
+            IsCopy = () => !_listsTrees && _standby!.Pair.Role == PairRole.Standby,
         };
         _lineage = new TreeLineage(state, _peer, _listsTrees, () => _standby!.Epochs, ProposeOwn);
-        _standby = new StandbyCoordinator(options, state, _peer, _lineage, _host, firstChannel << SessionBits)
-        {
-            Propose = ProposeOwn,
-        };
+        _standby = new StandbyCoordinator(
+            options, state, _peer, _lineage, _host, ProposeOwn, firstChannel << SessionBits);
         _serverChanges = new ServerChangeGuard(state, _peer, _standby.ServerLists, firstChannel);
         _prefetcher = new CommitPrefetcher(state, _peer.History);
         _connections = new ConnectedClients(options);
@@ -186,7 +184,7 @@ public sealed class ReplicaCore : IZabApplication
         KeeperFeaturesObstacle = _features.Obstacle,
         LeadershipObstacle = _peer.LeadershipObstacle,
         StateDifference = _peer.StateDifference,
-        Standby = _standby.Status,
+        Standby = _standby.Member?.Describe(),
     };
 
     /// <inheritdoc cref="ZabPeer.Summary"/>
@@ -250,7 +248,7 @@ public sealed class ReplicaCore : IZabApplication
     public bool IsStateReleased => _state.IsReleased;
 
     private ServiceState Service => IsStateReleased ? ServiceState.Copying : ServiceState.Of(
-        _followsZooKeeper ? PairRole.Migrating : _standby.Role,
+        _followsZooKeeper ? PairRole.Migrating : _standby.Pair.Role,
         _isServing,
         _options.Zab.IsWitness,
         _isShuttingDown,
@@ -279,7 +277,7 @@ public sealed class ReplicaCore : IZabApplication
     public bool SawEmptyHistory { get; private set; }
 
     /// <summary>The id of the planned switch between ensembles, if that switch blocks writes to this tree; otherwise null. Between steps only.</summary>
-    public long? ClosedForSwitch => _standby.ClosedForSwitch;
+    public long? ClosedForSwitch => _standby.Pair.ClosedForSwitch;
 
     /// <summary>Begins a fuzzy copy of the state, as for a snapshot. The copy is read between steps only.</summary>
     public IStateReader OpenState() => _state.OpenState();
@@ -300,7 +298,7 @@ public sealed class ReplicaCore : IZabApplication
 
     Epoch IZabApplication.ChooseEpoch(Epoch next)
     {
-        _standby.OnElected();
+        _standby.Member?.Promotion.OnElected();
         return _lineage.Choose(next, _now.Wall);
     }
 
@@ -308,7 +306,7 @@ public sealed class ReplicaCore : IZabApplication
 
     OriginEvidence IZabApplication.FindEvidence() => _lineage.Evidence;
 
-    bool IZabApplication.MayPromise(Epoch epoch) => _standby.MayPromise(epoch);
+    bool IZabApplication.MayPromise(Epoch epoch) => _standby.Member?.Promotion.MayPromise(epoch) != false;
 
     /// <summary>Builds the requested lists for administrators. Between steps only.</summary>
     /// <param name="parts">The lists.</param>
@@ -347,7 +345,7 @@ public sealed class ReplicaCore : IZabApplication
 
         var first = effects.Count;
         Begin(now, moreFollows, effects);
-        if (_standby.IsPaired)
+        if (_standby.Pair.IsPaired)
         {
             // This ensemble's lease from its standby ensemble may have expired. If so, stop serving before this input is handled.
             UpdateService(effects);
@@ -474,7 +472,7 @@ public sealed class ReplicaCore : IZabApplication
 
     void IZabApplication.MessageReceived(ServerId from, ReadOnlyMemory<byte> payload, Now now, List<Effect> effects)
     {
-        if (_leader is not null && _standby.IsPaired && payload.Span is [(byte)ForwardingMessageKind.Permitted])
+        if (_leader is not null && _standby.Pair.IsPaired && payload.Span is [(byte)ForwardingMessageKind.Permitted])
         {
             // A learner has offered its permission, which this leader no longer needs.
         }
@@ -503,7 +501,7 @@ public sealed class ReplicaCore : IZabApplication
     void IZabApplication.LearnerJoined(ServerId learner, Now now, List<Effect> effects)
     {
         _leader?.LearnerJoined(learner);
-        _standby.OnLearnerJoined();
+        _standby.Leadership?.OnLearnerJoined();
         _lineage.OnLearnerJoined();
     }
 
@@ -537,7 +535,7 @@ public sealed class ReplicaCore : IZabApplication
         switch (input)
         {
             case ReplicaInput.Zab { Input: ZabInput.LogRead read } when StandbySource.IsOwnRead(read):
-                _standby.OnLogRead(read);
+                _standby.Leadership?.OnLogRead(read);
                 break;
             case ReplicaInput.Zab { Input: ZabInput.LogRead read } when WatchResumption.IsOwnRead(read):
                 _clients.OnLogRead(read);
@@ -712,11 +710,13 @@ public sealed class ReplicaCore : IZabApplication
                 // Also return to the election, which closes the channels. Requests and outcomes in transit may be dropped, and learners match them
                 // by order. If service later resumed on the same channels, a learner could match an outcome to the wrong request.
                 StopServing("another ensemble serves clients now; connect to it", mayHold: false, _now, effects);
-                _standby.Leave("another ensemble serves clients now");
+                _standby.StepDown.Request("another ensemble serves clients now");
             }
             else if (_standby.HasMissedRequests)
             {
-                _standby.Leave("this leader ignored forwarded requests before it could serve clients, and the learners expect an outcome for each");
+                _standby.StepDown.Request(
+                    "this leader ignored forwarded requests before it could serve clients, and the learners "
+                    + "expect an outcome for each");
             }
             else if (_peer.OutstandingCount == 0 && !IsStateReleased)
             {
@@ -747,18 +747,18 @@ public sealed class ReplicaCore : IZabApplication
 
     private void ContinueStandby(List<Effect> effects)
     {
-        if (_standby.CanPropose && !_standby.IsHolding && !_standby.IsSteppingDown)
+        if (_standby.Pair.CanPropose && !_standby.IsHolding && !_standby.StepDown.IsDue)
         {
             _lineage.Continue(_isServing, _now.Wall);
         }
 
-        _standby.Finish(_isServing, effects);
-        if ((_standby.IsPaired || _standby.IsChanging || _lineage.IsStoring) && _leader?.Flush(effects) != false)
+        _standby.Finish(_isServing);
+        if ((_standby.Pair.IsPaired || _standby.IsChanging || _lineage.IsStoring) && _leader?.Flush(effects) != false)
         {
             _peer.Flush(_now, effects);
         }
 
-        if ((_standby.TakeStepDownReason() ?? _lineage.FindStepDownReason()) is { } reason
+        if ((_standby.StepDown.Take() ?? _lineage.FindStepDownReason()) is { } reason
             && _peer.Role != ReplicaRole.Looking)
         {
             _peer.Step(new ZabInput.StepDown(reason), _now, effects);
@@ -805,7 +805,7 @@ public sealed class ReplicaCore : IZabApplication
             _ledEpoch, _state.TransactionRecordTable.Copy(), _leaderClockOffset)
         {
             Lineage = _lineage.Lineage,
-            Pair = _standby.Record,
+            Pair = _standby.Pair.Record,
         };
         effects.Add(new ReplicaEffect.TransactionLogNotification(started));
     }
@@ -830,7 +830,7 @@ public sealed class ReplicaCore : IZabApplication
         if (_leader is not { } leader)
         {
             _clients.Leader?.Flush(_now, effects);
-            _standby.ContinueCopying();
+            _standby.Leadership?.ContinueCopying();
             _peer.Flush(_now, effects);
             return;
         }

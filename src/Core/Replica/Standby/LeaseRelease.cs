@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// Either a quorum of the standby has copied a record with <see cref="StandbyRecord.IsEnding"/>, so that every later
 /// leader there knows it. Or a majority of its servers answers that it has left the pair.
 /// </remarks>
-internal sealed class LeaseRelease(StandbyCoordinator pair, RemoteCalls calls)
+internal sealed class LeaseRelease(PairContext pair, RemoteCalls calls, PendingCommands commands)
 {
     /// <summary>The maximum time for the standby's confirmation, in ms. Writes wait for that time.</summary>
     private const int MaxTime = 3_000;
@@ -32,7 +32,8 @@ internal sealed class LeaseRelease(StandbyCoordinator pair, RemoteCalls calls)
     /// <param name="record">The pair.</param>
     /// <param name="last">The last transaction.</param>
     /// <param name="isServing">Whether this leader serves. Otherwise its data may be older than the standby's.</param>
-    public bool TryRelease(StandbyRecord record, Zxid last, bool isServing)
+    /// <param name="standbyCommitted">The last transaction that a quorum of the standby has.</param>
+    public bool TryRelease(StandbyRecord record, Zxid last, bool isServing, Zxid standbyCommitted)
     {
         if (record is not { Lease: > 0, IsComplete: true, AwaitsReturn: false })
         {
@@ -51,11 +52,11 @@ internal sealed class LeaseRelease(StandbyCoordinator pair, RemoteCalls calls)
         }
         else if (isServing)
         {
-            pair.ProposeRecord(record with { IsEnding = true }, 0);
+            commands.ProposeRecord(record with { IsEnding = true }, 0);
             return false;
         }
 
-        return pair.StandbyCommitted >= _announced || _departed.Count > record.Remote.Servers.Count / 2;
+        return standbyCommitted >= _announced || _departed.Count > record.Remote.Servers.Count / 2;
     }
 
     /// <summary>Forgets the departure, and ignores late responses.</summary>

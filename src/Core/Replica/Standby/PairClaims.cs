@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// clients, and permits nothing. Only the root tree takes part.
 /// </summary>
 internal sealed class PairClaims(
-    StandbyCoordinator pair, ZabPeer peer, TreeLineage lineage, RemoteCalls calls, ReadOnlyMemory<byte> secret)
+    PairContext pair, ZabPeer peer, TreeLineage lineage, RemoteCalls calls, ReadOnlyMemory<byte> secret)
 {
     /// <summary>The minimum time between two claims, in ms.</summary>
     private const int Interval = 1_000;

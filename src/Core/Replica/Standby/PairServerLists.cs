@@ -15,7 +15,8 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// The active ensemble changes one voter, records the new list, and makes the next change only when a quorum of the
 /// standby has that record. If a promotion loses the record, the returning ensemble reports its list.
 /// </remarks>
-internal sealed class PairServerLists(StandbyCoordinator pair, ReplicaState state, ZabPeer peer, RemoteCalls calls)
+internal sealed class PairServerLists(
+    PairContext pair, ReplicaState state, ZabPeer peer, RemoteCalls calls, PendingCommands commands)
 {
     /// <summary>Milliseconds between a standby's reports of its list.</summary>
     private const int ReportInterval = 2_000;
@@ -72,13 +73,13 @@ internal sealed class PairServerLists(StandbyCoordinator pair, ReplicaState stat
     }
 
     /// <summary>In the active ensemble: records a changed list, and notes when the standby has it.</summary>
-    public void ContinueActive(StandbyRecord record, Zxid standbyCommitted)
+    public void ContinueActive(StandbyRecord record, Zxid standbyCommitted, bool isChanging)
     {
         _recordedAt = record.HasVoters(peer.Configuration) ? _recordedAt ?? state.LastApplied : null;
         _isCopied = standbyCommitted >= _recordedAt;
-        if (_recordedAt is null && pair.CanPropose && !pair.IsChanging && FindNewVoters(record) is { } voters)
+        if (_recordedAt is null && pair.CanPropose && !isChanging && FindNewVoters(record) is { } voters)
         {
-            pair.ProposeRecord(record.WithServers(voters, record.Remote.Servers), 0);
+            commands.ProposeRecord(record.WithServers(voters, record.Remote.Servers), 0);
         }
     }
 
@@ -96,14 +97,14 @@ internal sealed class PairServerLists(StandbyCoordinator pair, ReplicaState stat
     }
 
     /// <summary>Handles the other ensemble's list. Only the serving leader of the same generation records it.</summary>
-    public void OnReported(StandbyRecord record, StandbyQuestion.Servers report, bool isServing)
+    public void OnReported(StandbyRecord record, StandbyQuestion.Servers report, bool mayRecord)
     {
         var changed = QuorumOverlap.CountDifferent(
             record.Remote.Servers.Select(s => s.Id), report.Voters.Select(s => s.Id));
-        if (changed == 1 && report.Generation == record.Generation && isServing
-            && pair is { IsRoot: true, IsLeader: true, Mode: StandbyMode.Active, CanPropose: true, IsChanging: false })
+        if (changed == 1 && report.Generation == record.Generation && mayRecord
+            && pair is { IsRoot: true, Mode: StandbyMode.Active, CanPropose: true })
         {
-            pair.ProposeRecord(record.WithServers(record.Own.Servers, report.Voters), 0);
+            commands.ProposeRecord(record.WithServers(record.Own.Servers, report.Voters), 0);
         }
     }
 

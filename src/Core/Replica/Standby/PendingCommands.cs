@@ -1,4 +1,6 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Standby;
 
@@ -6,7 +8,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// Tracks the administrative commands that a standby or active leader has started, and the <c>StandbyRecord</c> changes that it has proposed. A
 /// proposed record that no command waits for has the ticket 0.
 /// </summary>
-internal sealed class PendingCommands
+internal sealed class PendingCommands(PairContext pair, ZabPeer peer, Action<ReadOnlyMemory<byte>> propose)
 {
     /// <summary>The result of a command whose leader has stepped down.</summary>
     public const string Interrupted =
@@ -28,8 +30,14 @@ internal sealed class PendingCommands
     /// <summary>Whether a proposed record is not applied yet.</summary>
     public bool HasProposals => _uncommitted.Count > 0;
 
-    /// <summary>Whether commands wait for a quorum to confirm that this server is the leader.</summary>
-    public bool AreConfirming => _confirming.Count > 0;
+    /// <summary>Proposes a record, and completes a command when it is applied.</summary>
+    public Zxid ProposeRecord(StandbyRecord? record, long ticket)
+    {
+        var zxid = peer.NextZxid;
+        propose(StandbyTranslation.Encode(record, pair.Now.Wall));
+        AwaitCommit(ticket, zxid);
+        return zxid;
+    }
 
     /// <summary>Completes a command once the given record is applied.</summary>
     public void AwaitCommit(long ticket, Zxid record) => _uncommitted.Add((ticket, record));
@@ -39,15 +47,6 @@ internal sealed class PendingCommands
 
     /// <summary>Completes a command about a switch once a quorum has confirmed the leadership in the given round.</summary>
     public void AwaitConfirmation(long ticket, long round, long number) => _confirming.Add((ticket, round, number));
-
-    /// <summary>Completes the commands that wait for records up to the last applied transaction.</summary>
-    public void OnApplied(Zxid last)
-    {
-        for (; _uncommitted.Count > 0 && _uncommitted[0].Zxid <= last; _uncommitted.RemoveAt(0))
-        {
-            Complete(_uncommitted[0].Ticket, null);
-        }
-    }
 
     /// <summary>Completes the commands that wait for records that the standby has now copied.</summary>
     /// <param name="last">The last transaction that a quorum of the standby has.</param>
@@ -60,12 +59,22 @@ internal sealed class PendingCommands
         }
     }
 
-    /// <summary>Completes the commands for which a quorum has confirmed that this server is the leader.</summary>
-    /// <param name="round">The last confirmed round.</param>
+    /// <summary>Completes the commands whose records are applied, or for which this leader is confirmed.</summary>
+    /// <param name="last">The last applied transaction.</param>
     /// <param name="findProblem">Returns why the command about a switch fails; null if it succeeds.</param>
-    public void OnConfirmed(long round, Func<long, string?> findProblem)
+    public void Continue(Zxid last, Func<long, string?> findProblem)
     {
-        for (; _confirming.Count > 0 && _confirming[0].Round <= round; _confirming.RemoveAt(0))
+        for (; _uncommitted.Count > 0 && _uncommitted[0].Zxid <= last; _uncommitted.RemoveAt(0))
+        {
+            Complete(_uncommitted[0].Ticket, null);
+        }
+
+        if (_confirming.Count > 0)
+        {
+            peer.BeginConfirmation(pair.Effects);
+        }
+
+        for (; _confirming.Count > 0 && _confirming[0].Round <= peer.ConfirmedRound; _confirming.RemoveAt(0))
         {
             Complete(_confirming[0].Ticket, findProblem(_confirming[0].Number));
         }
@@ -83,10 +92,10 @@ internal sealed class PendingCommands
     }
 
     /// <summary>Fails all pending commands, because the leadership has ended.</summary>
-    /// <param name="other">The ticket of an additional command to fail; 0 for none.</param>
-    public void End(long other)
+    public void End()
     {
-        foreach (var ticket in _uncommitted.Select(u => u.Ticket).Concat(_confirming.Select(c => c.Ticket)).Concat(_uncopied.Select(u => u.Ticket)).Append(other))
+        foreach (var ticket in _uncommitted.Select(u => u.Ticket).Concat(_confirming.Select(c => c.Ticket))
+            .Concat(_uncopied.Select(u => u.Ticket)))
         {
             Complete(ticket, Interrupted);
         }

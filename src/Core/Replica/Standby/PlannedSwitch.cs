@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// A leader's part in a planned switch, in which the active and the standby ensemble exchange roles. The leader of the
 /// root tree decides the switch. The leader of any other tree closes that tree for writes.
 /// </summary>
-internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state, ZabPeer peer, PendingCommands commands)
+internal sealed class PlannedSwitch(PairContext pair, ReplicaState state, ZabPeer peer, PendingCommands commands)
 {
     /// <summary>The maximum duration of a switch until it is decided, in ms. Writes wait for that time.</summary>
     private const int MaxTime = 5_000;
@@ -30,7 +30,7 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
     public void Reset() => (Number, _undecided, _closedTrees) = (null, null, null);
 
     /// <summary>In the root tree: begins a switch.</summary>
-    public CommandResult Begin(long ticket, long number, bool isServing, long now)
+    public CommandResult Begin(long ticket, long number, bool isServing, bool isChanging)
     {
         if (!pair.IsRoot || !isServing || pair.Mode != StandbyMode.Active
             || pair.Record is not { IsComplete: true, AwaitsReturn: false } record)
@@ -43,12 +43,12 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
             return CommandResult.Refused(problem);
         }
 
-        if (pair.IsChanging || peer.IsReconfiguring || !record.HasVoters(peer.Configuration))
+        if (isChanging || peer.IsReconfiguring || !record.HasVoters(peer.Configuration))
         {
             return CommandResult.Refused("another change is in progress");
         }
 
-        (Number, _undecided) = (number, (ticket, now + MaxTime));
+        (Number, _undecided) = (number, (ticket, pair.Now.Monotonic + MaxTime));
         return CommandResult.Pending;
     }
 
@@ -87,7 +87,7 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
         {
             // This transaction is the decision. If this leader fails, the switch happens only if the next one has it.
             _undecided = null;
-            pair.ProposeRecord(record with { Generation = record.Generation + 1 }, ticket);
+            commands.ProposeRecord(record with { Generation = record.Generation + 1 }, ticket);
         }
     }
 
@@ -112,7 +112,7 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
         }
 
         Number = number;
-        commands.AwaitCopy(ticket, pair.ProposeRecord(pair.RecordOfTree(pair.Record!) with { Switch = number }, 0));
+        commands.AwaitCopy(ticket, commands.ProposeRecord(pair.RecordOfTree(pair.Record!) with { Switch = number }, 0));
         return CommandResult.Pending;
     }
 
@@ -125,7 +125,7 @@ internal sealed class PlannedSwitch(StandbyCoordinator pair, ReplicaState state,
         }
 
         Reset();
-        pair.ProposeRecord(state.Standby with { Switch = 0 }, ticket);
+        commands.ProposeRecord(state.Standby with { Switch = 0 }, ticket);
         return CommandResult.Pending;
     }
 

@@ -8,7 +8,12 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// This server's part in the promotion of its ensemble: the commands, the election and the record.
 /// </summary>
 internal sealed class Promotion(
-    StandbyCoordinator pair, ZabPeer peer, TreeLineage lineage, PendingCommands commands, CopyAges ages)
+    PairContext pair,
+    ZabPeer peer,
+    TreeLineage lineage,
+    PendingCommands commands,
+    StepDownRequest stepDown,
+    CopyAges ages)
 {
     private readonly PromotionTicket _ticket = new();
     private bool _isStated;
@@ -54,7 +59,7 @@ internal sealed class Promotion(
         if (pair.IsLeader && peer.Application.IsStateReleased)
         {
             // The end of this leadership restarts the core, which would lose the ticket.
-            pair.Leave("a promotion ends the incomplete copy of the other ensemble's state");
+            stepDown.Request("a promotion ends the incomplete copy of the other ensemble's state");
             return CommandResult.Refused($"server {peer.Self} loads its data after an incomplete copy: try again");
         }
 
@@ -74,7 +79,7 @@ internal sealed class Promotion(
         _isStated = command.IsStated;
         if (pair.IsLeader)
         {
-            pair.Leave("the administrator promotes this ensemble");
+            stepDown.Request("the administrator promotes this ensemble");
         }
 
         return CommandResult.Done;
@@ -89,7 +94,7 @@ internal sealed class Promotion(
     /// On the leader of the root tree: returns the record that completes the promotion for which it was elected, when
     /// that can be proposed. Steps down if the promotion has ended without it.
     /// </summary>
-    public StandbyRecord? Continue(StandbyRecord record)
+    public StandbyRecord? Continue(StandbyRecord record, bool isChanging)
     {
         if (!pair.IsRoot || record.PromotedGenerationOf(peer.CurrentEpoch) is not { } elected
             || elected <= record.Generation)
@@ -108,10 +113,10 @@ internal sealed class Promotion(
             return record.Promote(elected, peer.LastProposed);
         }
 
-        if (pair.CanPropose && !pair.IsChanging)
+        if (pair.CanPropose && !isChanging)
         {
             // The servers refuse the other ensemble until they follow a leader with an ordinary epoch.
-            pair.Leave("the promotion for which this leader was elected has ended");
+            stepDown.Request("the promotion for which this leader was elected has ended");
         }
 
         return null;
@@ -131,7 +136,7 @@ internal sealed class Promotion(
         if (pair.IsLeader && CanPropose)
         {
             var next = record.NextOwnGeneration(generation);
-            pair.ProposeRecord(record.Promote(next, peer.LastProposed), 0);
+            commands.ProposeRecord(record.Promote(next, peer.LastProposed), 0);
             lineage.Demand(new(peer.CurrentEpoch.Next(), "a new generation begins, which needs a later epoch"));
         }
     }

@@ -15,6 +15,7 @@ internal sealed class RemoteCalls(long first)
     private readonly Dictionary<long, (long Until, Action<StandbyAnswer?> Answered)> _pending = [];
     private readonly List<Effect> _effects = [];
     private long _last = first;
+    private long _turns;
 
     /// <summary>Monotonic ms at which <see cref="Tick"/> is due.</summary>
     public long NextDeadline
@@ -39,6 +40,9 @@ internal sealed class RemoteCalls(long first)
 
     /// <summary>Returns a number that no earlier core or leadership has used.</summary>
     public long NewTicket() => ++_last;
+
+    /// <summary>Returns the index of each of several servers in turn.</summary>
+    public int NextInTurn(int count) => (int)(_turns++ % count);
 
     /// <summary>Sends a request to a server of the other ensemble.</summary>
     /// <param name="server">The server's index in the record of the pair.</param>

@@ -10,10 +10,16 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// it, and decides on the other ensemble's requests for it.
 /// </summary>
 internal sealed class StandbyPermission(
-    StandbyCoordinator pair, ZabPeer peer, TreeLineage lineage, RemoteCalls calls, Promotion promotion)
+    PairContext pair, ZabPeer peer, TreeLineage lineage, RemoteCalls calls, Promotion promotion)
 {
     /// <summary>Milliseconds for which a server may serve clients after it last received the permission.</summary>
     public const int Lifetime = 10_000;
+
+    /// <summary>
+    /// Milliseconds between messages that renew the learners' permission, and between the requests by which an active
+    /// ensemble detects that the other ensemble has replaced it.
+    /// </summary>
+    public const int Interval = 2_000;
 
     /// <summary>Milliseconds between two attempts to get the permission.</summary>
     private const int AskInterval = 250;
@@ -22,10 +28,9 @@ internal sealed class StandbyPermission(
     private const int OfferInterval = 1_000;
 
     private readonly HashSet<int> _permittedBy = [];
-    private StandbyLease _lease = new(calls);
+    private readonly StandbyLease _lease = new(calls);
     private long? _permittedAt;
     private long _nextAsk;
-    private long _probes;
 
     /// <summary>A generation that the other ensemble has reported, if it exceeds that of the record.</summary>
     public int HigherGeneration { get; set; }
@@ -100,13 +105,6 @@ internal sealed class StandbyPermission(
     /// <summary>Forgets the responses to the last leadership.</summary>
     public void EndLeadership() => _permittedBy.Clear();
 
-    /// <summary>Forgets the responses and the lease of the last pair.</summary>
-    public void ForgetPair()
-    {
-        _permittedBy.Clear();
-        (_lease, HigherGeneration, Problem) = (new StandbyLease(calls), 0, string.Empty);
-    }
-
     /// <summary>On the active leader: gets the permission if it is missing. Returns whether it is held.</summary>
     /// <param name="record">The pair.</param>
     /// <param name="isPromoted">Whether a promotion has just replaced the other ensemble's data of this tree.</param>
@@ -150,7 +148,7 @@ internal sealed class StandbyPermission(
         if (pair.IsRoot && Record is { IsComplete: true, Remote.Servers.Count: > 0 and var count } record)
         {
             var question = new StandbyQuestion.Position(record.Pair, record.Generation);
-            calls.Ask((int)(_probes++ % count), question, Now, OnProbed);
+            calls.Ask(calls.NextInTurn(count), question, Now, OnProbed);
         }
     }
 

@@ -1,5 +1,4 @@
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
@@ -7,18 +6,18 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// Changes the <see cref="PairRole"/> when an ensemble joins or leaves a pair, and refuses unsafe changes. It runs on
+/// Changes the <see cref="PairRole"/> when an ensemble leaves its pair, and refuses unsafe changes. It runs on
 /// the leader of the root tree.
 /// </summary>
-internal sealed class PairRoleMachine(
-    StandbyCoordinator pair,
+internal sealed class PairDeparture(
+    PairContext pair,
     ReplicaState state,
     ZabPeer peer,
-    ReplicaHostInfo host,
     PendingCommands commands,
     TreeLineage lineage,
-    LeaseRelease lease)
+    RemoteCalls calls)
 {
+    private readonly LeaseRelease _lease = new(pair, calls, commands);
     private (long Ticket, PairRole From, PairRole To)? _leaving;
     private bool _mayEndLease;
     private int _unknownPromotions;
@@ -31,33 +30,7 @@ internal sealed class PairRoleMachine(
     public bool IsLeaving => _leaving is not null;
 
     /// <summary>Monotonic ms at which a departure that waits for the standby fails.</summary>
-    public long NextDeadline => lease.Deadline;
-
-    /// <summary>Joins a pair.</summary>
-    public CommandResult Join(long ticket, StandbyRecord record)
-    {
-        var to = record.IsActive ? PairRole.Active : PairRole.Standby;
-        var problem = EnsembleRoles.FindProblem(pair.Role, to) ?? record.FindServerListProblem(peer.Configuration);
-        if (problem is not null)
-        {
-            return CommandResult.Refused(problem);
-        }
-
-        if (host.Peers.Lacking(PeerFeature.Extensions) is [_, ..] lacking)
-        {
-            var outdated = string.Join(", ", lacking);
-            return CommandResult.Refused($"server {outdated} could not read the record of a pair: upgrade it first");
-        }
-
-        if (!record.SessionKey.IsEmpty && !state.PairSessionKey.IsEmpty)
-        {
-            // Keep the existing key, because clients still have session passwords that an earlier pair has issued.
-            record = record with { SessionKey = state.PairSessionKey };
-        }
-
-        pair.ProposeRecord(record, ticket);
-        return CommandResult.Pending;
-    }
+    public long NextDeadline => _lease.Deadline;
 
     /// <summary>Begins to leave the pair.</summary>
     public CommandResult Leave(long ticket, StandbyCommand.LeavePair command)
@@ -76,9 +49,9 @@ internal sealed class PairRoleMachine(
     /// Proposes the next transaction of a departure: the detached record, the lineage, or the end of the pair. Each
     /// leaves a safe state, from which a repeated command continues.
     /// </summary>
-    public void Continue(bool isServing, Now now)
+    public void Continue(bool isServing, Zxid standbyCommitted)
     {
-        if (now.Monotonic >= lease.Deadline)
+        if (pair.Now.Monotonic >= _lease.Deadline)
         {
             End(LeaseRelease.DescribeFailure(state.Standby!));
         }
@@ -96,14 +69,14 @@ internal sealed class PairRoleMachine(
         else if (from == PairRole.Standby || (from == PairRole.Active && to == PairRole.Detached))
         {
             (_leaving, _lastShared) = ((ticket, PairRole.Detached, to), peer.LastProposed);
-            pair.ProposeRecord(record.Detach(), 0);
+            commands.ProposeRecord(record.Detach(), 0);
         }
-        else if ((from != PairRole.Active || TryEndLease(record, isServing))
-            && lineage.TryStore(now.Wall, DetachmentOf(record), FindUnknownEpochs(record)))
+        else if ((from != PairRole.Active || TryEndLease(record, isServing, standbyCommitted))
+            && lineage.TryStore(pair.Now.Wall, DetachmentOf(record), FindUnknownEpochs(record)))
         {
             if (to == PairRole.Alone)
             {
-                pair.ProposeRecord(null, ticket);
+                commands.ProposeRecord(null, ticket);
                 _leaving = null;
             }
 
@@ -116,15 +89,15 @@ internal sealed class PairRoleMachine(
     {
         commands.Complete(_leaving?.Ticket ?? 0, problem);
         (_leaving, _lastShared) = (null, Zxid.Zero);
-        lease.Reset();
+        _lease.Reset();
     }
 
-    private bool TryEndLease(StandbyRecord record, bool isServing)
+    private bool TryEndLease(StandbyRecord record, bool isServing, Zxid standbyCommitted)
     {
-        if (!_mayEndLease && lease.TryRelease(record, peer.LastProposed, isServing))
+        if (!_mayEndLease && _lease.TryRelease(record, peer.LastProposed, isServing, standbyCommitted))
         {
             _mayEndLease = true;
-            lease.Reset();
+            _lease.Reset();
         }
 
         return _mayEndLease;
