@@ -9,7 +9,7 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Storage;
 
 /// <summary>
-/// Keeps the records that a replica gives up. A set consists of segments and snapshots with a common prefix. Most sets
+/// Keeps the records that a replica discards. A set consists of segments and snapshots with a common prefix. Most sets
 /// contain only proposals that were never committed, and are deleted when space is needed. A set with an alarm may
 /// contain acknowledged writes, and only the operator removes it. See docs/inside/storage.md.
 /// </summary>

@@ -76,7 +76,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
         }
     }
 
-    /// <summary>Recovers the trees. Asks again if a plan would give up more than the operator has confirmed.</summary>
+    /// <summary>Recovers the trees. Asks again if a plan would discard more than the operator has confirmed.</summary>
     internal async Task<int> RecoverAsync(RecoveryRequest request, CancellationToken token)
     {
         while (true)

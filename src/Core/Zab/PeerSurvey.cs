@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Zab;
 /// <remarks>
 /// A server stops if the servers of other histories are a quorum of its list. With different lists, each history can
 /// have a quorum. A server then stops for a serving history with a newer list; then with more voters; then with later
-/// transactions. It continues only when those servers report that they have given up that history, not when they are
+/// transactions. It continues only when those servers report that they have discarded that history, not when they are
 /// merely unreachable.
 /// </remarks>
 internal sealed class PeerSurvey(ZabPeer peer)

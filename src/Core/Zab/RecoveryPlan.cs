@@ -60,7 +60,7 @@ public sealed class RecoveryPlan
     /// <summary>Whether intact copies of several histories exist. Only the operator knows the right one.</summary>
     public bool HasSeveralHistories => Replicas.Any(r => IsIntact(r) && IsOfOtherHistory(r));
 
-    /// <summary>Whether the operator must name the source, because the plan gives up a whole history.</summary>
+    /// <summary>Whether the operator must name the source, because the plan discards a whole history.</summary>
     public bool NeedsChoice => HasSeveralHistories || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
 
     /// <summary>Whether a server has not loaded the tree yet. It may have the best copy.</summary>
@@ -124,7 +124,7 @@ public sealed class RecoveryPlan
             ? replica.History != Source.History
             : (replica.Condition == ReplicaCondition.Foreign) != (Source.Condition == ReplicaCondition.Foreign));
 
-    /// <summary>Whether the consent to an earlier plan covers this one, because it gives up nothing more.</summary>
+    /// <summary>Whether the consent to an earlier plan covers this one, because it discards nothing more.</summary>
     public bool IsCoveredBy(RecoveryPlan confirmed) =>
         Source.LastZxid >= confirmed.Source.LastZxid
         && (Source.Server == confirmed.Source.Server || !confirmed.IsOfOtherHistory(Source))
