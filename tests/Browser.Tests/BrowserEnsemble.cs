@@ -1,5 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Client;
+using GrainKeeper.Process.Tests.Harness;
 using Microsoft.Playwright;
 
 namespace GrainKeeper.Browser.Tests;
@@ -10,35 +11,33 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
     /// <summary>The administrator's token.</summary>
     public const string Token = "the token of the browser tests";
 
-    private const int PortsPerServer = 4;
     private const string Chromium = "/usr/bin/chromium";
     private readonly TemporaryDirectory _directory = new();
-    private readonly int _first = LoopbackPorts.TakeRange(3 * PortsPerServer);
-    private readonly ChildProcess?[] _servers = new ChildProcess?[4];
+    private readonly Ensemble _servers;
     private IPlaywright? _playwright;
     private IBrowser? _browser;
 
+    public BrowserEnsemble() => _servers = new Ensemble(
+        3,
+        "clusterId=shop",
+        "admin.enableServer=true",
+        "admin.hostNames=ops.example.com",
+        "admin.tokenFile=" + _directory.Below("token"))
+    {
+        SettingsOf = server => [$"admin.serverPort={_servers!.AdminPort(server)}"],
+    };
+
     /// <summary>Returns the URL of a server's dashboard.</summary>
-    public string AddressOf(int server) => string.Create(CultureInfo.InvariantCulture, $"http://127.0.0.1:{Port(server, 3)}/");
+    public string AddressOf(int server) => $"http://127.0.0.1:{_servers.AdminPort(server)}/";
 
     /// <summary>Returns a server's port for ZooKeeper clients.</summary>
-    public int ClientPort(int server) => Port(server, 2);
+    public int ClientPort(int server) => _servers.ClientPort(server);
 
     /// <inheritdoc/>
     public async Task InitializeAsync()
     {
         File.WriteAllText(Path.Combine(_directory.Path, "token"), Token);
-        File.WriteAllLines(
-            Path.Combine(_directory.Path, "zoo.cfg"),
-            [
-                "admin.hostNames=ops.example.com",
-                "clusterId=shop", "secret=a secret of the browser tests", "admin.tokenFile=" + Path.Combine(_directory.Path, "token"),
-                .. Enumerable.Range(1, 3).Select(n => string.Create(CultureInfo.InvariantCulture, $"server.{n}=127.0.0.1:{Port(n, 0)}:{Port(n, 1)};127.0.0.1:{Port(n, 2)}")),
-            ]);
-        foreach (var server in Enumerable.Range(1, 3))
-        {
-            Start(server);
-        }
+        await _servers.StartAllAsync();
 
         // The library's default of 5 s is too short for an election or a restart of servers on a busy machine.
         Assertions.SetDefaultExpectTimeout(60_000);
@@ -59,15 +58,10 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
     }
 
     /// <summary>Starts a server.</summary>
-    public void Start(int server) => _servers[server] = ChildProcess.Start(
-        Path.Combine(AppContext.BaseDirectory, "GrainKeeper.Silo"),
-        [
-            "serve", "--supervised", "--id", Text(server), "--config", Path.Combine(_directory.Path, "zoo.cfg"),
-            "--set", "dataDir=" + Path.Combine(_directory.Path, Text(server)), "--set", "admin.serverPort=" + Text(Port(server, 3)),
-        ]);
+    public void Start(int server) => _servers.Start(server);
 
     /// <summary>Kills a server like <c>kill -9</c>.</summary>
-    public Task KillAsync(int server) => _servers[server]!.KillAsync();
+    public Task KillAsync(int server) => _servers.KillAsync(server);
 
     /// <summary>Waits until a server serves.</summary>
     public Task ServesAsync(int server) => FourLetterWord.WaitUntilServingAsync(ClientPort(server), TimeSpan.FromSeconds(120), () => _servers[server]!.HasExited);
@@ -101,16 +95,9 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
         }
 
         _playwright?.Dispose();
-        foreach (var server in _servers)
-        {
-            server?.Dispose();
-        }
+        await _servers.DisposeAsync();
     }
 
     /// <inheritdoc/>
     public void Dispose() => _directory.Dispose();
-
-    private int Port(int server, int use) => _first + ((server - 1) * PortsPerServer) + use;
-
-    private static string Text(int number) => number.ToString(CultureInfo.InvariantCulture);
 }

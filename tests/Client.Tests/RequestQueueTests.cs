@@ -1,6 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
+using Microsoft.Extensions.Time.Testing;
 
 namespace GrainKeeper.Client.Tests;
 
@@ -10,20 +11,20 @@ public class RequestQueueTests
     [Fact]
     public void Queue_rejects_requests_while_earlier_ones_wait_longer_than_MaxQueueDelay()
     {
-        var clock = new Clock();
+        var clock = new FakeTimeProvider();
         var queue = new RequestQueue(capacity: 100, maxDelay: TimeSpan.FromSeconds(30), clock);
         queue.StartSession(keptResults: 1);
         PendingRequest<bool>[] taken = [Write("/a"), Write("/b")];
         queue.Add(taken[0]);
         queue.Add(taken[1]);
-        clock.Seconds = 100;
+        clock.SetUtcNow(clock.Start.AddSeconds(100));
         queue.Add(Write("/without-a-server"));
         queue.Connected();
         queue.Collect(new FrameWriter());
-        clock.Seconds = 129;
+        clock.SetUtcNow(clock.Start.AddSeconds(129));
         queue.Add(Write("/in-time"));
 
-        clock.Seconds = 130;
+        clock.SetUtcNow(clock.Start.AddSeconds(130));
         var refused = Assert.Throws<ThrottledException>(() => queue.Add(Write("/late")));
         Assert.Equal(
             ("/late", "the client sends requests faster than the servers accept them: 3 requests wait to be sent, the first of them for 30 s. This request was not sent: reduce the load, or raise MaxQueueDelay"),
@@ -38,7 +39,7 @@ public class RequestQueueTests
     [Fact]
     public void QueueTimeout_counts_from_the_loss_of_the_last_connection_that_answered()
     {
-        var (clock, limit) = (new Clock(), TimeSpan.FromSeconds(5));
+        var (clock, limit) = (new FakeTimeProvider(), TimeSpan.FromSeconds(5));
         var queue = new RequestQueue(capacity: 100, maxDelay: TimeSpan.FromSeconds(30), clock);
         queue.StartSession(keptResults: 1);
         PendingRequest<bool>[] burst = [Write("/answered"), Write("/sent"), Write("/waiting")];
@@ -48,27 +49,18 @@ public class RequestQueueTests
         queue.DequeueAnswered(burst[0].Xid);
         queue.Collect(new FrameWriter());
 
-        clock.Seconds = 20;
+        clock.SetUtcNow(clock.Start.AddSeconds(20));
         queue.Disconnected("the leader restarts");
-        clock.Seconds = 24;
+        clock.SetUtcNow(clock.Start.AddSeconds(24));
         queue.Connected();
         queue.Disconnected("the connection breaks before any answer");
         Assert.False(queue.FailOverdue(limit, "no server"));
 
-        clock.Seconds = 25;
+        clock.SetUtcNow(clock.Start.AddSeconds(25));
         Assert.True(queue.FailOverdue(limit, "no server"));
         Assert.IsType<OperationTimeoutException>(burst[1].Result.Exception?.InnerException);
         Assert.IsType<ConnectionLossException>(burst[2].Result.Exception?.InnerException);
     }
 
     private static PendingRequest<bool> Write(string path) => new(OpCode.SetData, new byte[20], path, static (ref JuteReader _) => true);
-
-    private sealed class Clock : TimeProvider
-    {
-        public int Seconds { get; set; }
-
-        public override long TimestampFrequency => 1;
-
-        public override long GetTimestamp() => Seconds;
-    }
 }

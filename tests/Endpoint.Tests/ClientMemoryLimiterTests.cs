@@ -1,5 +1,5 @@
 using GrainKeeper.Grains.Limits;
-using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Testing;
 
 namespace GrainKeeper.Endpoint.Tests;
 
@@ -7,7 +7,7 @@ namespace GrainKeeper.Endpoint.Tests;
 public sealed class ClientMemoryLimiterTests : IDisposable
 {
     private const long Limit = 8_000_000;
-    private readonly RecordingLogger _log = new();
+    private readonly FakeLogger<ClientMemoryLimiter> _log = new();
     private readonly ClientMemoryLimiter _memory;
 
     public ClientMemoryLimiterTests() => _memory = new ClientMemoryLimiter(new ServerLimits { ClientMemory = Limit, LargestRequest = 1_000_000 }, _log);
@@ -32,7 +32,7 @@ public sealed class ClientMemoryLimiterTests : IDisposable
         Assert.Null(small.ClosedFor);
         Assert.NotNull(large.ClosedFor);
         Assert.Equal(1_100_000, _memory.Held);
-        var line = Assert.Single(_log.All);
+        var line = Assert.Single(_log.Collector.GetSnapshot()).Message;
         Assert.Contains("client large: 7000000 bytes", line, StringComparison.Ordinal);
         Assert.Contains("clientMemory", line, StringComparison.Ordinal);
     }
@@ -82,18 +82,5 @@ public sealed class ClientMemoryLimiterTests : IDisposable
         public string? ClosedFor { get; private set; }
 
         public void ReleaseAndClose(string reason) => ClosedFor = reason;
-    }
-
-    private sealed class RecordingLogger : ILogger<ClientMemoryLimiter>
-    {
-        public List<string> All { get; } = [];
-
-        public IDisposable? BeginScope<TState>(TState state)
-            where TState : notnull => null;
-
-        public bool IsEnabled(LogLevel logLevel) => true;
-
-        public void Log<TState>(LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter) =>
-            All.Add(formatter(state, exception));
     }
 }

@@ -1,8 +1,8 @@
 using System.Net;
-using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using GrainKeeper.Grains.Clients;
+using Microsoft.Extensions.Time.Testing;
 
 namespace GrainKeeper.Endpoint.Tests;
 
@@ -38,7 +38,7 @@ public sealed class RefusalLogTests
     public void Frequent_cause_is_limited_for_a_minute_and_hides_no_other()
     {
         using var lines = new RecordingLoggerProvider();
-        var clock = new Clock();
+        var clock = new FakeTimeProvider();
         var log = new RefusalLog(lines.CreateLogger("test"), clock);
         for (var i = 0; i < 1_000; i++)
         {
@@ -47,7 +47,7 @@ public sealed class RefusalLogTests
 
         log.Add(IPAddress.Loopback, "no\nleader", CloseCause.Unavailable);
         log.Add(IPAddress.Loopback, "closed", CloseCause.Routine);
-        clock.Seconds += 60;
+        clock.Advance(TimeSpan.FromSeconds(60));
         log.Add(IPAddress.Loopback, "seen 0x0", CloseCause.Refused);
 
         const string Start = "client 127.0.0.1 refused:";
@@ -58,14 +58,5 @@ public sealed class RefusalLogTests
                 $"Warning: {Start} seen 0x0",
             ],
             lines.ToString().Split('\n'));
-    }
-
-    private sealed class Clock : TimeProvider
-    {
-        public long Seconds { get; set; }
-
-        public override long TimestampFrequency => 1;
-
-        public override long GetTimestamp() => Seconds;
     }
 }

@@ -140,10 +140,10 @@ public sealed class GrainDirectoryTests(GrainKeeperFixture grainKeeperFixture)
         await Directory.Register(Address(1));
         await Directory.Register(Address(1, neighbour));
         await _nodes.Client.CreateAsync($"{PathOf("somebody")}/child");
-        using var log = new LogCollector();
+        using var log = new RecordingLoggerProvider();
         await NewDirectory(_silos, log: log).UnregisterSilos([Silo(1)]);
         Assert.Equal((true, false), (await IsStoredAsync("somebody"), await IsStoredAsync(neighbour)));
-        Assert.Contains(log.Lines, line => line.EndsWith($"delete {PathOf("somebody")}: NotEmpty", StringComparison.Ordinal));
+        Assert.Contains(log.Problems, line => line.EndsWith($"delete {PathOf("somebody")}: NotEmpty", StringComparison.Ordinal));
     }
 
     [Fact]
@@ -183,7 +183,7 @@ public sealed class GrainDirectoryTests(GrainKeeperFixture grainKeeperFixture)
         Assert.Equal(address, await NewDirectory(behind).Lookup(address.GrainId));
     }
 
-    private GrainKeeperGrainDirectory NewDirectory(ClusterMembership membership, LogCollector? log = null, CancellationToken stopping = default) =>
+    private GrainKeeperGrainDirectory NewDirectory(ClusterMembership membership, RecordingLoggerProvider? log = null, CancellationToken stopping = default) =>
         new(Name, _nodes, membership, membership, () => null, log?.For<GrainKeeperGrainDirectory>() ?? NullLogger<GrainKeeperGrainDirectory>.Instance, stopping);
 
     private string PathOf(string grain) => new NodeTable(_nodes, $"directory-{NodeNameEncoder.Of(Name)}").PathOf(EntryKey.Of(Address(1, grain).GrainId));

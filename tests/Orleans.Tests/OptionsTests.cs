@@ -102,7 +102,7 @@ public sealed class OptionsTests
     [Fact]
     public async Task Client_settings_of_provider_without_servers_are_reported_as_ineffective()
     {
-        using var log = new LogCollector();
+        using var log = new RecordingLoggerProvider();
         using var host = Build(silo => silo
             .UseGrainKeeperClustering((GrainKeeperClusteringOptions o) => (o.Client.Servers, o.Client.MaxFrame) = ("localhost:1", 2_000_000))
             .AddGrainKeeperGrainStorageAsDefault((GrainKeeperGrainStorageOptions o) => o.Client.MaxFrame = 3_000_000)
@@ -110,9 +110,9 @@ public sealed class OptionsTests
             .ConfigureLogging(logging => logging.AddProvider(log)));
         var clients = host.Services.GetRequiredService<SharedClients>();
         Assert.Equal(2_000_000, clients.OfService(host.Services.OptionsOf<GrainKeeperReminderOptions>(string.Empty)).MaxRequestSize);
-        Assert.Empty(log.Lines);
+        Assert.Empty(log.Problems);
         Assert.Equal(2_000_000, clients.OfService(host.Services.OptionsOf<GrainKeeperGrainStorageOptions>("Default")).MaxRequestSize);
-        Assert.Equal("The Client settings of GrainKeeperGrainStorageOptions have no effect, because Client.Servers is empty there: change them where the servers are set", Assert.Single(log.Lines));
+        Assert.Equal("The Client settings of GrainKeeperGrainStorageOptions have no effect, because Client.Servers is empty there: change them where the servers are set", Assert.Single(log.Problems));
         await ((IAsyncDisposable)host).DisposeAsync();
     }
 

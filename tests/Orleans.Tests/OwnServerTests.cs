@@ -12,7 +12,7 @@ public sealed class OwnServerTests : IDisposable
 {
     private readonly TemporaryDirectory _directory = new();
     private readonly CertificateAuthority _authority = new("CN=shop");
-    private readonly LogCollector _log = new();
+    private readonly RecordingLoggerProvider _log = new();
     private readonly int[] _ports = LoopbackPorts.Take(6);
     private readonly List<IHost> _hosts = [];
 
@@ -39,7 +39,7 @@ public sealed class OwnServerTests : IDisposable
         var owner = (await account.WhereAsync())[^1] - '1';
         await Record.ExceptionAsync(() => _hosts[owner].StopAsync(new CancellationToken(canceled: true)));
         account = AccountOf(_hosts[(owner + 1) % 3].Services);
-        await Eventually.Is(() => _log.Lines.Count(l => l.Contains("grains move", StringComparison.Ordinal)) > 1, Log);
+        await Eventually.Is(() => _log.Problems.Count(l => l.Contains("grains move", StringComparison.Ordinal)) > 1, Log);
         await Eventually.Is(async () => await Record.ExceptionAsync(account.WhereAsync) is null, Log);
         Assert.Equal(7, await account.AddAsync(1));
         await StopAsync();
@@ -101,7 +101,7 @@ public sealed class OwnServerTests : IDisposable
             ? Task.FromException(new UnauthorizedAccessException("the call has no tenant"))
             : null;
 
-    private string Log() => string.Join('\n', _log.Lines);
+    private string Log() => string.Join('\n', _log.Problems);
 
     private ISiloBuilder UseTls(ISiloBuilder silo) => silo.UseTls(_authority.Issue("CN=shop"), tls =>
     {

@@ -208,16 +208,16 @@ public sealed class SingleActivationTests(GrainKeeperFixture grainKeeperFixture)
     {
         var registered = await RegisterAsync(1, "grain");
         await using var client = await GrainKeeperClient.ConnectAsync(grainKeeperFixture.Server.ClientOptions);
-        using var log = new LogCollector();
+        using var log = new RecordingLoggerProvider();
         var storage = NewStorage(registered.Activation, false, new ProviderNamespace(client, _nodes.RootPath, null), enforces: false, log);
         await storage.WriteStateAsync("state", registered.Address.GrainId, new GrainState<Text> { State = new Text() });
-        Assert.Empty(log.Lines);
+        Assert.Empty(log.Problems);
         foreach (var name in new[] { "first", "second" })
         {
             await storage.ClearStateAsync(name, registered.Address.GrainId, new GrainState<TransactionalStateRecord<Text>>());
         }
 
-        var warning = Assert.Single(log.Lines);
+        var warning = Assert.Single(log.Problems);
         Assert.StartsWith($"After a failure one grain can commit a transaction that another one aborts, for example {registered.Address.GrainId}: its state first", warning, StringComparison.Ordinal);
     }
 
@@ -286,7 +286,7 @@ public sealed class SingleActivationTests(GrainKeeperFixture grainKeeperFixture)
             activation, new GrainKeeperGrainDirectory("directory", nodes, _silos, _silos, () => activation, NullLogger<GrainKeeperGrainDirectory>.Instance, CancellationToken.None), NewStorage(activation, deletes, nodes));
     }
 
-    private GrainKeeperGrainStorage NewStorage(Activation activation, bool deletes, ProviderNamespace nodes, bool enforces = true, LogCollector? log = null)
+    private GrainKeeperGrainStorage NewStorage(Activation activation, bool deletes, ProviderNamespace nodes, bool enforces = true, RecordingLoggerProvider? log = null)
     {
         var options = new GrainKeeperGrainStorageOptions
         {

@@ -1,5 +1,6 @@
 using GrainKeeper.Silo.Transport;
 using Microsoft.Extensions.Logging.Abstractions;
+using Microsoft.Extensions.Time.Testing;
 
 namespace GrainKeeper.Silo.Tests;
 
@@ -7,7 +8,7 @@ namespace GrainKeeper.Silo.Tests;
 public sealed class CertificateReloaderTests : IDisposable
 {
     private readonly TemporaryDirectory _directory = new();
-    private readonly Clock _clock = new();
+    private readonly FakeTimeProvider _clock = new();
 
     public void Dispose() => _directory.Dispose();
 
@@ -33,7 +34,7 @@ public sealed class CertificateReloaderTests : IDisposable
 
         string AfterAPause()
         {
-            _clock.Seconds += CertificateReloader<string>.Pause / 1_000;
+            _clock.Advance(TimeSpan.FromSeconds(CertificateReloader<string>.Pause / 1_000));
             return renewed.Current;
         }
 
@@ -55,11 +56,11 @@ public sealed class CertificateReloaderTests : IDisposable
 
         Write("second");
         fails = true;
-        _clock.Seconds += CertificateReloader<string>.Pause / 1_000;
+        _clock.Advance(TimeSpan.FromSeconds(CertificateReloader<string>.Pause / 1_000));
         Assert.Equal("first", renewed.Current);
 
         fails = false;
-        _clock.Seconds += CertificateReloader<string>.Pause / 1_000;
+        _clock.Advance(TimeSpan.FromSeconds(CertificateReloader<string>.Pause / 1_000));
         Assert.Equal("second", renewed.Current);
     }
 
@@ -78,14 +79,5 @@ public sealed class CertificateReloaderTests : IDisposable
         {
             File.CreateSymbolicLink(_directory.Below("file"), Path.Combine("data", "file"));
         }
-    }
-
-    private sealed class Clock : TimeProvider
-    {
-        public long Seconds { get; set; }
-
-        public override long TimestampFrequency => 1;
-
-        public override long GetTimestamp() => Seconds;
     }
 }

@@ -88,7 +88,7 @@ public sealed class CertificateValidatorTests
         using var temporaryConfiguration = TemporaryConfiguration.With(string.Empty);
         var (store, trust, _) = TestCertificates.Make(temporaryConfiguration.Directory);
         using var untrusted = SelfSigned("CN=mallory\nERROR", -1, 1);
-        using var log = new RecordingLog();
+        using var log = new RecordingLoggerProvider();
         using var loggers = LoggerFactory.Create(b => b.AddProvider(log));
         var rule = ClientCertificateRule.Need;
         var certificates = ClientCertificates.Open(new ClientTlsOptions(store, "opensesame", trust, null, rule), loggers).Current;
@@ -110,23 +110,5 @@ public sealed class CertificateValidatorTests
     {
         using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         return new CertificateRequest(subject, key, HashAlgorithmName.SHA256).CreateSelfSigned(DateTimeOffset.UtcNow.AddDays(from), DateTimeOffset.UtcNow.AddDays(until));
-    }
-
-    private sealed class RecordingLog : ILoggerProvider, ILogger
-    {
-        public List<string> Lines { get; } = [];
-
-        public ILogger CreateLogger(string categoryName) => this;
-
-        public IDisposable? BeginScope<TState>(TState state)
-            where TState : notnull => null;
-
-        public bool IsEnabled(LogLevel logLevel) => true;
-
-        public void Log<TState>(LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter) => Lines.Add($"{logLevel}: {formatter(state, exception)}");
-
-        public void Dispose()
-        {
-        }
     }
 }

@@ -45,7 +45,7 @@ public sealed class SegmentReuseTests
         using var storage = Open(_files);
         Assert.Equal(Z(1, 42), storage.History.LastLogged);
         Assert.Equal(Range(1, 1, 42).Select(t => t.Zxid.Value), storage.State.Applied.Keys);
-        Assert.DoesNotContain(storage.Logger.Lines, l => l.Level >= LogLevel.Warning);
+        Assert.DoesNotContain(storage.Logged, l => l.Level >= LogLevel.Warning);
     }
 
     [Fact]
@@ -58,7 +58,7 @@ public sealed class SegmentReuseTests
         Assert.Equal(new LogInspectionItem.Torn(LastSegment, second, "a record's checksum does not match"), Assert.Single(Problems()));
         using var storage = Open(_files);
         Assert.Equal(Z(1, 41), storage.History.LastLogged);
-        Assert.Contains(storage.Logger.Lines, l => l.Level == LogLevel.Warning && l.Text.Contains("torn end", StringComparison.Ordinal));
+        Assert.Contains(storage.Logged, l => l.Level == LogLevel.Warning && l.Message.Contains("torn end", StringComparison.Ordinal));
     }
 
     [Fact]
@@ -73,7 +73,7 @@ public sealed class SegmentReuseTests
         Assert.Equal(new LogInspectionItem.Torn(LastSegment, third, "a record's checksum does not match"), Assert.Single(Problems()));
         using var storage = Open(_files);
         Assert.Equal(Z(1, 42), storage.History.LastLogged);
-        Assert.Contains(storage.Logger.Lines, l => l.Level == LogLevel.Warning && l.Text.Contains("torn end", StringComparison.Ordinal));
+        Assert.Contains(storage.Logged, l => l.Level == LogLevel.Warning && l.Message.Contains("torn end", StringComparison.Ordinal));
     }
 
     /// <summary>
@@ -88,7 +88,7 @@ public sealed class SegmentReuseTests
         using var storage = Open(_files);
 
         Assert.Equal(Z(1, 42), storage.History.LastLogged);
-        Assert.DoesNotContain(storage.Logger.Lines, l => l.Level >= LogLevel.Warning);
+        Assert.DoesNotContain(storage.Logged, l => l.Level >= LogLevel.Warning);
     }
 
     [Theory]

@@ -5,6 +5,7 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Tests.Fakes;
+using Microsoft.Extensions.Logging.Testing;
 using static GrainKeeper.Storage.Tests.Fakes.StorageHarness;
 
 namespace GrainKeeper.Storage.Tests;
@@ -83,7 +84,7 @@ public sealed class StorageDirectoryTests
         Assert.Equal(deleted[second], _files.ReadAll(StorageHarness.Path(second)));
 
         var disk = _files.LosePower(new Random(1));
-        DamagedReplicaQuarantine.SetAside(disk, Options, new Epoch(7), new CapturingLogger());
+        DamagedReplicaQuarantine.SetAside(disk, Options, new Epoch(7), new FakeLogger());
         using (var lost = Open(disk))
         {
             Assert.Equal((true, new Epoch(7)), (lost.History.IsLost, lost.History.AcceptedEpoch));
@@ -113,13 +114,13 @@ public sealed class StorageDirectoryTests
         Assert.Contains("were deleted", Assert.Throws<WrongDirectoryException>(() => Open(disk, options)).Message, StringComparison.Ordinal);
         Assert.Null(DamagedReplicaQuarantine.FindPromisedEpoch(disk, options));
 
-        DamagedReplicaQuarantine.SetAside(disk, options, new Epoch(7), new CapturingLogger());
+        DamagedReplicaQuarantine.SetAside(disk, options, new Epoch(7), new FakeLogger());
         using (var storage = Open(disk, options))
         {
             Assert.Equal((true, new Epoch(7)), (storage.History.IsLost, storage.History.AcceptedEpoch));
         }
 
-        DamagedReplicaQuarantine.AcceptLoss(_files, StorageHarness.Directory, new FakeState(), new CapturingLogger());
+        DamagedReplicaQuarantine.AcceptLoss(_files, StorageHarness.Directory, new FakeState(), new FakeLogger());
         using var accepted = Open(_files, options);
         Assert.False(accepted.History.IsLost);
     }

@@ -2,6 +2,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Log;
 using GrainKeeper.Storage.Tests.Fakes;
+using Microsoft.Extensions.Logging.Testing;
 using static GrainKeeper.Storage.Tests.Fakes.StorageHarness;
 
 namespace GrainKeeper.Storage.Tests;
@@ -19,7 +20,7 @@ public sealed class WitnessStorageTests
     {
         Assert.Contains("all other voting servers must run", Assert.Throws<EmptyWitnessException>(() => Open(_files, Witness)).Message, StringComparison.Ordinal);
 
-        DamagedReplicaQuarantine.SetAside(_files, Witness, new Epoch(7), new CapturingLogger());
+        DamagedReplicaQuarantine.SetAside(_files, Witness, new Epoch(7), new FakeLogger());
         using var storage = Open(_files, Witness);
         Assert.Equal((true, new Epoch(7)), (storage.History.IsLost, storage.History.AcceptedEpoch));
 
@@ -60,7 +61,7 @@ public sealed class WitnessStorageTests
         for (var at = 1; ; at++)
         {
             var files = new SimFileSystem();
-            DamagedReplicaQuarantine.SetAside(files, Witness, new Epoch(1), new CapturingLogger());
+            DamagedReplicaQuarantine.SetAside(files, Witness, new Epoch(1), new FakeLogger());
             using (var storage = Open(files, Witness))
             {
                 storage.WriteEpochs(4, 4);
@@ -71,7 +72,7 @@ public sealed class WitnessStorageTests
             files.InjectFault(new SimFault(at));
             try
             {
-                DamagedReplicaQuarantine.SetAside(files, Witness, new Epoch(9), new CapturingLogger());
+                DamagedReplicaQuarantine.SetAside(files, Witness, new Epoch(9), new FakeLogger());
             }
             catch (SimulatedCrashException)
             {
@@ -82,7 +83,7 @@ public sealed class WitnessStorageTests
             if (!files.FileExists(StorageHarness.Path(FileNames.Lost)) && !files.FileExists(StorageHarness.Path(FileNames.CurrentEpoch)))
             {
                 Assert.Throws<StorageCorruptException>(() => Open(files, Witness));
-                DamagedReplicaQuarantine.SetAside(files, Witness, new Epoch(9), new CapturingLogger());
+                DamagedReplicaQuarantine.SetAside(files, Witness, new Epoch(9), new FakeLogger());
             }
 
             using var after = Open(files, Witness);
@@ -103,7 +104,7 @@ public sealed class WitnessStorageTests
 
     private StorageHarness Start()
     {
-        DamagedReplicaQuarantine.SetAside(_files, Witness, new Epoch(1), new CapturingLogger());
+        DamagedReplicaQuarantine.SetAside(_files, Witness, new Epoch(1), new FakeLogger());
         var storage = Open(_files, Witness);
         storage.WriteEpochs(1, 1);
         return storage;

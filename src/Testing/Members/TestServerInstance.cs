@@ -11,7 +11,6 @@ using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Testing.Network;
 using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Orleans.Configuration;
 
@@ -23,7 +22,7 @@ internal sealed class TestServerInstance : IAsyncDisposable
     /// <summary>The polling interval while a server is not ready.</summary>
     public static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(5);
 
-    private readonly IHost _host;
+    private readonly InProcessServer _host;
     private readonly TreeHosts _trees;
     private readonly LogTail _log;
     private readonly RecordingFailureHandler _failure;
@@ -31,9 +30,9 @@ internal sealed class TestServerInstance : IAsyncDisposable
     // Never disposed of: it has no timer, and late waits must still be able to use it.
     private readonly CancellationTokenSource _ended = new();
 
-    private TestServerInstance(ServerConfiguration configuration, IHost host, LogTail log, RecordingFailureHandler failure)
+    private TestServerInstance(int id, InProcessServer host, LogTail log, RecordingFailureHandler failure)
     {
-        Id = configuration.Self.Value;
+        Id = id;
         _host = host;
         _log = log;
         _failure = failure;
@@ -51,7 +50,7 @@ internal sealed class TestServerInstance : IAsyncDisposable
     public static async Task<TestServerInstance> StartAsync(ServerConfiguration configuration, TestNetwork network, GrainKeeperTestOptions options, long ahead)
     {
         var (log, failure) = (new LogTail(), new RecordingFailureHandler());
-        var host = ServerHost.Build(configuration, new ServerHostOptions
+        var host = new InProcessServer(configuration, new ServerHostOptions
         {
             FatalErrors = failure,
             ConfigureLogging = logging =>
@@ -62,18 +61,10 @@ internal sealed class TestServerInstance : IAsyncDisposable
             ConfigureSilo = silo => network.Attach(silo.Services, configuration.Self.Value),
             ConfigureServices = services => services.PostConfigure<GrainTypeOptions>(HostOwnGrainsOnly),
         });
-        var member = new TestServerInstance(configuration, host, log, failure);
+        var member = new TestServerInstance(configuration.Self.Value, host, log, failure);
         member.AdvanceClock(ahead);
-        try
-        {
-            await host.StartAsync().ConfigureAwait(false);
-            return member;
-        }
-        catch
-        {
-            await member.DisposeAsync().ConfigureAwait(false);
-            throw;
-        }
+        await host.StartAsync().ConfigureAwait(false);
+        return member;
     }
 
     /// <summary>Returns the server's replica of a tree; null if it has none.</summary>
@@ -102,23 +93,13 @@ internal sealed class TestServerInstance : IAsyncDisposable
     {
         await _ended.CancelAsync().ConfigureAwait(false);
         await _host.StopAsync().ConfigureAwait(false);
-        await ((IAsyncDisposable)_host).DisposeAsync().ConfigureAwait(false);
     }
 
     /// <summary>Ends the server without a shutdown.</summary>
     public async ValueTask DisposeAsync()
     {
         await _ended.CancelAsync().ConfigureAwait(false);
-        try
-        {
-            await _host.StopAsync(new CancellationToken(canceled: true)).ConfigureAwait(false);
-        }
-        catch (InvalidOperationException)
-        {
-            // A silo that failed early in its start cannot be stopped.
-        }
-
-        await ((IAsyncDisposable)_host).DisposeAsync().ConfigureAwait(false);
+        await _host.DisposeAsync().ConfigureAwait(false);
     }
 
     public override string ToString() =>

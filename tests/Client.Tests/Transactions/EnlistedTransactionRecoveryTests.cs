@@ -1,8 +1,8 @@
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Transactions;
-using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
+using Microsoft.Extensions.Logging.Testing;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
@@ -67,15 +67,15 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         await EndAsync(client, isCommitted: false);
         var (first, second) = (Guid.NewGuid() + "/1", Guid.NewGuid() + "/77");
         var database = new FakeDatabase { Prepared = [first, "gk:other:1"] };
-        var logger = new RecordingLogger();
+        var logger = new FakeLogger();
         var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, logger);
         await recovery.RecoverAsync(database, [], default);
         await recovery.RecoverAsync(database, [], default);
-        Assert.Contains(first, Assert.Single(logger.Lines), StringComparison.Ordinal);
+        Assert.Contains(first, Assert.Single(logger.Collector.GetSnapshot()).Message, StringComparison.Ordinal);
         database.Prepared = [first, second];
         await recovery.RecoverAsync(database, [], default);
-        Assert.Equal(2, logger.Lines.Count);
-        Assert.Contains($": {second}.", logger.Lines[1], StringComparison.Ordinal);
+        Assert.Equal(2, logger.Collector.Count);
+        Assert.Contains($": {second}.", logger.LatestRecord.Message, StringComparison.Ordinal);
         Assert.Empty(database.Calls);
     }
 
@@ -102,10 +102,10 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var id = await EndAsync(client, isCommitted: true);
         await client.EnlistedTransactions.DeleteAsync(id, -1, default);
         var database = new FakeDatabase { Prepared = [id + "/2"] };
-        var logger = new RecordingLogger();
+        var logger = new FakeLogger();
         await new EnlistedTransactionRecovery(client, Replica.Clock, logger).RecoverAsync(database, [], default);
         Assert.Equal([$"roll back {id}/2"], database.Calls);
-        Assert.Contains($"{id} was rolled back in db1/orders, because it has no record", Assert.Single(logger.Lines), StringComparison.Ordinal);
+        Assert.Contains($"{id} was rolled back in db1/orders, because it has no record", Assert.Single(logger.Collector.GetSnapshot()).Message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -260,18 +260,6 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         Assert.True(!isCommitted || (await client.MultiAsync(EnlistedTransactionStore.Commit(id, _record))).Succeeded);
         Assert.Equal(isCommitted ? EnlistedTransactionState.Committed : EnlistedTransactionState.Aborted, await store.EndAsync(id, default));
         return id;
-    }
-
-    private sealed class RecordingLogger : ILogger
-    {
-        public List<string> Lines { get; } = [];
-
-        public IDisposable? BeginScope<TState>(TState state)
-            where TState : notnull => null;
-
-        public bool IsEnabled(LogLevel logLevel) => true;
-
-        public void Log<TState>(LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter) => Lines.Add(formatter(state, exception));
     }
 
     private sealed class FakeDatabase : IRecoverableDatabase

@@ -1,4 +1,3 @@
-using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts;
@@ -106,17 +105,12 @@ internal static class Ensemble
     public static Task<GrainKeeperClient> ConnectAsync(
         this MiniCluster cluster, IEnumerable<int> servers, string tree = TreeName.Root, int sessionTimeout = 30_000, int timeout = TimeoutMilliseconds, int writesInFlight = 128, ReadConsistency consistency = ReadConsistency.Sequential)
     {
-        var configuration = cluster.ConfigurationOf(cluster.Ids.First());
-        var gateways = servers.Select(id => configuration.Servers.Single(s => s.Id.Value == id).GatewayPort);
-        return GrainKeeperClient.ConnectAsync(new GrainKeeperClientOptions
+        return GrainKeeperClient.ConnectAsync(cluster.ClientOf([.. servers]) with
         {
-            Servers = ConnectString.Parse(string.Join(',', gateways.Select(p => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{p}")))),
-            ClusterId = configuration.ClusterId,
             Tree = tree,
             SessionTimeout = TimeSpan.FromMilliseconds(sessionTimeout),
             AttemptTimeout = TimeSpan.FromMilliseconds(Math.Min(timeout, 10_000)),
             ConnectTimeout = TimeSpan.FromMilliseconds(timeout),
-            QueueTimeout = TimeSpan.FromMilliseconds(3 * TimeoutMilliseconds),
             MaxWritesInFlight = writesInFlight,
             ReadConsistency = consistency,
         });

@@ -1,9 +1,8 @@
 using GrainKeeper.Cluster.Tests.Hosting;
-using Xunit.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
-public sealed class LeaderDeathTests(ITestOutputHelper output)
+public sealed class LeaderDeathTests
 {
     [Theory]
     [InlineData(3)]
@@ -26,7 +25,6 @@ public sealed class LeaderDeathTests(ITestOutputHelper output)
         Assert.Equal(successor, await cluster.WaitForLeaderAsync());
         await continuousWriters.StopAsync();
         await AssertNothingLostAsync(cluster, continuousWriters);
-        output.WriteLine($"{servers} servers: {continuousWriters.Acknowledged.Count} writes acknowledged, {continuousWriters.UnknownOutcomes} unknown, longest gap {continuousWriters.LongestGap.TotalMilliseconds:F0} ms");
     }
 
     [Fact]
@@ -54,11 +52,12 @@ public sealed class LeaderDeathTests(ITestOutputHelper output)
     private static async Task AssertNothingLostAsync(MiniCluster cluster, ContinuousWriters continuousWriters)
     {
         await cluster.WaitUntilSynchronizedAsync();
+        await continuousWriters.AssertAllWritesOnAsync(cluster.Ids);
+        continuousWriters.AssertOnlyConnectionLosses();
         string[]? first = null;
         foreach (var id in cluster.Ids)
         {
-            var names = await cluster.ChildrenAsync(id, ContinuousWriters.Parent);
-            Assert.Empty(continuousWriters.Acknowledged.Except(names));
+            var names = await cluster.ChildrenAsync(id, "/");
             first ??= names;
             Assert.Equal(first, names);
         }

@@ -9,7 +9,12 @@ public sealed class RestartTests
     [Fact]
     public async Task Data_sessions_and_ephemeral_nodes_survive_a_restart_of_all_servers()
     {
-        await using var cluster = await Ensemble.StartAsync(3, c => c with { Replica = c.Replica with { TickTime = 500, MaxSessionTimeout = 30_000 } });
+        var port = LoopbackPorts.Take();
+        await using var cluster = await Ensemble.StartAsync(3, c => c with
+        {
+            Replica = c.Replica with { TickTime = 500, MaxSessionTimeout = 30_000 },
+            Clients = c.Clients with { ClientPort = c.Self.Value == 1 ? port : null, ClientAddress = "127.0.0.1" },
+        });
         await cluster.WaitForLeaderAsync();
         await using var client = await cluster.ConnectAsync(cluster.Ids, sessionTimeout: 30_000);
         await client.CreateAsync("/data", "0"u8.ToArray());
@@ -24,11 +29,12 @@ public sealed class RestartTests
         var epoch = (await cluster.StatusAsync())[0].CurrentEpoch;
         var session = client.SessionId;
         await client.CreateAsync("/abandoned");
-        var abandoned = 0L;
+        AbandonedSession? abandoned = null;
         await Eventually.Is(
-            async () => 0 != (abandoned =
-                await AbandonedSession.TryMakeAsync(cluster[1], $"/abandoned/{Guid.NewGuid()}", timeout: 2_000)),
+            async () => null != (abandoned =
+                await AbandonedSession.TryMakeAsync(port, $"/abandoned/{Guid.NewGuid()}", TimeSpan.FromSeconds(2))),
             () => cluster.Describe());
+        abandoned!.Dispose();
 
         await Task.WhenAll(cluster.Ids.Select(cluster.KillAsync));
         Assert.Empty(cluster.Running);
@@ -45,7 +51,7 @@ public sealed class RestartTests
         Assert.Equal("/job-0000000004", (await client.CreateAsync("/job-", mode: CreateMode.PersistentSequential)).Path);
 
         // The session timeout restarts with the new leader. A client that does not reconnect within it loses its session and its ephemeral nodes.
-        Assert.NotEqual(session, abandoned);
+        Assert.NotEqual(session, abandoned.Id);
         await Eventually.Is(
             async () => await client.ExistsAsync("/abandoned") is { NumChildren: 0 }, () => cluster.Describe());
         Assert.NotNull(await client.ExistsAsync("/mine"));

@@ -1,10 +1,9 @@
 using GrainKeeper.Client;
 using GrainKeeper.Core.Jute;
-using Xunit.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
-public sealed class ShutdownTests(ITestOutputHelper output)
+public sealed class ShutdownTests
 {
     [Fact]
     public async Task Leader_notifies_its_followers_before_shutdown_and_sessions_survive()
@@ -22,7 +21,6 @@ public sealed class ShutdownTests(ITestOutputHelper output)
         Assert.NotEqual(leader, successor);
         await continuousWriters.WaitForWritesAsync(100);
         await continuousWriters.StopAsync();
-        output.WriteLine($"longest time without a write: {continuousWriters.LongestGap.TotalMilliseconds:F0} ms; {continuousWriters.UnknownOutcomes} writes unknown");
 
         // The leader announces its shutdown, so that the followers do not have to detect it by a timeout or a broken connection.
         Assert.All(cluster.Running, s => Assert.True(s.Log.Contains("the server is shutting down"), s.Log.ToString()));
@@ -33,7 +31,8 @@ public sealed class ShutdownTests(ITestOutputHelper output)
         await cluster.StartAsync(leader);
         Assert.Equal(successor, await cluster.WaitForLeaderAsync());
         await cluster.WaitUntilSynchronizedAsync();
-        Assert.Empty(continuousWriters.Acknowledged.Except(await cluster.ChildrenAsync(leader, ContinuousWriters.Parent)));
+        await continuousWriters.AssertAllWritesOnAsync([leader]);
+        continuousWriters.AssertOnlyConnectionLosses();
     }
 
     [Fact]
@@ -46,12 +45,12 @@ public sealed class ShutdownTests(ITestOutputHelper output)
         var before = await cluster[leader].StatusAsync();
         await using var client = await cluster.ConnectAsync(follower);
         await client.CreateAsync("/mine", mode: CreateMode.Ephemeral);
-        await using var continuousWriters = await ContinuousWriters.StartAsync(cluster, 2, staying);
+        await using var continuousWriters = await ContinuousWriters.StartAsync(cluster, 2, cluster.ClientOf(staying));
         await continuousWriters.WaitForWritesAsync(50);
 
         await cluster.StopAsync(follower);
         await continuousWriters.WaitForWritesAsync(50);
-        Assert.Equal(0, continuousWriters.UnknownOutcomes);
+        Assert.Equal("none", continuousWriters.Failures);
         Assert.Equal(leader, await cluster.WaitForLeaderAsync());
         var after = await cluster[leader].StatusAsync();
         Assert.Equal((before.CurrentEpoch, before.Round), (after.CurrentEpoch, after.Round));
@@ -59,6 +58,6 @@ public sealed class ShutdownTests(ITestOutputHelper output)
         await cluster.StartAsync(follower);
         await Eventually.Is(() => client.State == ClientState.Connected, () => $"{client.State}\n{cluster.Describe()}", Ensemble.TimeoutMilliseconds);
         Assert.Equal(client.SessionId, (await client.ExistsAsync("/mine"))!.Value.EphemeralOwner);
-        Assert.Equal(0, continuousWriters.UnknownOutcomes);
+        Assert.Equal("none", continuousWriters.Failures);
     }
 }

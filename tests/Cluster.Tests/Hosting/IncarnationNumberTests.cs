@@ -1,5 +1,6 @@
 using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Silo.Membership;
+using Microsoft.Extensions.Time.Testing;
 
 namespace GrainKeeper.Cluster.Tests.Hosting;
 
@@ -20,7 +21,7 @@ public sealed class IncarnationNumberTests : IDisposable
     [Fact]
     public void Silo_generations_increase_despite_clock_changes()
     {
-        var generations = Clocks.Select(c => GenerationFile.Next(_directory, new FixedTimeProvider(c))).ToList();
+        var generations = Clocks.Select(c => GenerationFile.Next(_directory, new FakeTimeProvider(c))).ToList();
         AssertGrow([0, .. generations.Select(g => (long)g)]);
 
         // This is Orleans' own generation for that time, so that a server of an earlier version can continue from it.
@@ -41,9 +42,4 @@ public sealed class IncarnationNumberTests : IDisposable
         Assert.InRange(IncarnationFile.Next(_directory, 1_000, atLeast: 5_000_000), 5_000_001, long.MaxValue);
 
     private static void AssertGrow(IReadOnlyList<long> numbers) => Assert.All(numbers.Zip(numbers.Skip(1)), n => Assert.True(n.First < n.Second, $"{n.Second} follows {n.First}"));
-
-    private sealed class FixedTimeProvider(DateTimeOffset now) : TimeProvider
-    {
-        public override DateTimeOffset GetUtcNow() => now;
-    }
 }

@@ -1,11 +1,13 @@
 using System.Collections.Concurrent;
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Client;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Testing.Members;
 using GrainKeeper.Testing.Network;
 using Orleans.Hosting;
 
@@ -15,10 +17,10 @@ namespace GrainKeeper.Cluster.Tests.Hosting;
 /// An ensemble in the test process. It consists of real silos with the product's hosting, membership and handshakes. Unless a test needs only the
 /// membership, each silo also has replicas with their own data on disk. The servers communicate over loopback connections, which tests can interrupt.
 /// </summary>
-internal sealed class MiniCluster : IAsyncDisposable
+internal sealed class MiniCluster : ITestEnsemble, IAsyncDisposable
 {
     private readonly SortedDictionary<int, MiniServer> _running = [];
-    private readonly TemporaryDirectory _directory = new();
+    private readonly TestFolder _directory = new();
     private readonly Func<ServerConfiguration, ServerConfiguration> _change;
     private readonly List<ServerEntry> _entries = [];
     private readonly bool _withGrains;
@@ -72,6 +74,23 @@ internal sealed class MiniCluster : IAsyncDisposable
 
     public IEnumerable<int> Ids => _entries.Select(e => e.Id.Value);
 
+    public string Tails => string.Join(Environment.NewLine, Running.Select(s => $"--- {s.Id}\n{s.Log}"));
+
+    public GrainKeeperClientOptions ClientOf(params int[] servers)
+    {
+        var configuration = ConfigurationOf(Ids.First());
+        var gateways = servers.Select(id => configuration.Servers.Single(s => s.Id.Value == id).GatewayPort);
+        return new GrainKeeperClientOptions
+        {
+            Servers = ConnectString.Parse(string.Join(',', gateways.Select(port => $"127.0.0.1:{port}"))),
+            ClusterId = configuration.ClusterId,
+            SessionTimeout = TimeSpan.FromSeconds(30),
+            AttemptTimeout = TimeSpan.FromSeconds(10),
+            ConnectTimeout = TimeSpan.FromMinutes(1),
+            QueueTimeout = TimeSpan.FromMinutes(3),
+        };
+    }
+
     public async Task StartAsync(params int[] ids)
     {
         var starting = ids.Select(id => MiniServer.StartAsync(ConfigurationOf(id), Network, _withGrains, FatalErrors, _configureSilo)).ToArray();
@@ -116,8 +135,8 @@ internal sealed class MiniCluster : IAsyncDisposable
         Self = new ServerId(id),
         Servers = _entries,
         ClusterId = "members",
-        DataDirectory = _directory.Below($"{id}"),
-        LogDirectory = _directory.Below($"{id}"),
+        DataDirectory = Path.Combine(_directory.Path, $"{id}"),
+        LogDirectory = Path.Combine(_directory.Path, $"{id}"),
         Secret = Secret,
 
         // The timeout is long, so that leaders do not change when the whole process pauses for some seconds. The death of a server is detected at once by its closed connections.

@@ -7,9 +7,9 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Testing.Members;
 using GrainKeeper.Testing.Network;
 using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Orleans;
 using Orleans.Hosting;
@@ -20,9 +20,9 @@ namespace GrainKeeper.Cluster.Tests.Hosting;
 /// <summary>One running server of a <see cref="MiniCluster"/>.</summary>
 internal sealed class MiniServer
 {
-    private readonly IHost _host;
+    private readonly InProcessServer _host;
 
-    private MiniServer(ServerConfiguration configuration, IHost host, RecordingLoggerProvider log)
+    private MiniServer(ServerConfiguration configuration, InProcessServer host, RecordingLoggerProvider log)
     {
         Configuration = configuration;
         _host = host;
@@ -53,7 +53,7 @@ internal sealed class MiniServer
     public static async Task<MiniServer> StartAsync(ServerConfiguration configuration, TestNetwork network, bool withGrains, ConcurrentQueue<string> fatalErrors, Action<ISiloBuilder>? configureSilo = null)
     {
         var log = new RecordingLoggerProvider();
-        var host = ServerHost.Build(configuration, new ServerHostOptions
+        var host = new InProcessServer(configuration, new ServerHostOptions
         {
             WithGrains = withGrains,
             FatalErrors = new FatalErrorRecorder(fatalErrors),
@@ -72,25 +72,8 @@ internal sealed class MiniServer
             },
         });
         var server = new MiniServer(configuration, host, log);
-        try
-        {
-            await host.StartAsync();
-            return server;
-        }
-        catch
-        {
-            try
-            {
-                await host.StopAsync(new CancellationToken(canceled: true));
-            }
-            catch (InvalidOperationException)
-            {
-                // A silo that failed early during its start cannot be stopped.
-            }
-
-            await ((IAsyncDisposable)host).DisposeAsync();
-            throw;
-        }
+        await host.StartAsync();
+        return server;
     }
 
     public IPlacementProbeGrain GetPlacementProbe(int server, string tree = "root") => Grains.GetGrain<IPlacementProbeGrain>(ServerGrainKey.Format(tree, new ServerId(server)));
@@ -122,15 +105,7 @@ internal sealed class MiniServer
     public bool HasReportedUp(MiniServer peer) =>
         IsConnectedTo(peer.Id) && (peer == this || Changes.LastOrDefault(c => c.Change.Peer.Value == peer.Id) is { Up: true } last && last.Change.Generation == peer.Generation);
 
-    public async Task StopAsync()
-    {
-        await _host.StopAsync();
-        await ((IAsyncDisposable)_host).DisposeAsync();
-    }
+    public Task StopAsync() => _host.StopAsync();
 
-    public async Task AbortAsync()
-    {
-        await _host.StopAsync(new CancellationToken(canceled: true));
-        await ((IAsyncDisposable)_host).DisposeAsync();
-    }
+    public Task AbortAsync() => _host.DisposeAsync().AsTask();
 }

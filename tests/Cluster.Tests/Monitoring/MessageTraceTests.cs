@@ -1,13 +1,14 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Hosting;
+using Microsoft.Extensions.Time.Testing;
 
 namespace GrainKeeper.Cluster.Tests.Monitoring;
 
 /// <summary>Tests the message trace, which samples messages only while a user watches them.</summary>
 public sealed class MessageTraceTests
 {
-    private readonly ManualTimeProvider _time = new();
+    private readonly FakeTimeProvider _time = new();
     private readonly MessageTrace _trace;
 
     public MessageTraceTests() => _trace = new MessageTrace(_time);
@@ -19,9 +20,9 @@ public sealed class MessageTraceTests
         var begun = _trace.Read(-1);
         Assert.Equal((0, 0), (begun.Events.Length, begun.Last));
         Receive(1);
-        _time.Now += TimeSpan.FromSeconds(9);
+        _time.Advance(TimeSpan.FromSeconds(9));
         Assert.Equal(["ACK 0x1"], _trace.Read(begun.Last).Events.Select(e => e.What));
-        _time.Now += TimeSpan.FromSeconds(11);
+        _time.Advance(TimeSpan.FromSeconds(11));
         Receive(2);
         Assert.False(_trace.IsEnabled);
         Assert.Empty(_trace.Read(1).Events);
@@ -47,7 +48,7 @@ public sealed class MessageTraceTests
         for (var i = 0; i < 1_000; i++)
         {
             Receive(i);
-            _time.Now += TimeSpan.FromMilliseconds(1);
+            _time.Advance(TimeSpan.FromMilliseconds(1));
         }
 
         var seen = _trace.Read(0);
@@ -56,15 +57,4 @@ public sealed class MessageTraceTests
     }
 
     private void Receive(long zxid) => _trace.Received("root", new ServerId(1), new ServerId(2), new ZabMessage.Ack(new Zxid(zxid)), isFromLeader: false, isWithObserver: false);
-
-    private sealed class ManualTimeProvider : TimeProvider
-    {
-        public DateTimeOffset Now { get; set; } = DateTimeOffset.UnixEpoch.AddDays(20_000);
-
-        public override long TimestampFrequency => TimeSpan.TicksPerSecond;
-
-        public override DateTimeOffset GetUtcNow() => Now;
-
-        public override long GetTimestamp() => Now.UtcTicks;
-    }
 }

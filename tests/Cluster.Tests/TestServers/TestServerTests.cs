@@ -1,6 +1,5 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Testing;
 
@@ -52,7 +51,7 @@ public sealed class TestServerTests(GrainKeeperTestServer keeper) : IClassFixtur
         await using var client = await keeper.ConnectAsync();
         await client.CreateAsync("/hour", mode: CreateMode.PersistentTtl, timeToLive: TimeSpan.FromHours(1));
         await client.CreateAsync("/here", mode: CreateMode.Ephemeral);
-        await AbandonedSession.MakeAsync(keeper.Port, "/away", timeout: 30_000);
+        (await AbandonedSession.TryMakeAsync(keeper.Port, "/away", TimeSpan.FromSeconds(30)))!.Dispose();
 
         await keeper.AdvanceClockAsync(TimeSpan.FromMinutes(31));
         await client.CreateAsync("/later", mode: CreateMode.PersistentTtl, timeToLive: TimeSpan.FromHours(1));

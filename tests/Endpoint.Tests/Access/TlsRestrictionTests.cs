@@ -11,6 +11,7 @@ using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.Time.Testing;
 
 namespace GrainKeeper.Endpoint.Tests.Access;
 
@@ -21,7 +22,7 @@ public sealed class TlsRestrictionTests : IDisposable
 
     private readonly TemporaryDirectory _directory = new();
     private readonly CertificateAuthority _authority = new("CN=authority");
-    private readonly Clock _clock = new();
+    private readonly FakeTimeProvider _clock = new(DateTimeOffset.UtcNow);
 
     public void Dispose()
     {
@@ -35,7 +36,7 @@ public sealed class TlsRestrictionTests : IDisposable
         const TlsCipherSuite Permitted = TlsCipherSuite.TLS_AES_128_GCM_SHA256;
         using var valid = _authority.Issue("CN=valid");
         using var revoked = _authority.Issue("CN=revoked");
-        var trust = Write("trust.pem", _authority.Pem + _authority.Revoke(_clock.Now, revoked));
+        var trust = Write("trust.pem", _authority.Pem + _authority.Revoke(_clock.GetUtcNow(), revoked));
         var own = Write("own.pem", _authority.IssuePem("CN=localhost"));
         var tls = new ClientTlsOptions(own, null, trust, null, ClientCertificateRule.Need)
         {
@@ -65,7 +66,7 @@ public sealed class TlsRestrictionTests : IDisposable
         using var client = between.Issue("CN=client");
         using var sent = new X509Chain { ChainPolicy = { ExtraStore = { middle } } };
         Assert.Null(Trust().Validate(client, sent));
-        Assert.Equal("CN=between is revoked", Trust(_authority.Revoke(_clock.Now, middle)).Validate(client, sent));
+        Assert.Equal("CN=between is revoked", Trust(_authority.Revoke(_clock.GetUtcNow(), middle)).Validate(client, sent));
     }
 
     [Fact]
@@ -74,8 +75,8 @@ public sealed class TlsRestrictionTests : IDisposable
         using var client = _authority.Issue("CN=client");
         Assert.Equal(
             "it is unknown whether CN=client is revoked: the trust store has no current list for it",
-            Trust(_authority.Revoke(_clock.Now.AddDays(-2))).Validate(client, null));
-        Assert.Throws<CryptographicException>(() => Trust(_authority.Revoke(_clock.Now)[..100]));
+            Trust(_authority.Revoke(_clock.GetUtcNow().AddDays(-2))).Validate(client, null));
+        Assert.Throws<CryptographicException>(() => Trust(_authority.Revoke(_clock.GetUtcNow())[..100]));
     }
 
     [Fact]
@@ -100,23 +101,23 @@ public sealed class TlsRestrictionTests : IDisposable
         Assert.NotNull(trust.Validate(forged, null));
         Assert.Equal(0, requests);
         Assert.Contains("cannot be read", After(published), StringComparison.Ordinal);
-        Assert.EndsWith("has not signed the list", After(stranger.Revoke(_clock.Now)), StringComparison.Ordinal);
-        var empty = _authority.Revoke(_clock.Now);
+        Assert.EndsWith("has not signed the list", After(stranger.Revoke(_clock.GetUtcNow())), StringComparison.Ordinal);
+        var empty = _authority.Revoke(_clock.GetUtcNow());
         Assert.Null(After(empty));
         Assert.Null(After("an outage"));
-        Assert.Equal("CN=client is revoked", After(_authority.Revoke(_clock.Now, client)));
+        Assert.Equal("CN=client is revoked", After(_authority.Revoke(_clock.GetUtcNow(), client)));
         Assert.Equal("CN=client is revoked", After(empty));
         Assert.Equal((null, 6), (trust.Validate(other, null), requests));
         Assert.Empty(trust.Downloads.FindOverdue());
-        _clock.Now += TimeSpan.FromHours(20);
+        _clock.Advance(TimeSpan.FromHours(20));
         Assert.Equal((url, 7), (Assert.Single(trust.Downloads.FindOverdue()).Address, requests));
-        _clock.Now += TimeSpan.FromHours(4);
+        _clock.Advance(TimeSpan.FromHours(4));
         Assert.Contains("the list has expired", trust.Validate(other, null), StringComparison.Ordinal);
 
         string? After(string list)
         {
             published = list;
-            _clock.Now += RevocationListCache.Interval;
+            _clock.Advance(RevocationListCache.Interval);
             return trust.Validate(client, null);
         }
     }
@@ -156,16 +157,5 @@ public sealed class TlsRestrictionTests : IDisposable
     {
         File.WriteAllText(_directory.Below(name), content);
         return _directory.Below(name);
-    }
-
-    private sealed class Clock : TimeProvider
-    {
-        public DateTimeOffset Now { get; set; } = DateTimeOffset.UtcNow;
-
-        public override long TimestampFrequency => TimeSpan.TicksPerSecond;
-
-        public override DateTimeOffset GetUtcNow() => Now;
-
-        public override long GetTimestamp() => Now.UtcTicks;
     }
 }

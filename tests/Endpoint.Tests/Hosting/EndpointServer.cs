@@ -1,12 +1,11 @@
 using System.Collections.Frozen;
 using System.Text;
-using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Testing.Members;
 using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Endpoint.Tests.Hosting;
@@ -15,14 +14,14 @@ namespace GrainKeeper.Endpoint.Tests.Hosting;
 internal sealed class EndpointServer : IAsyncDisposable
 {
     private const int StartTimeout = 60_000;
-    private readonly IHost _host;
-    private readonly string _directory;
+    private readonly InProcessServer _host;
+    private readonly TestFolder _folder;
 
-    private EndpointServer(IHost host, string directory, int port, int? securePort, int gatewayPort)
+    private EndpointServer(InProcessServer host, TestFolder folder, int port, int? securePort, int gatewayPort)
     {
         GatewayPort = gatewayPort;
         _host = host;
-        _directory = directory;
+        _folder = folder;
         Port = port;
         SecurePort = securePort ?? 0;
     }
@@ -44,7 +43,8 @@ internal sealed class EndpointServer : IAsyncDisposable
         Func<ReplicaOptions, ReplicaOptions>? replica = null,
         Func<ServerConfiguration, ServerConfiguration>? change = null)
     {
-        var directory = Directory.CreateTempSubdirectory("gk-endpoint-").FullName;
+        var folder = new TestFolder();
+        var directory = Path.Combine(folder.Path, "1");
         var settings = new ClientSettings
         {
             ClientPort = LoopbackPorts.Take(),
@@ -68,13 +68,14 @@ internal sealed class EndpointServer : IAsyncDisposable
             Clients = settings,
         };
         configuration = change?.Invoke(configuration) ?? configuration;
-        var host = ServerHost.Build(configuration, new ServerHostOptions
+        var host = new InProcessServer(configuration, new ServerHostOptions
         {
             LogLevel = LogLevel.Warning,
             WithAdministration = settings.AdminPort is not null,
             ConfigureLogging = logging => logging.AddProvider(new RecordingLoggerProvider()),
         });
-        var server = new EndpointServer(host, directory, settings.ClientPort!.Value, settings.SecureClientPort, configuration.SelfEntry.GatewayPort);
+        var server = new EndpointServer(
+            host, folder, settings.ClientPort!.Value, settings.SecureClientPort, configuration.SelfEntry.GatewayPort);
         try
         {
             await host.StartAsync();
@@ -91,8 +92,7 @@ internal sealed class EndpointServer : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await _host.StopAsync();
-        await ((IAsyncDisposable)_host).DisposeAsync();
-        Directory.Delete(_directory, recursive: true);
+        _folder.Dispose();
     }
 
     private async Task ServesAsync()

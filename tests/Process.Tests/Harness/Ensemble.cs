@@ -5,7 +5,7 @@ using GrainKeeper.Client;
 namespace GrainKeeper.Process.Tests.Harness;
 
 /// <summary>An ensemble of real server processes with data in a temporary directory. The settings are the defaults, except that the admin port is disabled.</summary>
-internal sealed class Ensemble : IAsyncDisposable
+internal sealed class Ensemble : ITestEnsemble, IAsyncDisposable
 {
     private const int PortsPerServer = 5;
     private readonly int _first;
@@ -72,6 +72,9 @@ internal sealed class Ensemble : IAsyncDisposable
     public int GatewayPort(int server) => SiloPort(server) + 1;
 
     public int ClientPort(int server) => SiloPort(server) + 2;
+
+    /// <summary>Returns a free port, for tests that enable the admin port.</summary>
+    public int AdminPort(int server) => SiloPort(server) + 4;
 
     public string DataOf(int server) => Path.Combine(Root, server.ToString(CultureInfo.InvariantCulture));
 

@@ -6,6 +6,7 @@ using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Log;
 using GrainKeeper.Storage.Snapshots;
+using Microsoft.Extensions.Logging.Testing;
 
 namespace GrainKeeper.Storage.Tests.Fakes;
 
@@ -18,7 +19,7 @@ internal sealed class StorageHarness : IDisposable
     private readonly string _directory;
     private long _token;
 
-    private StorageHarness(IFileSystem files, StorageOptions options, FakeState state, CapturingLogger logger, bool spares)
+    private StorageHarness(IFileSystem files, StorageOptions options, FakeState state, FakeLogger logger, bool spares)
     {
         Files = files;
         State = state;
@@ -43,7 +44,9 @@ internal sealed class StorageHarness : IDisposable
 
     public FakeState State { get; }
 
-    public CapturingLogger Logger { get; }
+    public FakeLogger Logger { get; }
+
+    public IReadOnlyList<FakeLogRecord> Logged => Logger.Collector.GetSnapshot();
 
     public RecoveryResult Recovered { get; }
 
@@ -64,7 +67,7 @@ internal sealed class StorageHarness : IDisposable
     };
 
     public static StorageHarness Open(IFileSystem files, StorageOptions? options = null, bool spares = false) =>
-        new(files, options ?? Options, new FakeState(), new CapturingLogger(), spares);
+        new(files, options ?? Options, new FakeState(), new FakeLogger(), spares);
 
     public static Zxid Z(int epoch, uint counter) => Zxid.Of(new Epoch(epoch), counter);
 

@@ -6,9 +6,9 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Testing.Members;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 using Orleans.Configuration;
@@ -24,10 +24,10 @@ public sealed class TestSilo : IAsyncDisposable
     /// <summary>The administrator's credentials, for <c>--auth</c>.</summary>
     public const string Administrator = "digest:super:password";
 
-    private readonly TemporaryDirectory _data = new();
+    private readonly TestFolder _data = new();
     private readonly bool _orleansClientsOnly;
     private ServerConfiguration _configuration;
-    private IHost? _host;
+    private InProcessServer? _host;
 
     private TestSilo(int port, bool ttlNodes, int? clientPort, ClientTlsOptions? tls, bool orleansClientsOnly)
     {
@@ -38,8 +38,8 @@ public sealed class TestSilo : IAsyncDisposable
             Self = new ServerId(1),
             Servers = [new ServerEntry(new ServerId(1), "localhost", port, port + 1), new ServerEntry(new ServerId(2), "localhost", port + 2, port + 3, MemberRole.Observer)],
             ClusterId = Cluster,
-            DataDirectory = _data.Path,
-            LogDirectory = _data.Path,
+            DataDirectory = Root,
+            LogDirectory = Root,
             Secret = replica.Secret,
             Replica = replica,
             Clients = new ClientSettings { AdminPort = null, ClientPort = clientPort, ClientAddress = "127.0.0.1", SecureClientPort = tls is null ? null : LoopbackPorts.Take(), SecureClientAddress = "127.0.0.1", Tls = tls },
@@ -56,10 +56,12 @@ public sealed class TestSilo : IAsyncDisposable
     public int SecureClientPort => _configuration.Clients.SecureClientPort ?? 0;
 
     /// <summary>The directory in which it stores its trees.</summary>
-    public string DataDirectory => Path.Combine(_data.Path, "trees");
+    public string DataDirectory => Path.Combine(Root, "trees");
 
     /// <summary>The services of the running server.</summary>
     public IServiceProvider Services => _host!.Services;
+
+    private string Root => Path.Combine(_data.Path, "1");
 
     /// <summary>The default options of its clients.</summary>
     public GrainKeeperClientOptions ClientOptions => new()
@@ -84,7 +86,7 @@ public sealed class TestSilo : IAsyncDisposable
         try
         {
             silo._configuration = change?.Invoke(silo._configuration) ?? silo._configuration;
-            await (fill?.Invoke(silo._data.Path) ?? Task.CompletedTask);
+            await (fill?.Invoke(Directory.CreateDirectory(silo.Root).FullName) ?? Task.CompletedTask);
             await silo.StartAsync();
             return silo;
         }
@@ -99,7 +101,7 @@ public sealed class TestSilo : IAsyncDisposable
     /// <param name="isStandby">Whether it is a standby, which has a leader but serves no sessions.</param>
     public async Task StartAsync(bool isStandby = false)
     {
-        _host = ServerHost.Build(_configuration, new ServerHostOptions
+        _host = new InProcessServer(_configuration, new ServerHostOptions
         {
             LogLevel = LogLevel.Warning,
             WithAdministration = _configuration.Clients.AdminPort is not null,
@@ -131,25 +133,12 @@ public sealed class TestSilo : IAsyncDisposable
     public string[] Address(params string[] args) => ["--server", $"localhost:{GatewayPort}", "--cluster", Cluster, .. args];
 
     /// <summary>Stops the server gracefully.</summary>
-    public Task StopAsync() => StopAsync(CancellationToken.None);
-
-    private async Task StopAsync(CancellationToken timeout)
-    {
-        if (_host is null)
-        {
-            return;
-        }
-
-        await _host.StopAsync(timeout);
-        await ((IAsyncDisposable)_host).DisposeAsync();
-        _host = null;
-    }
+    public Task StopAsync() => _host!.StopAsync();
 
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
     {
-        // Cancelled immediately: otherwise a single silo waits three seconds for others to notice its shutdown.
-        await StopAsync(new CancellationToken(canceled: true));
+        await (_host?.DisposeAsync() ?? ValueTask.CompletedTask);
         _data.Dispose();
     }
 }

@@ -11,6 +11,7 @@ using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Silo.Postgres;
 using GrainKeeper.Transactions.Tests.Hosting;
+using Microsoft.Extensions.Logging.Testing;
 using Npgsql;
 
 namespace GrainKeeper.Transactions.Tests.Databases;
@@ -314,25 +315,25 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         await Eventually.Is(() => rig.Database.Leadership?.LastCheckedAt is not null, () => rig.Database.Leadership?.Problem ?? "not looked at");
         Assert.True(await IsPreparedAsync(gid));
         Assert.Equal("no longer in the log", Assert.Single(rig.Database.Leadership!.Prepared).State);
-        Assert.Contains(rig.Log.Lines, l => l.Contains(gid, StringComparison.Ordinal) && l.Contains("COMMIT PREPARED or ROLLBACK PREPARED", StringComparison.Ordinal));
+        Assert.Contains(rig.Log.Collector.Problems(), l => l.Contains(gid, StringComparison.Ordinal) && l.Contains("COMMIT PREPARED or ROLLBACK PREPARED", StringComparison.Ordinal));
         await server.RunAsync($"ROLLBACK PREPARED '{gid}'");
     }
 
     [Fact]
     public async Task Prepared_transaction_lost_in_failover_is_logged_as_error()
     {
-        var log = new LogCollector();
+        var log = new FakeLogger();
         await using var rig = await ReadyAsync();
         await using var reporter = server.Participant(rig.Identity, PostgresTransactionHarness.Options.Commit, logger: log);
         var mark = PreparedTransactionId.Decode(rig.Database.CreatePreparedTransactionId(NewId(), 1)) with { Xid = "1000000000" };
         await reporter.FinishAsync(mark, commit: true);
-        Assert.Contains(log.Lines, l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("is lost", StringComparison.Ordinal) && l.Contains("permanently inconsistent", StringComparison.Ordinal));
+        Assert.Contains(log.Collector.Problems(), l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("is lost", StringComparison.Ordinal) && l.Contains("permanently inconsistent", StringComparison.Ordinal));
     }
 
     [Fact]
     public async Task Long_prepared_transactions_are_reported_in_metrics_and_logged_as_warning()
     {
-        var log = new LogCollector();
+        var log = new FakeLogger();
         var limits = PostgresTransactionHarness.Options.Commit;
         await using var rig = await PostgresTransactionHarness.OpenAsync(server);
         await using var database = server.Participant(rig.Identity, limits, o => o with { WarnAge = 1_000, ResolveInterval = 100 }, log);
@@ -359,7 +360,7 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         database.Lead(rig.Rig["db"], 1);
         var gid = $"{database.Prefix}1:home:1:9";
         await PrepareByHandAsync(gid);
-        await Eventually.Is(() => log.Lines.Any(l => l.Contains(gid, StringComparison.Ordinal) && l.Contains("1 transactions stay prepared", StringComparison.Ordinal)), () => string.Join('\n', log.Lines));
+        await Eventually.Is(() => log.Collector.Problems().Any(l => l.Contains(gid, StringComparison.Ordinal) && l.Contains("1 transactions stay prepared", StringComparison.Ordinal)), () => string.Join('\n', log.Collector.Problems()));
         listener.RecordObservableInstruments();
         Assert.Equal(1, measured["grainkeeper.databases.prepared"]);
         Assert.True(measured["grainkeeper.databases.prepared.age"] >= 1_000, $"{measured["grainkeeper.databases.prepared.age"]} ms");
@@ -370,7 +371,7 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
     [Fact]
     public async Task Manual_decision_that_contradicts_the_outcome_is_logged_as_error()
     {
-        var log = new LogCollector();
+        var log = new FakeLogger();
         await using var rig = await ReadyAsync();
         await using var reporter = server.Participant(rig.Identity, PostgresTransactionHarness.Options.Commit, logger: log);
         foreach (var commit in new[] { true, false })
@@ -379,7 +380,7 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
             var mark = PreparedTransactionId.Decode(answer.Redo);
             await server.RunAsync($"{(commit ? "ROLLBACK" : "COMMIT")} PREPARED '{mark.Gid}'");
             await reporter.FinishAsync(mark, commit);
-            Assert.Contains(log.Lines, l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("permanently inconsistent", StringComparison.Ordinal) && l.Contains(commit ? "aborted" : "committed", StringComparison.Ordinal));
+            Assert.Contains(log.Collector.Problems(), l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("permanently inconsistent", StringComparison.Ordinal) && l.Contains(commit ? "aborted" : "committed", StringComparison.Ordinal));
             Assert.Equal(id, mark.Id);
         }
     }

@@ -4,6 +4,7 @@ using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Silo.Postgres;
 using GrainKeeper.Transactions.Tests.Hosting;
+using Microsoft.Extensions.Logging.Testing;
 
 namespace GrainKeeper.Transactions.Tests.Databases;
 
@@ -44,7 +45,7 @@ internal sealed class PostgresTransactionHarness : IAsyncDisposable
     public TransactionHostHarness Rig { get; }
 
     /// <summary>The log entries of the database's participants.</summary>
-    public LogCollector Log { get; } = new();
+    public FakeLogger Log { get; } = new();
 
     public PostgresParticipant Database => Rig.Database!;
 

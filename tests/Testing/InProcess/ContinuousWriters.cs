@@ -5,16 +5,16 @@ using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 
-namespace GrainKeeper.Process.Tests.Harness;
+namespace GrainKeeper.Testing.InProcess;
 
 /// <summary>
 /// Clients that create nodes almost continuously, and record which creations were acknowledged and when.
 /// </summary>
-internal sealed class ContinuousWriters : IAsyncDisposable
+public sealed class ContinuousWriters : IAsyncDisposable
 {
     private const int ReadsAtOnce = 500;
     private readonly WritePace _pace = new();
-    private readonly Ensemble _ensemble;
+    private readonly ITestEnsemble _ensemble;
     private readonly GrainKeeperClientOptions _options;
     private readonly CancellationTokenSource _stop = new();
     private readonly ConcurrentQueue<(long When, string Path)> _acknowledged = new();
@@ -23,8 +23,8 @@ internal sealed class ContinuousWriters : IAsyncDisposable
     private Task[] _running = [];
     private int _sessions;
 
-    private ContinuousWriters(Ensemble ensemble, GrainKeeperClientOptions? options) =>
-        (_ensemble, _options) = (ensemble, options ?? ensemble.ClientOfAll());
+    private ContinuousWriters(ITestEnsemble ensemble, GrainKeeperClientOptions? options) =>
+        (_ensemble, _options) = (ensemble, options ?? ensemble.ClientOf([.. ensemble.Ids]));
 
     public int Acknowledged => _acknowledged.Count;
 
@@ -35,16 +35,17 @@ internal sealed class ContinuousWriters : IAsyncDisposable
 
     /// <summary>Starts writers. Each connects to a server of its own choice, and to another one when the connection is lost.</summary>
     public static async Task<ContinuousWriters> StartAsync(
-        Ensemble ensemble, int count, GrainKeeperClientOptions? options = null)
+        ITestEnsemble ensemble, int count, GrainKeeperClientOptions? options = null)
     {
         var continuousWriters = new ContinuousWriters(ensemble, options);
         continuousWriters._running = [.. Enumerable.Range(0, count).Select(n => Task.Run(() => continuousWriters.WriteAsync(n)))];
-        await Eventually.Is(() => continuousWriters.Acknowledged > count, "the first writes are acknowledged", 60_000, () => ensemble.Tails);
+        await Eventually.Is(
+            () => continuousWriters._byWriter.Count == count, "each writer has written", 60_000, () => ensemble.Tails);
         return continuousWriters;
     }
 
     /// <summary>Waits until the given number of further writes has been acknowledged.</summary>
-    public Task WaitForWritesAsync(int writes, double seconds)
+    public Task WaitForWritesAsync(int writes, double seconds = 60)
     {
         var goal = Acknowledged + writes;
         _pace.Expect(goal);
@@ -86,8 +87,11 @@ internal sealed class ContinuousWriters : IAsyncDisposable
         await Task.WhenAll(_running).WaitAsync(TimeSpan.FromSeconds(60));
     }
 
+    /// <summary>Checks that no write has failed for another reason than a lost connection.</summary>
+    public void AssertOnlyConnectionLosses() => Assert.Empty(_failures.Keys.Except([nameof(ConnectionLossException)]));
+
     /// <summary>Checks that each of the given servers has all acknowledged nodes.</summary>
-    public async Task AssertAllWritesOnAsync(IEnumerable<int> servers, Ensemble? other = null)
+    public async Task AssertAllWritesOnAsync(IEnumerable<int> servers, ITestEnsemble? other = null)
     {
         foreach (var server in servers)
         {

@@ -4,11 +4,12 @@ using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using GrainKeeper.Core.Jute;
+using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 
-namespace GrainKeeper.Process.Tests.Harness;
+namespace GrainKeeper.Testing.InProcess;
 
 /// <summary>A client of a ZooKeeper port that creates an ephemeral node and then sends nothing more.</summary>
-internal sealed class AbandonedSession : IDisposable
+public sealed class AbandonedSession : IDisposable
 {
     private const int World = 31;
     private readonly Socket _socket;
@@ -20,6 +21,8 @@ internal sealed class AbandonedSession : IDisposable
     }
 
     public string Path { get; }
+
+    public long Id { get; private set; }
 
     /// <summary>The negotiated session timeout.</summary>
     public TimeSpan Timeout { get; private set; }
@@ -59,7 +62,8 @@ internal sealed class AbandonedSession : IDisposable
 
     private async Task BeginAsync(int timeout, CancellationToken cancellationToken)
     {
-        Timeout = TimeSpan.FromMilliseconds(ReadTimeout(await AskAsync(w => new ConnectRequest(0, 0, timeout, 0, new byte[16], false).Write(w), cancellationToken)));
+        ReadSession(
+            await AskAsync(w => new ConnectRequest(0, 0, timeout, 0, new byte[16], false).Write(w), cancellationToken));
         Sending = Stopwatch.GetTimestamp();
         var answer = await AskAsync(
             w =>
@@ -105,10 +109,11 @@ internal sealed class AbandonedSession : IDisposable
         return bytes;
     }
 
-    private static int ReadTimeout(byte[] answer)
+    private void ReadSession(byte[] answer)
     {
         var reader = new JuteReader(answer);
-        return ConnectResponse.Read(ref reader).Timeout;
+        var response = ConnectResponse.Read(ref reader);
+        (Id, Timeout) = (response.SessionId, TimeSpan.FromMilliseconds(response.Timeout));
     }
 
     private static ErrorCode ReadError(byte[] answer)
