@@ -4,6 +4,9 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_CLI_UI_LANGUAGE=en
 # Profile-guided optimization pays off only after minutes. Without it, a newly started compiler builds everything in two thirds of the time.
 export DOTNET_TieredPGO=0
 
+# By default the runtime maps all code that it generates twice, which takes a tenth of a server's start.
+[ "${GRAINKEEPER_LONG:-}" = 1 ] || [ "${1:-}" = --long ] || export DOTNET_EnableWriteXorExecute=0
+
 # The logs stay here unless all tests pass.
 mkdir -p TestResults
 results=$(mktemp -d "$PWD/TestResults/$(date +%Y%m%d-%H%M%S)-XXX") || exit 1
@@ -28,6 +31,8 @@ build() {
 # run_project KIND NAME: runs a test project. Prints its failures at the end, so that outputs are not mixed.
 run_project() {
   local kind=$1 name=$2 from=$SECONDS log=$results/$2.log status TIMEFORMAT='%U %S' worked
+  local depth=(--filter 'Depth!=Long')
+  [ "${GRAINKEEPER_LONG:-}" != 1 ] || depth=()
   { time { (
     if [ "$kind" = computes ]; then
       # With a still lower priority, other programs on the machine would starve these tests.
@@ -36,7 +41,7 @@ run_project() {
       # These projects start servers that run only for seconds. Recompiling frequently called methods would take two fifths of their processor time.
       export DOTNET_TC_CallCountingDelayMs=2000
     fi
-    exec tests/watchdog "$log" dotnet test "tests/$name/bin/Release/net10.0/GrainKeeper.$name.dll" \
+    exec tests/watchdog "$log" dotnet test "tests/$name/bin/Release/net10.0/GrainKeeper.$name.dll" "${depth[@]}" \
       --logger "trx;LogFileName=$name.trx" --results-directory "$results" \
       --logger 'console;verbosity=normal' -- xUnit.ReporterSwitch=verbose
   ) 2>&1 </dev/null; }; } 2>"$results/$name.time"

@@ -187,7 +187,7 @@ public sealed class WriteResendTests : IAsyncLifetime
     // Of ten batches with requests, one is lost together with its connection, and one loses its answers.
     [Theory]
     [InlineData(7)]
-    [InlineData(8)]
+    [LongData(8)]
     public async Task Writes_are_applied_once_and_in_order_despite_500_connection_losses(int seed)
     {
         const int Losses = 500;

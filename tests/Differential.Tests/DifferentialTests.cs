@@ -12,7 +12,7 @@ public sealed class DifferentialTests(ServerPair servers, ITestOutputHelper outp
 {
     private const int RequestsPerSeed = 400;
     private const int MaxReports = 5;
-    private static readonly int Seeds = TestDepth.Of(gate: 80, whole: 1_000);
+    private static readonly int Seeds = TestDepth.Of(gate: 30, whole: 1_000);
 
     [Fact]
     public void Responses_and_events_match_ZooKeeper_for_random_requests()

@@ -7,7 +7,7 @@ using GrainKeeper.Endpoint.Tests.Hosting;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests malicious and broken clients: the server must keep running and respond to other clients.</summary>
-public sealed class HostileInputTests
+public sealed class HostileInputTests(SharedServer shared) : IClassFixture<SharedServer>
 {
     /// <summary>The maximum memory that a client may use.</summary>
     private const long Limit = 400L * 1024 * 1024;
@@ -65,7 +65,7 @@ public sealed class HostileInputTests
     [Fact]
     public async Task Connection_closed_within_a_frame_does_not_affect_other_clients()
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var wellBehavedClient = await WellBehavedClient.StartAsync(server);
         var connect = WireClient.ConnectFrame(4_000);
         for (var cut = 0; cut < connect.Length; cut++)
@@ -92,7 +92,7 @@ public sealed class HostileInputTests
     [Fact]
     public async Task Truncated_request_returns_MarshallingError_and_truncated_auth_closes_connection()
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var wellBehavedClient = await WellBehavedClient.StartAsync(server);
         foreach (var (type, body) in Requests)
         {
@@ -130,7 +130,7 @@ public sealed class HostileInputTests
     [InlineData(0x100000)]
     public async Task Invalid_frame_length_closes_connection_before_payload_arrives(int length)
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var wellBehavedClient = await WellBehavedClient.StartAsync(server);
         var prefix = new byte[4];
         BinaryPrimitives.WriteInt32BigEndian(prefix, length);
@@ -153,7 +153,7 @@ public sealed class HostileInputTests
     [InlineData(int.MaxValue)]
     public async Task Unknown_operation_returns_Unimplemented_and_closes_connection(int type)
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var wellBehavedClient = await WellBehavedClient.StartAsync(server);
         await using var client = await WireClient.ConnectAsync(server.Port);
         var (header, body) = await client.AskAsync((OpCode)type, w => w.WriteString("/a"));
@@ -165,7 +165,7 @@ public sealed class HostileInputTests
     [Fact]
     public async Task Invalid_paths_are_rejected_and_session_stays_open()
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var client = await WireClient.ConnectAsync(server.Port);
         byte[][] paths =
         [
@@ -305,7 +305,7 @@ public sealed class HostileInputTests
         public static async Task<WellBehavedClient> StartAsync(EndpointServer server)
         {
             var client = await WireClient.ConnectAsync(server.Port, 20_000);
-            await client.CreateAsync("/witness", []);
+            await client.CreateAsync(PathOf(client), []);
             return new WellBehavedClient(client);
         }
 
@@ -314,17 +314,19 @@ public sealed class HostileInputTests
             using var watch = new StallMeter();
             var (written, _) = await client.AskAsync(OpCode.SetData, w =>
             {
-                w.WriteString("/witness");
+                w.WriteString(PathOf(client));
                 w.WriteBuffer("here"u8);
                 w.WriteInt(_version);
             });
             Assert.Equal(ErrorCode.Ok, written.Error);
             _version++;
-            var (read, body) = await client.GetDataAsync("/witness");
+            var (read, body) = await client.GetDataAsync(PathOf(client));
             Assert.Equal((ErrorCode.Ok, "here"), (read.Error, Encoding.ASCII.GetString(body, 4, 4)));
             Assert.True(watch.Elapsed.TotalMilliseconds < MaxWait, $"an honest client waited {watch.Elapsed}");
         }
 
         public ValueTask DisposeAsync() => client.DisposeAsync();
+
+        private static string PathOf(WireClient client) => $"/witness-{client.SessionId}";
     }
 }

@@ -4,14 +4,14 @@ using GrainKeeper.Endpoint.Tests.Hosting;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests the start of connections over a real port.</summary>
-public sealed class SessionHandshakeTests
+public sealed class SessionHandshakeTests(SharedServer shared) : IClassFixture<SharedServer>
 {
     [Theory]
     [InlineData(false, 37)]
     [InlineData(null, 36)]
     public async Task Connect_response_has_read_only_flag_only_if_request_had_it(bool? readOnly, int length)
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var client = await WireClient.DialAsync(server.Port);
         await client.SendAsync(WireClient.ConnectFrame(4_000, readOnly: readOnly));
         var answer = await client.TryReceiveAsync();
@@ -24,7 +24,7 @@ public sealed class SessionHandshakeTests
     [InlineData(int.MaxValue, 20_000)]
     public async Task Session_timeout_is_limited_to_2_to_20_ticks(int wanted, int granted)
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var client = await WireClient.ConnectAsync(server.Port, wanted);
         Assert.Equal(granted, client.Timeout);
     }
@@ -32,7 +32,7 @@ public sealed class SessionHandshakeTests
     [Fact]
     public async Task Session_resumes_on_new_connection_and_old_connection_closes()
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var old = await WireClient.ConnectAsync(server.Port);
         await old.CreateAsync("/e", [], flags: 1);
         await using var next = await WireClient.DialAsync(server.Port);
@@ -47,7 +47,7 @@ public sealed class SessionHandshakeTests
     [Fact]
     public async Task Wrong_session_password_is_rejected_and_session_survives()
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var honest = await WireClient.ConnectAsync(server.Port);
         await using var thief = await WireClient.DialAsync(server.Port);
         Assert.True(await thief.TryConnectAsync(4_000, honest.SessionId, new byte[16]));
@@ -60,7 +60,7 @@ public sealed class SessionHandshakeTests
     [Fact]
     public async Task Client_with_newer_zxid_than_server_is_disconnected()
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var client = await WireClient.DialAsync(server.Port);
         Assert.False(await client.TryConnectAsync(4_000, seen: long.MaxValue));
     }
@@ -68,7 +68,7 @@ public sealed class SessionHandshakeTests
     [Fact]
     public async Task Closed_session_cannot_be_resumed()
     {
-        await using var server = await EndpointServer.StartAsync();
+        var server = shared.Server;
         await using var client = await WireClient.ConnectAsync(server.Port);
         await client.CloseSessionAsync();
         await client.ClosedAsync();

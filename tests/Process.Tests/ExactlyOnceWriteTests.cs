@@ -9,7 +9,7 @@ public sealed class ExactlyOnceWriteTests(ITestOutputHelper output)
 {
     private const int DefaultSeed = 20;
     private const int LongPause = 200;
-    private static readonly int Calls = TestDepth.Of(gate: 300, whole: 1_000);
+    private static readonly int Calls = TestDepth.Of(gate: 100, whole: 1_000);
 
     [Fact]
     public async Task Pending_writes_of_killed_servers_are_executed_once_and_in_order()

@@ -13,7 +13,7 @@ namespace GrainKeeper.Process.Tests;
 public sealed class LeaderFailureTests(ITestOutputHelper output) : IDisposable
 {
     private const int WriterCount = 4;
-    private static readonly int Kills = TestDepth.Of(gate: 4, whole: 20);
+    private static readonly int Kills = TestDepth.Of(gate: 2, whole: 20);
 
     // The target is 3 s on an otherwise idle machine.
     private static readonly TimeSpan Replaced = TimeSpan.FromSeconds(6);

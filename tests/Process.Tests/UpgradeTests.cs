@@ -166,6 +166,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
 
     /// <summary>GRAINKEEPER_FIRST is the path of the program of version 0.1.0 (<c>./check --long</c> builds it). Without it, the servers open their own data.</summary>
     [Fact]
+    [Trait("Depth", "Long")]
     public async Task Data_of_the_first_release_is_opened_without_loss()
     {
         var programs = Enumerable.Repeat(Environment.GetEnvironmentVariable("GRAINKEEPER_FIRST") ?? ServerProgram.Executable, 4).ToArray();

@@ -10,7 +10,7 @@ namespace GrainKeeper.Process.Tests;
 /// <summary>Tests watches while their servers are killed repeatedly: the delivered events are compared with the writes.</summary>
 public sealed class WatchFailoverTests(ITestOutputHelper output)
 {
-    private const int Kills = 3;
+    private static readonly int Kills = TestDepth.Of(gate: 1, whole: 3);
     private const int WritesBetween = 150;
     private static readonly TimeSpan Limit = TimeSpan.FromSeconds(90);
 

@@ -14,7 +14,7 @@ namespace GrainKeeper.Storage.Tests;
 /// </summary>
 public sealed class CrashPointTests(ITestOutputHelper output)
 {
-    private const int RandomDisks = 6;
+    private static readonly int RandomDisks = TestDepth.Of(gate: 2, whole: 6);
 
     /// <summary>The expected content of the disk: the applied transactions, the epochs, and the end of the log.</summary>
     private sealed record StoredState(string Applied, Zxid Last, int Accepted, int Current)
@@ -326,7 +326,7 @@ public sealed class CrashPointTests(ITestOutputHelper output)
     public void Power_loss_and_crash_during_recovery_lose_no_confirmed_data(string name, bool spares)
     {
         var points = 0;
-        for (var at = 1; ; at += 3)
+        for (var at = 1; ; at += TestDepth.Of(gate: 7, whole: 3))
         {
             var crashed = new SimFileSystem();
             crashed.InjectFault(new SimFault(at));
@@ -360,7 +360,7 @@ public sealed class CrashPointTests(ITestOutputHelper output)
     public void Process_kill_and_crash_during_recovery_lose_no_confirmed_data(string name, bool spares)
     {
         var points = 0;
-        for (var at = 1; ; at += 5)
+        for (var at = 1; ; at += TestDepth.Of(gate: 11, whole: 5))
         {
             for (var within = 1; ; within++, points++)
             {
@@ -380,7 +380,7 @@ public sealed class CrashPointTests(ITestOutputHelper output)
                     break;
                 }
 
-                for (var disk = 0; disk < 3; disk++)
+                for (var disk = 0; disk < RandomDisks / 2; disk++)
                 {
                     Verify(files.LosePower(new Random((at * 1000) + (within * 10) + disk)), scriptRun.Possible, at, within);
                 }

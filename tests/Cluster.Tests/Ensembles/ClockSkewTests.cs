@@ -11,7 +11,7 @@ namespace GrainKeeper.Cluster.Tests.Ensembles;
 public sealed class ClockSkewTests
 {
     [Theory]
-    [InlineData(1)]
+    [LongData(1)]
     [InlineData(24 * 365)]
     public async Task Peers_accept_messages_of_a_server_whose_clock_was_set_back(int hours)
     {

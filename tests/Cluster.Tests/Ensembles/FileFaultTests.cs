@@ -60,7 +60,7 @@ public sealed class FileFaultTests : IAsyncLifetime
                     from fault in Enum.GetValues<FileFault>()
                     from order in Orders
                     select (kind, fault, order);
-        foreach (var (kind, fault, order) in TestDepth.Of([.. cases], every: 31))
+        foreach (var (kind, fault, order) in TestDepth.Of([.. cases], every: 61))
         {
             Restore(files);
             Array.ForEach(kind, pattern => fault.ApplyTo(Find(pattern)!));

@@ -65,7 +65,7 @@ public sealed class FollowerSynchronizationTests
     }
 
     [Theory]
-    [InlineData(false)]
+    [LongData(false)]
     [InlineData(true)]
     public async Task Isolated_leader_steps_down_and_its_uncommitted_transactions_are_truncated(bool restarted)
     {

@@ -6,7 +6,7 @@ public sealed class LeaderDeathTests
 {
     [Theory]
     [InlineData(3)]
-    [InlineData(5)]
+    [LongData(5)]
     public async Task Acknowledged_writes_survive_the_death_of_the_leader(int servers)
     {
         await using var cluster = await Ensemble.StartAsync(servers);
@@ -28,6 +28,7 @@ public sealed class LeaderDeathTests
     }
 
     [Fact]
+    [Trait("Depth", "Long")]
     public async Task Ensemble_of_five_keeps_acknowledged_writes_after_two_leaders_died()
     {
         await using var cluster = await Ensemble.StartAsync(5);

@@ -40,8 +40,8 @@ public sealed class PinningTests
 
     [Theory]
     [InlineData(1)]
-    [InlineData(2)]
-    [InlineData(3)]
+    [LongData(2)]
+    [LongData(3)]
     public async Task Clients_can_connect_through_every_live_server_while_another_is_down(int dead)
     {
         await using var cluster = await Ensemble.StartAsync(3);

@@ -11,7 +11,7 @@ public sealed class MembershipTests
 {
     [Theory]
     [InlineData(3)]
-    [InlineData(5)]
+    [LongData(5)]
     public async Task Servers_that_start_together_reach_each_other_by_server_id(int servers)
     {
         await using var cluster = await MiniCluster.StartAsync(servers);

@@ -7,8 +7,8 @@ namespace GrainKeeper.Cluster.Tests.TestingHost;
 public sealed class TestingHostStartTests
 {
     [Theory]
-    [InlineData(0)]
-    [InlineData(2)]
+    [LongData(0)]
+    [LongData(2)]
     [InlineData(3)]
     public async Task Five_servers_start_one_after_another_and_the_third_leads(int algorithm)
     {

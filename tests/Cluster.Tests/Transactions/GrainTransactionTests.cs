@@ -78,7 +78,7 @@ public sealed class GrainTransactionTests
     /// </summary>
     [Theory]
     [InlineData(CommitProtocol.TwoPhase)]
-    [InlineData(CommitProtocol.PaxosCommit)]
+    [LongData(CommitProtocol.PaxosCommit)]
     public async Task Transfers_stay_atomic_when_the_coordinators_silo_crashes_at_any_protocol_step(CommitProtocol protocol)
     {
         await using var database = await BankDatabase.OpenAsync();

@@ -16,7 +16,7 @@ public sealed class LostDecisionTests
 {
     [Theory]
     [InlineData(CommitProtocol.TwoPhase)]
-    [InlineData(CommitProtocol.ThreePhase)]
+    [LongData(CommitProtocol.ThreePhase)]
     [InlineData(CommitProtocol.PaxosCommit)]
     public async Task Transaction_stays_in_doubt_is_listed_and_measured_until_the_administrator_decides(
         CommitProtocol protocol)

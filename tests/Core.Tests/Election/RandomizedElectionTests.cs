@@ -12,7 +12,7 @@ public sealed class RandomizedElectionTests
     [InlineData(3, 400)]
     public void Servers_agree_on_one_stable_leader_after_random_faults(int algorithm, int seeds)
     {
-        for (var seed = 1; seed <= seeds; seed++)
+        for (var seed = 1; seed <= seeds; seed += TestDepth.Stride(5))
         {
             var random = new Random(seed);
             var servers = 3 + random.Next(3);
@@ -39,7 +39,7 @@ public sealed class RandomizedElectionTests
     [InlineData(3, 400)]
     public void At_most_one_leader_has_a_quorum_in_each_election_round(int algorithm, int seeds)
     {
-        for (var seed = 1; seed <= seeds; seed++)
+        for (var seed = 1; seed <= seeds; seed += TestDepth.Stride(5))
         {
             // These runs have no crashes, because a restarted server forgets its round numbers. After a crash, ZAB's epochs order the leaders instead.
             var network = new ElectionNetwork(algorithm, ElectionNetwork.Ensemble(3 + (seed % 3)), seed, NetworkFaults.Severe);

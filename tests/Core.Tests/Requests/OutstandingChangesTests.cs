@@ -26,7 +26,7 @@ public class OutstandingChangesTests
     [Fact]
     public void Pipelined_and_sequential_preparation_produce_identical_transactions()
     {
-        for (var seed = 0; seed < 150; seed++)
+        for (var seed = 0; seed < 150; seed += TestDepth.Stride(5))
         {
             var random = new Random(seed);
             var eager = new Leader();
@@ -50,7 +50,7 @@ public class OutstandingChangesTests
     [Fact]
     public void Pipelined_and_sequential_removals_of_subtrees_delete_the_same_nodes()
     {
-        for (var seed = 0; seed < 100; seed++)
+        for (var seed = 0; seed < 100; seed += TestDepth.Stride(3))
         {
             var random = new Random(seed);
             var eager = new Leader(enforceQuota: seed % 2 == 0);

@@ -16,7 +16,7 @@ public class FuzzySnapshotTests
     [Fact]
     public void Fuzzy_snapshot_and_replayed_transactions_reproduce_the_original_tree()
     {
-        for (var seed = 0; seed < 1_500; seed++)
+        for (var seed = 0; seed < 1_500; seed += TestDepth.Stride(5))
         {
             var random = new Random(seed);
             var tree = new DataTree { SmallestSubtree = 2 };

@@ -125,12 +125,12 @@ public class TxnCodecTests
         var payload = Samples[kind];
         for (var at = 0; at < payload.Length; at++)
         {
-            for (var value = 0; value < 256; value++)
+            for (var value = 0; value < 256; value += TestDepth.Stride(5))
             {
                 var damaged = (byte[])payload.Clone();
                 damaged[at] = (byte)value;
                 var line = TxnFormatter.Describe(damaged);
-                Assert.DoesNotContain('\n', line);
+                Assert.DoesNotContain("\n", line, StringComparison.Ordinal);
                 try
                 {
                     TxnReader.Validate(damaged);

@@ -14,7 +14,7 @@ public class WatchModelTests
     [Fact]
     public void Random_watches_and_changes_trigger_the_same_events_as_a_reference_model()
     {
-        for (var seed = 0; seed < 300; seed++)
+        for (var seed = 0; seed < 300; seed += TestDepth.Stride(5))
         {
             var random = new Random(seed);
             var tree = new DataTree { SmallestSubtree = 2 };

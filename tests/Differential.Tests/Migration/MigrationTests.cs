@@ -16,7 +16,9 @@ public sealed class MigrationTests : IDisposable
     public void Dispose() => _directory.Dispose();
 
     /// <summary>The compression of ZooKeeper's snapshots, the number of new servers, and whether a client copies the nodes.</summary>
-    public static TheoryData<string, int, bool> Sources => TestDepth.IsLong ? new() { { "", 1, false }, { "gz", 3, false }, { "", 1, true } } : new() { { "", 1, false }, { "gz", 3, false } };
+    public static TheoryData<string, int, bool> Sources => TestDepth.IsLong
+        ? new() { { "", 1, false }, { "gz", 3, false }, { "", 1, true } }
+        : new() { { "gz", 3, false } };
 
     private string Copy => _directory.Below("copy");
 

@@ -18,7 +18,7 @@ internal sealed class JepsenRun(int seed, ReadKind reads, ITestOutputHelper outp
     private const int LockClients = 4;
     private const int MinProgress = 20;
     private static readonly TimeSpan SessionTimeout = TimeSpan.FromSeconds(4);
-    private const int Faults = 4;
+    private static readonly int Faults = JepsenSettings.IsShort ? 2 : 4;
     private readonly History _history = new();
 
     /// <summary>Executes the run.</summary>

@@ -10,6 +10,9 @@ internal sealed record JepsenSettings(int Seed, double Minutes, ReadKind Reads)
 {
     private const int DefaultSeed = 5;
 
+    /// <summary>Whether this is the gate's run, which has one pause, and one partition with a kill.</summary>
+    public static bool IsShort { get; } = !TestDepth.IsLong && FromEnvironment() is { Minutes: 0, Seed: DefaultSeed };
+
     public static JepsenSettings FromEnvironment()
     {
         var minutes = Number("GRAINKEEPER_JEPSEN_MINUTES") ?? 0;

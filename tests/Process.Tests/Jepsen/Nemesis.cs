@@ -16,7 +16,9 @@ internal sealed class Nemesis(Ensemble ensemble, Random random)
     {
         if (_deck.Count == 0)
         {
-            var kinds = Enum.GetValues<FaultKind>();
+            var kinds = JepsenSettings.IsShort
+                ? [FaultKind.PauseLeader, FaultKind.PartAndKill]
+                : Enum.GetValues<FaultKind>();
             random.Shuffle(kinds);
             Array.ForEach(kinds, _deck.Enqueue);
         }

@@ -139,7 +139,7 @@ class Writers:
                 self.acknowledged.append(path)
                 # Fast around the steps of the test. Otherwise the processors are left to servers that start.
                 if len(self.acknowledged) > self.goal + 200:
-                    self.stopping.wait(0.05)
+                    self.stopping.wait(0.25)
             except (KazooException, OSError):
                 self.stopping.wait(0.02)
         client.stop()

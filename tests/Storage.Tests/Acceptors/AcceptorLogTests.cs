@@ -39,7 +39,7 @@ public sealed class AcceptorLogTests
                 return;
             }
 
-            for (var disk = 0; disk < 6; disk++)
+            for (var disk = 0; disk < TestDepth.Of(gate: 2, whole: 6); disk++)
             {
                 var after = files.LosePower(new Random((call * 31) + disk));
                 await using var log = Open(after);
@@ -222,7 +222,7 @@ public sealed class AcceptorLogTests
     [Fact]
     public async Task Records_that_were_read_after_a_kill_survive_a_power_failure()
     {
-        for (var call = 1; ; call++)
+        for (var call = 1; ; call += TestDepth.Stride(3))
         {
             var files = new SimFileSystem();
             files.InjectFault(new SimFault(call));
@@ -234,7 +234,7 @@ public sealed class AcceptorLogTests
 
             files.KillProcess();
             await using var log = Open(files);
-            for (var disk = 0; disk < 6; disk++)
+            for (var disk = 0; disk < TestDepth.Of(gate: 2, whole: 6); disk++)
             {
                 Assert.Equal(
                     Describe(Stored(log)),

@@ -288,7 +288,7 @@ public sealed class ZooKeeperImportTests : IDisposable
         Put("log.1", ZooKeeperFiles.Log(ZooKeeperFiles.Create(1, "/a", "1", 1), ZooKeeperFiles.Create(2, "/b", "2", 2)));
         var newer = ZooKeeperFiles.Snapshot(true, ("/a", "1", 0, 1));
         var seal = newer.Length - 33;
-        for (var at = 0; at < newer.Length; at++)
+        for (var at = 0; at < newer.Length; at += TestDepth.Stride(3))
         {
             // Truncated after the first checksum, the file is a complete snapshot of ZooKeeper 3.5.
             Put("snapshot.1", at % 2 == 0 && at != seal ? newer[..at] : Flip(newer, at));

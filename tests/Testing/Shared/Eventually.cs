@@ -26,7 +26,7 @@ public static class Eventually
             }
 
             // Many conditions call servers, so a long wait checks less often.
-            await Task.Delay((int)Math.Clamp(waited / 20, 5, 50));
+            await Task.Delay((int)Math.Clamp(waited / 4, 5, 50));
         }
     }
 

@@ -11,6 +11,9 @@ public static class TestDepth
     /// <param name="whole">The amount in a long run.</param>
     public static T Of<T>(T gate, T whole) => IsLong ? whole : gate;
 
+    /// <summary>Returns the increment of a loop over seeds or cases: 1 in a long run.</summary>
+    public static int Stride(int gate) => Of(gate, whole: 1);
+
     /// <summary>Returns all steps in a long run; in a regular check the first one and every n-th after it.</summary>
     /// <param name="steps">All steps.</param>
     /// <param name="every">The distance between the steps of a regular check.</param>
