@@ -6,6 +6,7 @@ using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 using Microsoft.Extensions.Logging.Abstractions;
+using Microsoft.Extensions.Time.Testing;
 
 namespace GrainKeeper.Silo.Tests;
 
@@ -60,7 +61,7 @@ public sealed class CertificateExpiryTests : IDisposable
     [Fact]
     public void Expired_files_do_not_replace_valid_ones_or_delay_the_other_file()
     {
-        var clock = new Clock();
+        var clock = new FakeTimeProvider(DateTimeOffset.UtcNow);
         var options = new PeerTlsOptions(Own, null, Trust, null, VerifyHostNames: false);
         File.WriteAllText(Own, Pem("CN=first", -9, 9));
         File.WriteAllText(Trust, Pem("CN=A", -9, 9));
@@ -79,7 +80,7 @@ public sealed class CertificateExpiryTests : IDisposable
         {
             File.WriteAllText(Own, own);
             File.WriteAllText(Trust, trust);
-            clock.Minutes++;
+            clock.Advance(TimeSpan.FromMinutes(1));
             var used = files.Current;
             return (used.Own.Certificate.Subject, used.Authorities.Single().Subject, files.Problem is not null);
         }
@@ -102,7 +103,7 @@ public sealed class CertificateExpiryTests : IDisposable
     [Fact]
     public void Expired_revocation_list_does_not_replace_a_current_one_or_delay_a_new_authority()
     {
-        var clock = new Clock();
+        var clock = new FakeTimeProvider(DateTimeOffset.UtcNow);
         File.WriteAllText(Own, Pem("CN=own", -9, 9));
         using var root = Certificate("CN=authority", -900, 400);
         File.WriteAllText(Trust, root.ExportCertificatePem() + "\n" + List(root, 9));
@@ -114,7 +115,7 @@ public sealed class CertificateExpiryTests : IDisposable
         };
 
         File.WriteAllText(Trust, root.ExportCertificatePem() + "\n" + List(root, -5) + Pem("CN=B", -9, 9));
-        clock.Minutes++;
+        clock.Advance(TimeSpan.FromMinutes(1));
         var used = files.Current;
         using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         using var peer = new CertificateRequest("CN=peer", key, HashAlgorithmName.SHA256)
@@ -143,14 +144,5 @@ public sealed class CertificateExpiryTests : IDisposable
         var list = new CertificateRevocationListBuilder()
             .Build(authority, 1, Today.AddDays(until), HashAlgorithmName.SHA256, thisUpdate: Today.AddDays(-90));
         return PemEncoding.WriteString("X509 CRL", list) + "\n";
-    }
-
-    private sealed class Clock : TimeProvider
-    {
-        public long Minutes { get; set; }
-
-        public override long TimestampFrequency => 1;
-
-        public override long GetTimestamp() => Minutes * 60;
     }
 }

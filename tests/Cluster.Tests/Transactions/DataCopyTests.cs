@@ -4,6 +4,7 @@ using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Testing.Members;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
@@ -18,8 +19,8 @@ public sealed class DataCopyTests
     [Fact]
     public async Task Restored_copy_has_each_transaction_in_all_trees_or_in_none()
     {
-        using var directory = new TemporaryDirectory();
-        var copy = directory.Below("copy");
+        using var directory = new TestFolder();
+        var copy = Path.Combine(directory.Path, "copy");
         await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
         var cluster = bank.Cluster;
         var data = cluster.ConfigurationOf(Copied).DataDirectory;
@@ -51,7 +52,7 @@ public sealed class DataCopyTests
         foreach (var id in cluster.Ids)
         {
             await cluster.KillAsync(id);
-            Directory.Move(cluster.ConfigurationOf(id).DataDirectory, directory.Below($"old-{id}"));
+            Directory.Move(cluster.ConfigurationOf(id).DataDirectory, Path.Combine(directory.Path, $"old-{id}"));
         }
 
         Directory.Move(copy, data);
