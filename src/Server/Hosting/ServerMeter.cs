@@ -81,7 +81,7 @@ internal sealed class ServerMeter(
         Gauge("log.waiting", "By", "Data that is waiting to be written to the disk", s => s.Storage.QueuedBytes);
         Gauge("log.size", "By", "The size of the log on disk", s => s.Storage.LogBytes);
         Gauge("snapshots", null, "Snapshots on disk", s => s.Storage.Snapshots);
-        Gauge("set_aside", null, "Sets of records that this server has given up, and that may have been acknowledged",
+        Gauge("set_aside", null, "Sets of records that this server has set aside, and that may have been acknowledged",
             s => s.Storage.SetAsideAlarms);
         Gauge("damaged_files", null, "Damaged files that the verification has found since the tree was loaded",
             s => s.Storage.DamagedFiles);

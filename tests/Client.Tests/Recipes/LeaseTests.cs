@@ -5,7 +5,7 @@ using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Tests.Recipes;
 
-/// <summary>Tests that the program's own code cannot delay the news of a lost lock.</summary>
+/// <summary>Tests that the program's own code cannot delay the report of a lost lock.</summary>
 public sealed class LeaseTests : RecipeTest
 {
     [Fact]

@@ -79,7 +79,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     }
 
     /// <summary>Waits until no entry blocks this one. Enters again at the end if the session is renewed.</summary>
-    /// <returns>The entry, which the caller must remove; null if the contender has given up.</returns>
+    /// <returns>The entry, which the caller must remove; null if the contender no longer waits.</returns>
     /// <exception cref="LockLostException">Another client has deleted the entry.</exception>
     internal async Task<OwnedNode?> EnterAsync()
     {

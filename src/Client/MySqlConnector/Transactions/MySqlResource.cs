@@ -30,7 +30,7 @@ internal sealed class MySqlResource(
 
     public string? Server => database.Server;
 
-    /// <summary>Decides who may open the connection after it was closed.</summary>
+    /// <summary>Decides which code may open the connection after it was closed.</summary>
     public ReopeningRule Reopening { get; init; } = new(null);
 
     /// <summary>See <see cref="TransactionSettings.LockWait"/>.</summary>

@@ -35,7 +35,7 @@ internal sealed class NpgsqlResource : ITransactionResource
 
     public string? Server { get; }
 
-    /// <summary>Decides who may open the connection after it was closed.</summary>
+    /// <summary>Decides which code may open the connection after it was closed.</summary>
     public ReopeningRule Reopening { get; set; } = new(null);
 
     /// <summary>The connection still has its session with the server. Otherwise the pool has replaced it, and the transaction was rolled back.</summary>
