@@ -27,6 +27,7 @@
   - { name: Requests, href: requests.md }
   - { name: Sessions, href: sessions.md }
   - { name: Watches, href: watches.md }
+  - { name: Inspection, href: inspection.md }
   - { name: Wire, href: wire.md }
   - { name: Client protocol, href: client-protocol.md }
   - { name: Access, href: access.md }

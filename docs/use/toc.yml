@@ -33,6 +33,7 @@
   - { name: Upgrade, href: upgrade.md }
   - { name: Monitoring, href: monitoring.md }
   - { name: Operations, href: operations.md }
+  - { name: Incidents, href: incidents.md }
   - { name: Recovery, href: recovery.md }
   - { name: Overload, href: overload.md }
   - { name: Change servers, href: change-servers.md }

@@ -18,7 +18,7 @@ namespace GrainKeeper.Grains;
 [GrainDirectory(NullGrainDirectory.Name)]
 internal sealed class ServerInfoGrain(GrainKeeperServerOptions options, EnsembleDirectory ensemble, TreeHosts trees) : Grain, IServerInfoGrain
 {
-    private static readonly string _version =
+    internal static readonly string Version =
         typeof(ServerInfoGrain).Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
 
     /// <inheritdoc/>
@@ -30,6 +30,6 @@ internal sealed class ServerInfoGrain(GrainKeeperServerOptions options, Ensemble
             : options.Servers.Count > 0
             ? [.. options.Servers.OrderBy(s => s.Id)]
             : [.. options.Configuration.Members.Select(m => new ServerDescription(m.Id.Value, m.Role == MemberRole.Observer))];
-        return Task.FromResult(new ServerInfo(options.Self.Value, servers, trees.Names, _version));
+        return Task.FromResult(new ServerInfo(options.Self.Value, servers, trees.Names, Version));
     }
 }

@@ -1,14 +1,17 @@
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Storage;
 using Orleans.Concurrency;
 using Orleans.GrainDirectory;
 
@@ -24,6 +27,7 @@ namespace GrainKeeper.Grains;
 [Reentrant]
 internal sealed class ServerMonitorGrain(
     LocalServer local, DelegatedCredentialsSigner signer, TreeHosts trees, TransactionQueries transactions, TreeLeadershipTransfer moves, RebalanceCooldown rest, MigrationManager migrations,
+    ServerInspector inspector,
     ILoadHistory? load = null, IMachineMonitor? machine = null) : Grain, IServerMonitorGrain
 {
     private const int MaxSessions = 1_000;
@@ -118,6 +122,24 @@ internal sealed class ServerMonitorGrain(
     /// <inheritdoc/>
     public async Task<byte[]?> ExchangeMigration(DelegatedCredentials call, byte[]? record) =>
         Verify(call).IsSuper ? await migrations.ExchangeAsync(record) : null;
+
+    /// <inheritdoc/>
+    public async Task<byte[]?> Inspect(DelegatedCredentials call, string tree, byte[] query) =>
+        (await inspector.AnswerAsync(tree, Verify(call), InspectionQuery.Decode(query)))?.Encode();
+
+    /// <inheritdoc/>
+    public Task AddClients(DelegatedCredentials call, string tree, byte[] records)
+    {
+        if (Verify(call).IsSuper && trees.Find(tree)?.Replica is { Storage: not null, Damage: null } replica)
+        {
+            foreach (var client in ClientFiles.Parse(records))
+            {
+                replica.Journal.Add(client, isOwn: false);
+            }
+        }
+
+        return Task.CompletedTask;
+    }
 
     /// <summary>Returns the user for which another server calls.</summary>
     /// <exception cref="UnauthorizedAccessException">The call does not come from a server.</exception>

@@ -67,7 +67,7 @@ internal sealed class ZNodeTreeGrain(
 
     /// <inheritdoc/>
     public Task<long> OpenConnection(VirtualConnectionOptions virtualConnectionOptions) =>
-        Task.FromResult(Start() is { } replica ? _connections.Open(replica, virtualConnectionOptions.KeptResults) : -1L);
+        Task.FromResult(Start() is { } replica ? _connections.Open(replica, virtualConnectionOptions) : -1L);
 
     /// <inheritdoc/>
     public Task<SendOutcome> Send(long connection, FrameBatch batch) => _connections.SendAsync(connection, batch);
@@ -94,9 +94,13 @@ internal sealed class ZNodeTreeGrain(
             Configuration = summary.Configuration ?? ensemble.Quorum,
             StartsTrees = _key.Tree == TreeName.Root && !trees.AreAllStarted,
         };
+        var (size, capacity) = trees.MeasureData();
         return Task.FromResult(ServerStatusBuilder.Of(_key.Tree, _key.Server, replica, replica?.Status, election) with
         {
             Trees = trees.Names,
+            Version = ServerInfoGrain.Version.Split('+')[0],
+            DataSize = size,
+            DataCapacity = capacity,
             DamagedTrees = trees.Damaged,
             IncompleteTrees = trees.Incomplete,
             EncodedSummary = summary.Encode(),

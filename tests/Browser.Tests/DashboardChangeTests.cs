@@ -162,7 +162,7 @@ public sealed class DashboardChangeTests(BrowserEnsemble ensemble)
         await page.CloseAsync();
     }
 
-    private static async Task SignInAsync(IPage page)
+    internal static async Task SignInAsync(IPage page)
     {
         await PressAsync(page, "Sign in");
         await page.GetByLabel("Token, or user:password").FillAsync(BrowserEnsemble.Token);

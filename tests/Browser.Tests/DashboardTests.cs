@@ -11,7 +11,11 @@ namespace GrainKeeper.Browser.Tests;
 public sealed partial class DashboardTests(BrowserEnsemble ensemble)
 {
     private const string Hostile = "<img src=x onerror=\"document.title='broken'\">";
-    private static readonly string[] Pages = ["", "trees", "nodes", "nodes?path=/zookeeper&past=below", "sessions", "transactions", "messages", "messages?show=election"];
+    private static readonly string[] Pages =
+    [
+        "", "trees", "nodes", "nodes?path=/zookeeper&past=below", "locks", "top", "top?show=memory", "sessions",
+        "transactions", "messages", "messages?show=election",
+    ];
 
     [Fact]
     public async Task Dashboard_escapes_HTML_in_node_names_and_data_and_sanitizes_file_names()
@@ -121,7 +125,7 @@ public sealed partial class DashboardTests(BrowserEnsemble ensemble)
     {
         await page.GotoAsync("/#/nodes");
         await Expect(page.GetByRole(AriaRole.Link, new() { Name = "zookeeper" })).ToBeVisibleAsync();
-        foreach (var path in new[] { "trees", "sessions", "transactions", "messages", "messages?show=election" })
+        foreach (var path in new[] { "trees", "top", "sessions", "transactions", "messages", "messages?show=election" })
         {
             await page.GotoAsync("/#/" + path);
             await Expect(page.Locator("main .problem").First).ToContainTextAsync(missing);

@@ -44,7 +44,11 @@ internal sealed class GrainDialer(GrainKeeperClientOptions options) : IServerDia
     internal static async Task<IServerConnection> OpenAsync(IClusterConnection clusterConnection, GrainKeeperClientOptions options, int server, CancellationToken cancellationToken)
     {
         var key = ServerGrainKey.Format(options.Tree, new ServerId(server));
-        var description = new VirtualConnectionOptions(options.Description, options.MaxWritesInFlight);
+        var name = ProcessName.Of(options);
+        var description = new VirtualConnectionOptions(name.Application!, options.MaxWritesInFlight)
+        {
+            Host = name.Host, ProcessId = name.ProcessId ?? 0, Version = name.Version,
+        };
         var number = await GrainInvoker.InvokeAsync(clusterConnection, g => g.GetGrain<IZNodeTreeGrain>(key).OpenConnection(description), cancellationToken).ConfigureAwait(false);
         return number >= 0
             ? new GrainConnection(clusterConnection, clusterConnection.Grains.GetGrain<IZNodeTreeGrain>(key), server, number)

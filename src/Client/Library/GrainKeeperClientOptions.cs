@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Connections;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.Tree;
 using Microsoft.Extensions.Logging;
@@ -58,8 +59,11 @@ public sealed record GrainKeeperClientOptions
     /// <summary>The maximum size of a request in bytes (the servers' <c>jute.maxbuffer</c>). Default 0xfffff.</summary>
     public int MaxFrame { get; init; } = DefaultMaxFrame;
 
-    /// <summary>A description of the client for the servers' logs, cut to 100 characters.</summary>
-    public string Description { get; init; } = "GrainKeeper.Client";
+    /// <summary>
+    /// The application's name in <c>gk sessions</c> and the dashboard, cut to 100 characters. With the default value
+    /// the client sends the name of the program.
+    /// </summary>
+    public string Description { get; init; } = ProcessName.DefaultDescription;
 
     /// <summary>The TLS settings; null (default) for connections without TLS.</summary>
     public ClientTls? Tls { get; init; }

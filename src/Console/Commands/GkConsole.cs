@@ -9,6 +9,7 @@ using GrainKeeper.Console.Commands.Tx;
 using GrainKeeper.Console.Completion;
 using GrainKeeper.Console.DataDirectory;
 using GrainKeeper.Console.History;
+using GrainKeeper.Console.Inspection;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Console.Migration;
 using GrainKeeper.Console.Recovery;
@@ -83,7 +84,9 @@ internal static class GkConsole
         .. NodeCommands.All(context), .. DeletionCommands.All(context), .. ReadCommands.All(context), TreeCommand.Make(context), WatchCommand.Make(context), .. SessionCommands.All(context),
         .. AclCommands.All(context), DigestCommand.Make(context), .. QuotaCommands.All(context), .. ReconfigCommands.All(context), MoveLeaderCommand.Make(context), HistoryCommand.Make(context), RestoreCommand.Make(context), BackupCommand.Make(context), ExportCommand.Make(context), ImportCommand.Make(context),
         CopyDataCommand.Make(context), EpochCommand.Make(context), .. RecoverCommands.All(context),
-        StatusCommand.Make(context), TopCommand.Make(context), TreesCommand.Make(context), TxCommand.Make(context), LogCommand.Make(context), MigrateCommand.Make(context), CertsCommand.Make(context), StandbyCommands.Make(context), LabCommand.Make(context),
+        StatusCommand.Make(context), TopCommand.Make(context), .. InspectionCommands.All(context),
+        TreesCommand.Make(context), TxCommand.Make(context), LogCommand.Make(context), MigrateCommand.Make(context),
+        CertsCommand.Make(context), StandbyCommands.Make(context), LabCommand.Make(context),
     ];
 
     internal static async Task<int> RunAsync(RootCommand root, IReadOnlyList<string> args, Terminal terminal, CancellationToken token)

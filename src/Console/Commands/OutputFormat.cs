@@ -89,6 +89,7 @@ internal static class ResultJson
     private static JsonNode? NodeOf(object? value) => value switch
     {
         null => null,
+        JsonNode node => node,
         string text => JsonValue.Create(text),
         bool truth => JsonValue.Create(truth),
         int number => JsonValue.Create(number),

@@ -2,12 +2,16 @@ using System.CommandLine;
 using System.Globalization;
 using System.Runtime.CompilerServices;
 using System.Text;
+using System.Text.Json;
 using System.Text.Unicode;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Console.Inspection;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Core.Replica.Inspection;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.History;
@@ -23,7 +27,10 @@ internal static class HistoryCommand
         var recursive = new Option<bool>("--recursive", "-r") { Description = "Also list the changes of all nodes below" };
         var maxOption = new Option<int>("--most", "-n") { Description = "Maximum number of changes, of which the last are shown, 1 to 100000", DefaultValueFactory = _ => 100, CustomParser = NumberParser.Between(1, 100_000) };
         var output = OutputFormat.Make();
-        var command = new Command("history", "List the changes of a node with session, time, old and new data. The list reaches back as far as the servers' log. The audit log (audit.enable) contains the identities of each session") { path, recursive, maxOption, output };
+        var command = new Command(
+            "history",
+            "List the changes of a node with client, time, old and new data. "
+            + "The list reaches back as far as the servers' log") { path, recursive, maxOption, output };
         command.SetAction((parsed, token) => context.WithClientAsync(
             parsed,
             async client =>
@@ -31,6 +38,7 @@ internal static class HistoryCommand
                 var node = Core.Tree.PathValidator.Check(Encoding.UTF8.GetBytes(context.PathOf(parsed, path))).IsValid ? context.PathOf(parsed, path) : throw new UsageException($"'{context.PathOf(parsed, path)}' is not a valid path");
                 var pages = new HistoryPageReader(client, node, parsed.GetValue(recursive));
                 var (rows, leftOut) = await ReadAsync(context.Terminal, pages, node, parsed.GetValue(maxOption), token);
+                await FindClientsAsync(context, parsed, rows, token);
                 if (OutputFormat.IsJson(parsed, output))
                 {
                     context.Terminal.Json(new { path = node, since = OutputFormat.Zxid(pages.Since), changes = rows.Select(Object) });
@@ -83,17 +91,61 @@ internal static class HistoryCommand
         return ([.. rows], leftOut);
     }
 
+    private static async Task FindClientsAsync(
+        CommandContext context, ParseResult parsed, IReadOnlyList<HistoryRow> rows, CancellationToken token)
+    {
+        var warnings = new List<string>();
+        try
+        {
+            await context.SelectActiveAsync(parsed, token);
+            var client = InspectionCommands.ClientOf(context, parsed);
+            foreach (var part in rows.Chunk(InspectionQuery.MaxLimit))
+            {
+                var query = new InspectionQuery(InspectionTopic.Authors)
+                {
+                    Sessions = [.. part.Select(r => r.Change.Session)], Zxids = [.. part.Select(r => r.Change.Zxid)],
+                };
+                var report = await client.AskAsync(query, token);
+                warnings.AddRange(report.Warnings!);
+                foreach (var (row, author) in part.Zip(report.Authors!))
+                {
+                    row.Client = author;
+                }
+            }
+        }
+        catch (GrainKeeperException e)
+        {
+            warnings.Add($"the clients of the sessions are not shown: {e.Message}");
+        }
+
+        await InspectionCommands.WarnAsync(context.Terminal, warnings.Distinct());
+    }
+
     /// <summary>Creates the table. A narrow screen omits the session first, then the old data, which are also in the row of the previous change.</summary>
     private static Table Table(IReadOnlyList<HistoryRow> rows, bool recursive, int width)
     {
         var table = new ResponsiveTable<HistoryRow>()
-            .Add("zxid", 0, false, r => OutputFormat.Zxid(r.Change.Zxid))
+            .Add("zxid", 2, false, r => OutputFormat.Zxid(r.Change.Zxid))
             .Add("time (UTC)", 0, false, r => r.Change.Time.UtcDateTime.ToString("yyyy-MM-dd HH:mm:ss", CultureInfo.InvariantCulture))
-            .Add("session", 2, false, r => OutputFormat.Zxid(r.Change.Session))
+            .Add("session", 4, false, r => OutputFormat.Zxid(r.Change.Session))
             .Add("change", 0, false, r => NameOf(r.Change.Type))
-            .Add("from", 1, false, r => r.Change.Type == NodeChangeType.AclChanged ? string.Empty : Markup.Escape(TextOf(r.Before)))
+            .Add("from", 3, false, r =>
+                r.Change.Type == NodeChangeType.AclChanged ? string.Empty : Markup.Escape(TextOf(r.Before)))
             .Add("to", 0, false, r => Markup.Escape(r.Change.Type switch { NodeChangeType.AclChanged => r.Change.Acl!.ToString(), NodeChangeType.Deleted => string.Empty, _ => TextOf(r.Change.Data) }));
-        return (recursive ? table.Add("path", 0, false, r => Markup.Escape(r.Change.Path)) : table).Make(rows, width);
+        table = recursive ? table.Add("path", 0, false, r => Markup.Escape(r.Change.Path)) : table;
+        var needsAddress = rows.Any(r => r.Client is { Claimed.Host: null });
+        AddIfKnown("client (claimed)", 0, ClientColumns.Claim);
+        AddIfKnown("address", needsAddress ? 0 : 5, c => c?.Address ?? string.Empty);
+        AddIfKnown("identity", 1, ClientColumns.Identities);
+        return table.Make(rows, width);
+
+        void AddIfKnown(string name, int rank, Func<SessionClient?, string> text)
+        {
+            if (rows.Any(r => text(r.Client).Length > 0))
+            {
+                table.Add(name, rank, false, r => Markup.Escape(text(r.Client)));
+            }
+        }
     }
 
     private static string TextOf(ReadOnlyMemory<byte>? data)
@@ -126,6 +178,7 @@ internal static class HistoryCommand
         zxid = OutputFormat.Zxid(historyRow.Change.Zxid),
         time = OutputFormat.Time(historyRow.Change.Time.ToUnixTimeMilliseconds()),
         session = OutputFormat.Zxid(historyRow.Change.Session),
+        client = JsonSerializer.SerializeToNode(historyRow.Client!, InspectionJson.Default.SessionClient),
         change = NameOf(historyRow.Change.Type),
         path = historyRow.Change.Path,
         from = historyRow.Change.Type switch { NodeChangeType.AclChanged => null, NodeChangeType.Created => ReadOnlyMemory<byte>.Empty, _ => historyRow.Before },
@@ -135,7 +188,10 @@ internal static class HistoryCommand
 
     /// <param name="Change">The change.</param>
     /// <param name="Before">The data before the change; null when there was none, or when the log no longer contains it.</param>
-    private sealed record HistoryRow(NodeChange Change, ReadOnlyMemory<byte>? Before);
+    private sealed record HistoryRow(NodeChange Change, ReadOnlyMemory<byte>? Before)
+    {
+        public SessionClient? Client { get; set; }
+    }
 }
 
 /// <summary>Reads all past changes of a node page by page.</summary>

@@ -7,6 +7,7 @@ namespace GrainKeeper.Console.Live;
 internal sealed class ResponsiveTable<T>
 {
     private readonly List<(string Name, int Rank, bool IsNumber, Func<T, string> Cell)> _columns = [];
+    private readonly Dictionary<string, Func<T, bool>> _needed = [];
 
     /// <summary>Appends a column.</summary>
     /// <param name="name">Its heading.</param>
@@ -17,6 +18,34 @@ internal sealed class ResponsiveTable<T>
     {
         _columns.Add((name, rank, isNumber, cell));
         return this;
+    }
+
+    /// <summary>Makes <see cref="Lines"/> keep the last column if any row needs it.</summary>
+    internal ResponsiveTable<T> KeepIf(Func<T, bool> isNeeded)
+    {
+        _needed.Add(_columns[^1].Name, isNeeded);
+        return this;
+    }
+
+    /// <summary>Aligns cells of plain text, and never cuts one. Omits empty columns.</summary>
+    /// <returns>The headings, and then a line for each row.</returns>
+    internal IEnumerable<string> Lines(IReadOnlyList<T> rows, int width)
+    {
+        var columns = (
+            from column in _columns
+            let cells = rows.Select(column.Cell).Prepend(column.Name).ToList()
+            where cells.Skip(1).Any(cell => cell.Length > 0)
+            let isNeeded = _needed.TryGetValue(column.Name, out var needs) && rows.Any(needs)
+            select (Rank: isNeeded ? 0 : column.Rank, column.IsNumber, cells, Width: cells.Max(c => c.Length)))
+                .ToList();
+        while (columns.Sum(c => c.Width + 2) - 2 > width && columns.MaxBy(c => c.Rank) is { Rank: > 0 } leastImportant)
+        {
+            columns.Remove(leastImportant);
+        }
+
+        return Enumerable.Range(0, rows.Count + 1).Select(i => string.Join(
+            "  ", columns.Select(c => c.IsNumber ? c.cells[i].PadLeft(c.Width) : c.cells[i].PadRight(c.Width)))
+                .TrimEnd());
     }
 
     /// <summary>Creates the table.</summary>

@@ -5,6 +5,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Console.Inspection;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using Spectre.Console;
@@ -35,6 +36,15 @@ internal sealed record ServerRow(
     string? KeeperFeaturesObstacle,
     string? LeadershipProblem)
 {
+    /// <inheritdoc cref="ServerStatus.Version"/>
+    public string? Version { get; init; }
+
+    /// <inheritdoc cref="ServerStatus.DataSize"/>
+    public long? DataSize { get; init; }
+
+    /// <summary>The size at which the server is full.</summary>
+    public long? DataCapacity { get; init; }
+
     /// <summary>The role as markup.</summary>
     internal string StyledRole => Role switch
     {
@@ -101,7 +111,12 @@ internal sealed record ServerRow(
             report.Problem ?? status?.Damage,
             status?.DamagedTrees ?? [],
             status?.KeeperFeaturesObstacle,
-            LeadershipProblemOf(report));
+            LeadershipProblemOf(report))
+        {
+            Version = status?.Version,
+            DataSize = status is { DataCapacity: > 0 } ? status.DataSize : null,
+            DataCapacity = status is { DataCapacity: > 0 } ? status.DataCapacity : null,
+        };
     }
 
     private static string Lower(string text) => text.ToLowerInvariant();
@@ -166,7 +181,9 @@ internal static class StatusText
         .Add("lag", 0, true, r => r.Lag is > 0 ? $"[yellow]{ServerRow.Text(r.Lag)}[/]" : ServerRow.Text(r.Lag))
         .Add("nodes", 3, true, r => ServerRow.Text(r.Nodes))
         .Add("clients", 2, true, r => ServerRow.Text(r.Connections))
-        .Add("gateway", 1, false, r => Markup.Escape(r.Gateway));
+        .Add("gateway", 1, false, r => Markup.Escape(r.Gateway))
+        .Add("version", 0, false, r => Markup.Escape(r.Version ?? (r.Zxid is null ? "-" : "<0.5.0")))
+        .Add("data", 0, true, Data);
 
     /// <summary>Returns a line with the leader of a tree, and how many servers serve it.</summary>
     internal static string Headline(string tree, IReadOnlyList<ServerReport> servers)
@@ -182,6 +199,11 @@ internal static class StatusText
 
     /// <summary>Returns the table of a tree's servers.</summary>
     internal static Table Servers(IEnumerable<ServerRow> rows, int width) => _table.Make([.. rows], width);
+
+    private static string Data(ServerRow row) => row is { DataSize: { } size, DataCapacity: { } capacity }
+        ? $"[{(size > 0.9 * capacity ? "red" : "default")}]"
+            + $"{InspectionText.Size(size)} of {InspectionText.Size(capacity)}[/]"
+        : "-";
 
     private static string Role(ServerRow row) => row.Phase is null or "broadcast" ? row.StyledRole : $"{row.StyledRole} [yellow]({row.Phase})[/]";
 }

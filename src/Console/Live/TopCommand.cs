@@ -7,7 +7,10 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Console.Inspection;
+using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Inspection;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.Live;
@@ -21,12 +24,39 @@ internal static class TopCommand
         var interval = new Option<double>("--interval", "-i") { Description = "Seconds between updates, 0.2 to 60", DefaultValueFactory = _ => 1, CustomParser = NumberParser.Between(0.2, 60, NumberUnit.Seconds) };
         var once = new Option<bool>("--once") { Description = "Print one update, with the rates of one interval, and exit" };
         var output = OutputFormat.Make();
-        var command = new Command("top", "Show every server live: role, zxid, lag, sessions, rates and latencies; exit with q or Ctrl-C") { all, interval, once, output };
+        var by = new Option<string?>("--by")
+        {
+            Description = "Print only the clients and paths, once, in this order. JSON has them only with this option",
+        };
+        by.AcceptOnlyFromAmong("load", "reads", "writes", "bytes", "events");
+        var most = InspectionCommands.MostOption("clients and paths", 5);
+        var command = new Command(
+            "top",
+            "Show every server live, and the busiest clients and paths of the last minute; exit with q or Ctrl-C")
+        {
+            all, interval, once, by, most, output,
+        };
         command.SetAction(async (parsed, token) =>
         {
             var seconds = parsed.GetValue(interval);
             await context.SelectActiveAsync(parsed, token);
-            var sampler = new TopSampler(context.ClientOptions(parsed), parsed.GetValue(all), context.TimeoutOf(parsed));
+            var client = InspectionCommands.ClientOf(context, parsed);
+            var order = Enum.Parse<TrafficOrder>(parsed.GetValue(by) ?? "load", ignoreCase: true);
+            var query = new InspectionQuery(InspectionTopic.Traffic, Limit: parsed.GetValue(most), Order: order);
+            if (parsed.GetValue(by) is not null)
+            {
+                var report = parsed.GetValue(all)
+                    ? throw new UsageException("--by shows one tree: use --tree instead of --all-trees")
+                    : await client.AskAsync(query, token);
+                return await InspectionCommands.PrintAsync(
+                    context.Terminal, report, OutputFormat.IsJson(parsed, output),
+                    text => text.Traffic(context.Tree(parsed)));
+            }
+
+            var sampler = new TopSampler(context.ClientOptions(parsed), parsed.GetValue(all), context.TimeoutOf(parsed))
+            {
+                AskTraffic = tree => client.AskAsync(query, token, tree),
+            };
             if (parsed.GetValue(once) || OutputFormat.IsJson(parsed, output))
             {
                 return await OnceAsync(context, parsed, sampler, TimeSpan.FromSeconds(seconds), OutputFormat.IsJson(parsed, output), token);
@@ -53,6 +83,7 @@ internal static class TopCommand
         else
         {
             context.Terminal.Render(TopTable.Make(sample, context.Terminal.Width));
+            context.Terminal.Line(await sampler.DescribeTrafficAsync(sample, context.Terminal.Width));
         }
 
         return sample.AllTreesServe ? ExitCode.Ok : ExitCode.Failed;
@@ -60,16 +91,20 @@ internal static class TopCommand
 
     private static async Task<int> LiveAsync(TopSampler sampler, TimeSpan interval, CancellationToken token)
     {
-        var sample = await sampler.SampleAsync(token);
-        await AnsiConsole.Live(TopTable.Make(sample, AnsiConsole.Profile.Width)).AutoClear(false).StartAsync(async live =>
+        await AnsiConsole.Live(await DrawAsync()).Cropping(VerticalOverflowCropping.Bottom).StartAsync(async live =>
         {
             while (!await IsEndedAsync(interval, token))
             {
-                sample = await sampler.SampleAsync(token);
-                live.UpdateTarget(TopTable.Make(sample, AnsiConsole.Profile.Width));
+                live.UpdateTarget(await DrawAsync());
             }
         });
         return ExitCode.Ok;
+
+        async Task<Rows> DrawAsync()
+        {
+            var (sample, width) = (await sampler.SampleAsync(token), AnsiConsole.Profile.Width);
+            return new Rows(TopTable.Make(sample, width), new Text(await sampler.DescribeTrafficAsync(sample, width)));
+        }
     }
 
     private static async Task<bool> IsEndedAsync(TimeSpan interval, CancellationToken token)
@@ -172,6 +207,29 @@ internal sealed record TopSample(DateTime At, int? AnsweredBy, bool AllTreesServ
 internal sealed class TopSampler(GrainKeeperClientOptions options, bool allTrees, TimeSpan timeout)
 {
     private readonly Dictionary<(string Tree, int Server), (long Ticks, Zxid Committed, long? Received)> _before = [];
+
+    /// <summary>Asks for the busiest clients and paths of a tree.</summary>
+    internal required Func<string, Task<InspectionReport>> AskTraffic { get; init; }
+
+    /// <summary>Returns the busiest clients and paths of a sample's trees as text, or why they are unknown.</summary>
+    internal async Task<string> DescribeTrafficAsync(TopSample sample, int width)
+    {
+        var lines = new List<string>();
+        try
+        {
+            foreach (var tree in sample.Rows.Select(r => r.Server.Tree).Distinct())
+            {
+                var report = await AskTraffic(tree);
+                lines.AddRange([string.Empty, .. report.Warnings!, .. new InspectionText(report, width).Traffic(tree)]);
+            }
+        }
+        catch (GrainKeeperException e)
+        {
+            lines.Add($"clients and paths are not shown: {e.Message}");
+        }
+
+        return string.Join('\n', lines);
+    }
 
     internal async Task<TopSample> SampleAsync(CancellationToken token)
     {

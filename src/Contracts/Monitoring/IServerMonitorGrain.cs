@@ -82,6 +82,21 @@ public interface IServerMonitorGrain : IGrainWithStringKey
     /// <returns>This server's record; null without one, or without a proof.</returns>
     [AlwaysInterleave, Alias("ExchangeMigration")]
     Task<byte[]?> ExchangeMigration(DelegatedCredentials call, byte[]? record);
+
+    /// <summary>Answers a query about locks, load, sessions or sizes with what this server knows.</summary>
+    /// <param name="call">The user's credentials, with the calling server's proof.</param>
+    /// <param name="tree">The tree.</param>
+    /// <param name="query">The encoded query.</param>
+    /// <returns>The encoded report; null if this server cannot read the tree now.</returns>
+    [AlwaysInterleave, Alias("Inspect")]
+    Task<byte[]?> Inspect(DelegatedCredentials call, string tree, byte[] query);
+
+    /// <summary>Stores the names and identities of another server's clients.</summary>
+    /// <param name="call">The proof that the call comes from a server.</param>
+    /// <param name="tree">The tree.</param>
+    /// <param name="records">The records, as in the file <c>clients</c>.</param>
+    [AlwaysInterleave, Alias("AddClients")]
+    Task AddClients(DelegatedCredentials call, string tree, byte[] records);
 }
 
 /// <summary>A session of a client that is connected to a server.</summary>

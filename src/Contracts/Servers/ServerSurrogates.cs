@@ -89,6 +89,9 @@ internal struct ServerStatusSurrogate
     [Id(29)] public string? SetAsideWarning;
     [Id(30)] public string[]? IncompleteTrees;
     [Id(31)] public byte[]? Summary;
+    [Id(32)] public string? Version;
+    [Id(33)] public long DataSize;
+    [Id(34)] public long DataCapacity;
 }
 
 [RegisterConverter]
@@ -128,6 +131,9 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         SetAsideWarning = surrogate.SetAsideWarning,
         IncompleteTrees = surrogate.IncompleteTrees ?? [],
         EncodedSummary = surrogate.Summary,
+        Version = surrogate.Version,
+        DataSize = surrogate.DataSize,
+        DataCapacity = surrogate.DataCapacity,
     };
 
     public ServerStatusSurrogate ConvertToSurrogate(in ServerStatus value) => new()
@@ -164,5 +170,8 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         SetAsideWarning = value.SetAsideWarning,
         IncompleteTrees = value.IncompleteTrees,
         Summary = value.EncodedSummary,
+        Version = value.Version,
+        DataSize = value.DataSize,
+        DataCapacity = value.DataCapacity,
     };
 }

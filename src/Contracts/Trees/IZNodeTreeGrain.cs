@@ -66,6 +66,18 @@ public sealed record VirtualConnectionOptions([property: Id(0)] string Descripti
 
     /// <summary>The maximum length of a description, in characters.</summary>
     public const int MaxDescription = 100;
+
+    /// <summary>The client's machine, as it states it.</summary>
+    [Id(2)]
+    public string? Host { get; init; }
+
+    /// <summary>Its process, or 0.</summary>
+    [Id(3)]
+    public int ProcessId { get; init; }
+
+    /// <summary>The version of its library.</summary>
+    [Id(4)]
+    public string? Version { get; init; }
 }
 
 /// <summary>Frames from a client to a server.</summary>

@@ -112,7 +112,7 @@ public readonly ref struct ConnectResponse(int protocolVersion, int timeout, lon
 /// </summary>
 /// <param name="Ensemble">The name of the ensemble. A server of another ensemble refuses the connection.</param>
 /// <param name="Tree">The tree.</param>
-/// <param name="Description">A description of the client, for the log.</param>
+/// <param name="Description">The client's application.</param>
 /// <param name="ReplyCacheSize">The number of replies that a new session caches for resent writes; 0 for none.</param>
 public sealed record HandshakeRequest(string Ensemble, string Tree, string Description, int ReplyCacheSize)
 {
@@ -131,6 +131,9 @@ public sealed record HandshakeRequest(string Ensemble, string Tree, string Descr
     /// </summary>
     public bool IsForCalls { get; init; }
 
+    /// <summary>The application with its host, process and version, which clients before 0.5.0 omit.</summary>
+    public ClientName Name { get; init; } = new(Description, null, null, null);
+
     /// <summary>Writes the record.</summary>
     public void Write(in JuteWriter writer)
     {
@@ -143,6 +146,12 @@ public sealed record HandshakeRequest(string Ensemble, string Tree, string Descr
         writer.WriteString(Ensemble);
         writer.WriteString(Tree);
         writer.WriteString(Description);
+        if (Name is not { Host: null, ProcessId: null, Version: null })
+        {
+            writer.WriteString(Name.Host ?? string.Empty);
+            writer.WriteInt(Name.ProcessId ?? 0);
+            writer.WriteString(Name.Version ?? string.Empty);
+        }
     }
 
     /// <summary>Reads a record. Further data belongs to a later version and can be ignored.</summary>
@@ -164,7 +173,11 @@ public sealed record HandshakeRequest(string Ensemble, string Tree, string Descr
         reader.ReadInt();
         reader.ReadLong();
         reader.ReadInt();
-        return new HandshakeRequest(reader.ReadString(), reader.ReadString(), reader.ReadString(), keptResults) { IsForCalls = purpose == 1 };
+        var request = new HandshakeRequest(reader.ReadString(), reader.ReadString(), reader.ReadString(), keptResults);
+        var name = reader.Remaining == 0
+            ? request.Name
+            : new(request.Description, reader.ReadString(), reader.ReadInt(), reader.ReadString());
+        return request with { IsForCalls = purpose == 1, Name = name };
     }
 }
 

@@ -209,6 +209,12 @@ public enum OpCode
 
     /// <summary>Send an order of <c>gk recover</c> or <c>gk init</c> to one replica.</summary>
     Recover = 10_140,
+
+    /// <summary>Get the locks, load, sessions or sizes of a tree.</summary>
+    Inspect = 10_150,
+
+    /// <summary>End a session of another client.</summary>
+    EndSession = 10_151,
 }
 
 /// <summary>Classifies operation codes.</summary>

@@ -18,8 +18,11 @@ public enum PeerFeature
     /// <summary>Since 0.4.0: packs the roles of finished transactions.</summary>
     PackedRoles = 4,
 
+    /// <summary>Since 0.5.0: answers queries about its clients, stores their names, and revokes sessions.</summary>
+    Inspection = 8,
+
     /// <summary>The features of this version.</summary>
-    All = Extensions | LoggedAttaches | PackedRoles,
+    All = Extensions | LoggedAttaches | PackedRoles | Inspection,
 }
 
 /// <summary>The other servers' features at one moment, and which servers prevent the use of each. Immutable.</summary>
@@ -62,6 +65,9 @@ public sealed class PeerFeatures
 
         // A server that is down receives the roles when it returns.
         PeerFeature.PackedRoles => peer.HasTrees,
+
+        // Only these servers are asked.
+        PeerFeature.Inspection => peer is { HasTrees: true, IsUp: true },
         _ => throw new ArgumentOutOfRangeException(nameof(feature)),
     };
 

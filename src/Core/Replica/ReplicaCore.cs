@@ -514,6 +514,7 @@ public sealed class ReplicaCore : IZabApplication
         _now = now;
         _stoppedAt ??= now.Monotonic;
         _connections.Begin();
+        _connections.Traffic.Advance(now.Monotonic);
         _standby.Begin(now, effects);
         _leader?.Begin(now, moreFollows);
         if (_dueAt is { } due && now.Monotonic - due > _options.TickTime / 2)
@@ -550,6 +551,7 @@ public sealed class ReplicaCore : IZabApplication
             case ReplicaInput.ConnectionOpened opened:
                 var isNative = opened.Address.Equals(IPAddress.None);
                 _connections.Open(opened.Connection, CredentialsOf(opened), _now.Monotonic, Math.Clamp(opened.ReplyCacheSize, 0, TxnReader.MaxReplyCacheSize), isNative);
+                _connections.Find(opened.Connection)!.Name = opened.Name;
                 break;
             case ReplicaInput.ClientFrames frames:
                 _clients.ProcessFrames(frames.Connection, frames.Frames, _now);
@@ -602,6 +604,13 @@ public sealed class ReplicaCore : IZabApplication
                 break;
             case ReplicaInput.ExpireSession expired:
                 _leader?.ExpireSession(expired.Session);
+                break;
+            case ReplicaInput.RevokeSession(var session, var needsLeader):
+                if (_leader is not null || !needsLeader)
+                {
+                    _connections.Revoke(session, _state.Sessions);
+                }
+
                 break;
             case ReplicaInput.CollectNodes:
                 _leader?.DeleteExpiredNodes();
@@ -789,6 +798,7 @@ public sealed class ReplicaCore : IZabApplication
 
         _leader = new LeaderRequestProcessor(
             _self, _options, _state, _peer, _clients, _host, _serverChanges, _servers, _hashSeed, now);
+        _leader.RefuseSessions(_connections.Revoked);
         foreach (var learner in _peer.Learners)
         {
             if (learner.IsSynchronized)

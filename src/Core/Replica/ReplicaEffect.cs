@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
@@ -77,6 +78,10 @@ public abstract record ReplicaEffect : Effect
     /// <summary>A change for the audit log; only with <see cref="ReplicaOptions.Audit"/>.</summary>
     /// <param name="Entry">The change.</param>
     public sealed record Audited(AuditEntry Entry) : ReplicaEffect;
+
+    /// <summary>A client of this server has opened its session, or has proven another identity.</summary>
+    /// <param name="Client">The client.</param>
+    public sealed record ClientIdentified(SessionClient Client) : ReplicaEffect;
 
     /// <summary>A subtree exceeds a soft limit of its quota. Only the leader reports it: after the change, and at most once a minute for each limit.</summary>
     /// <param name="Path">The root of the subtree.</param>

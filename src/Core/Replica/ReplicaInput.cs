@@ -1,4 +1,5 @@
 using System.Net;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Reconfiguration;
@@ -33,7 +34,16 @@ public abstract record ReplicaInput
     /// without gaps. At most <see cref="Tree.TxnReader.MaxReplyCacheSize"/>. 0 disables the cache, as for all of ZooKeeper's own clients.
     /// </param>
     /// <param name="Credentials">The credentials that the host has determined; null when only address and certificate are known.</param>
-    public sealed record ConnectionOpened(ConnectionId Connection, IPAddress Address, string? Certificate = null, int ReplyCacheSize = 0, Credentials? Credentials = null) : ReplicaInput;
+    public sealed record ConnectionOpened(
+        ConnectionId Connection,
+        IPAddress Address,
+        string? Certificate = null,
+        int ReplyCacheSize = 0,
+        Credentials? Credentials = null) : ReplicaInput
+    {
+        /// <summary>Its claim. Null if the host needs no <see cref="ReplicaEffect.ClientIdentified"/>.</summary>
+        public ClientName? Name { get; init; }
+    }
 
     /// <summary>The replica no longer follows a leader outside of this ensemble; see <see cref="ReplicaOptions.Standby"/>.</summary>
     public sealed record StandbyEnded : ReplicaInput;
@@ -130,6 +140,14 @@ public abstract record ReplicaInput
     /// <summary>Expire a session, if this server leads. An unknown session, or one that is ending, is ignored.</summary>
     /// <param name="Session">The session.</param>
     public sealed record ExpireSession(long Session) : ReplicaInput;
+
+    /// <summary>
+    /// Disconnect a session's client, and refuse the session whenever this server leads. It then expires by the usual
+    /// rules, so its locks pass on safely even if only some servers get this input, or they restart and forget it.
+    /// </summary>
+    /// <param name="Session">The session; an unknown one is ignored.</param>
+    /// <param name="NeedsLeader">Whether to ignore this input unless this server leads and serves clients.</param>
+    public sealed record RevokeSession(long Session, bool NeedsLeader = false) : ReplicaInput;
 
     /// <summary>An input that concerns the pair of an active and a standby ensemble.</summary>
     public abstract record Pair : ReplicaInput;

@@ -30,6 +30,12 @@ public sealed class SessionTracker(int tick)
     /// </summary>
     internal Func<ServerId?, int, long, long?>? FindEarliestExpiry { get; init; }
 
+    /// <summary>
+    /// The sessions that the administrator has ended. They get no requests and no new connections, so they expire.
+    /// Their clients' activity still counts, because a server that answers a ping extends the client's lease.
+    /// </summary>
+    internal HashSet<long> Revoked { get; set; } = [];
+
     /// <summary>Whether a server owns sessions.</summary>
     public bool IsAnyAt(ServerId server) => _owned.ContainsKey(server);
 
@@ -92,7 +98,7 @@ public sealed class SessionTracker(int tick)
     /// <param name="lastWrite">The number of the last write proposed, 0 for none.</param>
     public SessionValidity Check(long sessionId, ServerId server, out int? lastWrite)
     {
-        if (!_sessions.TryGetValue(sessionId, out var entry) || entry.Closing)
+        if (!_sessions.TryGetValue(sessionId, out var entry) || entry.Closing || IsRevoked(sessionId))
         {
             lastWrite = null;
             return SessionValidity.Expired;
@@ -122,7 +128,7 @@ public sealed class SessionTracker(int tick)
     /// <returns>False when the session is unknown or being closed.</returns>
     public bool TryAttach(long sessionId, ServerId server, long now, out int timeout)
     {
-        if (!_sessions.TryGetValue(sessionId, out var entry) || entry.Closing)
+        if (!_sessions.TryGetValue(sessionId, out var entry) || entry.Closing || IsRevoked(sessionId))
         {
             timeout = 0;
             return false;
@@ -199,6 +205,8 @@ public sealed class SessionTracker(int tick)
 
         expired.Sort(first, expired.Count - first, null);
     }
+
+    private bool IsRevoked(long sessionId) => Revoked.Count > 0 && Revoked.Contains(sessionId);
 
     private void SetOwner(Entry entry, ServerId? owner)
     {

@@ -110,9 +110,10 @@ public sealed class WatchManager : ITreeChangeListener
     /// <summary>Enumerates the watched paths of a watcher, for reports.</summary>
     /// <param name="watcher">The watcher.</param>
     /// <param name="visit">Receives the path and the kinds. It must not change watches.</param>
-    public void Visit(long watcher, Action<ReadOnlySpan<byte>, WatchKind> visit)
+    /// <param name="limit">The maximum number of paths.</param>
+    public void Visit(long watcher, Action<ReadOnlySpan<byte>, WatchKind> visit, int limit = int.MaxValue)
     {
-        for (var entry = _table.FirstOf(watcher); entry != 0; entry = _table[entry].NextOfWatcher)
+        for (var entry = _table.FirstOf(watcher); entry != 0 && limit-- > 0; entry = _table[entry].NextOfWatcher)
         {
             visit(_table.PathOf(entry), _table[entry].Kinds);
         }

@@ -1,4 +1,5 @@
 using System.Net;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
 
@@ -15,6 +16,11 @@ public interface IReplicaConnections
     /// <param name="keptResults">The number of replies that a session created by this client stores, so that the client can resend writes; 0 for ZooKeeper's clients.</param>
     /// <returns>The connection; null when the tree is not running here. Then refuse the client, which will try another server.</returns>
     IReplicaConnection? Open(string tree, IPAddress address, string? certificate, IConnectionSink sink, int keptResults = 0);
+
+    /// <summary>Opens a connection for a client that has stated its name.</summary>
+    IReplicaConnection? Open(
+        string tree, IPAddress address, string? certificate, IConnectionSink sink, int keptResults, ClientName? name) =>
+        Open(tree, address, certificate, sink, keptResults);
 
     /// <summary>
     /// The <c>clusterId</c> of the other ensemble of an active and standby pair; null without a pair. This ensemble

@@ -1,5 +1,6 @@
 using System.Net;
 using System.Security.Cryptography;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;
@@ -32,6 +33,9 @@ internal sealed class ReplicaConnection(
 
     /// <summary>The credentials that the client has already proven elsewhere; null if it must authenticate here.</summary>
     public Credentials? VerifiedCredentials { get; init; }
+
+    /// <summary>What the client states about itself.</summary>
+    public ClientName Name { get; init; } = ClientName.None;
 
     /// <summary>The client's SASL exchange; null until the client starts one.</summary>
     public ISaslExchange? Proof { get; set; }

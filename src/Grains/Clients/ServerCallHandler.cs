@@ -3,6 +3,7 @@ using System.Net;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
 using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
@@ -10,6 +11,7 @@ using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Grains.Inspection;
 
 namespace GrainKeeper.Grains.Clients;
 
@@ -27,6 +29,9 @@ public sealed class ServerCallHandler(IGrainFactory grains)
 
     /// <summary>Null if a program has created the handler itself. Then only the grains check the callers.</summary>
     internal CallerAuthenticator? Callers { get; init; }
+
+    /// <summary>Set together with <see cref="Callers"/>.</summary>
+    internal IEnsembleInspector? Inspector { get; init; }
 
     /// <summary>Opens a connection for a client with an address and, optionally, a verified certificate.</summary>
     internal IReplicaConnection Open(IConnectionSink sink, IPAddress address, string? certificate) =>
@@ -75,6 +80,9 @@ public sealed class ServerCallHandler(IGrainFactory grains)
                 break;
             case OpCode.Migrate:
                 answer.Record(await MigrateAsync(body), MigrationCallCodec.Write);
+                break;
+            case OpCode.Inspect or OpCode.EndSession when Inspector is not null:
+                answer.Bytes((await InspectAsync(type, body)).Encode());
                 break;
             case OpCode.Recover:
                 answer.Bytes(await RecoverAsync(body));
@@ -183,6 +191,18 @@ public sealed class ServerCallHandler(IGrainFactory grains)
     {
         var reader = new CallReader(body.Span);
         return grains.GetGrain<ITreeAdministrationGrain>(Key(ref reader)).Migrate(reader.Record(MigrationCallCodec.ReadRequest));
+    }
+
+    // This server answers for the whole ensemble, whichever server the request names.
+    private Task<InspectionReport> InspectAsync(OpCode type, ReadOnlyMemory<byte> body)
+    {
+        var reader = new CallReader(body.Span);
+        var tree = Key(ref reader).Split('/')[0];
+        var (query, session) = type == OpCode.Inspect ? (reader.Bytes(), 0L) : (null, reader.Long());
+        var caller = Callers!.Admit(reader.Records(TransactionCallCodec.ReadProof));
+        return query is null
+            ? Inspector!.EndSessionAsync(tree, caller, session)
+            : Inspector!.AnswerAsync(tree, caller, InspectionQuery.Decode(query));
     }
 
     private Task<byte[]> RecoverAsync(ReadOnlyMemory<byte> body)

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Security.Cryptography;
 using GrainKeeper.Contracts.Trees;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Replicas;
 
@@ -21,7 +22,7 @@ internal sealed class VirtualConnections(int maxFrame, long maxQueuedBytes, Clie
     /// Opens a connection, and returns its handle; −1 when the replica currently accepts none. The handle is random,
     /// because any caller that knows it can use the connection's session.
     /// </summary>
-    public long Open(ReplicaHost replica, int keptResults)
+    public long Open(ReplicaHost replica, VirtualConnectionOptions client)
     {
         if (_connections.Count >= MaxConnections)
         {
@@ -30,7 +31,8 @@ internal sealed class VirtualConnections(int maxFrame, long maxQueuedBytes, Clie
 
         // A native client can claim any address, so its connection must not match any ip ACL.
         var virtualConnection = new VirtualConnection(maxFrame, maxQueuedBytes, memory);
-        if (replica.Open(IPAddress.None, certificate: null, virtualConnection, keptResults) is not { } connection)
+        var name = new ClientName(client.Description, client.Host, client.ProcessId, client.Version);
+        if (replica.Open(IPAddress.None, null, virtualConnection, client.KeptResults, name: name) is not { } connection)
         {
             return -1;
         }

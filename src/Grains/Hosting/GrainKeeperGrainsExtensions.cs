@@ -2,6 +2,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Placement;
@@ -57,7 +58,10 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton(s => new ServerCallHandler(s.GetRequiredService<IGrainFactory>())
         {
             Callers = s.GetRequiredService<CallerAuthenticator>(),
+            Inspector = s.GetRequiredService<IEnsembleInspector>(),
         });
+        services.AddSingleton<ServerInspector>();
+        services.AddSingleton<IEnsembleInspector, EnsembleInspector>();
         services.AddSingleton<ITreeViewer>(s => s.GetRequiredService<TreeHosts>());
         services.AddSingleton<ITreeTransfer>(s => s.GetRequiredService<TreeHosts>());
         services.AddSingleton<ITreeEditor>(s => s.GetRequiredService<TreeHosts>());

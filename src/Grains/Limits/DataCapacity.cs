@@ -80,6 +80,9 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
     public AvailableCapacity? FindShortage(long now) =>
         !IsWitness && GetMemory(now) is var own && (own.PersistentData < memory.Limit / ReportedPart || disk.IsLow) ? AvailableCapacity.Min(own, disk.Available) : null;
 
+    /// <summary>Returns the bytes of persistent data that still fit into this server's memory and disk.</summary>
+    public long GetOwnAvailable(long now) => AvailableCapacity.Min(GetMemory(now), disk.Available).PersistentData;
+
     /// <summary>Records the capacity that another server has reported.</summary>
     public void SetPeerCapacity(ServerId server, AvailableCapacity capacity, long now)
     {

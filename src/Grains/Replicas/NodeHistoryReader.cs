@@ -1,4 +1,6 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Storage;
@@ -12,6 +14,12 @@ internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
     private const int BytesOfPart = 1024 * 1024;
     private const int MaxParts = 16;
     private const int MaxReaders = 2;
+
+    /// <summary>The number of log entries before a distributed commit among which its vote is searched.</summary>
+    private const int VoteDistance = 2_000;
+
+    /// <summary>The time for that search in ms.</summary>
+    private const int VoteSearchTime = 1_500;
     private int _readers;
 
     /// <summary>Returns the history of a node to a user without a session, one part of the log at a time. From any thread.</summary>
@@ -46,6 +54,39 @@ internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)
         {
             Interlocked.Decrement(ref _readers);
         }
+    }
+
+    /// <summary>Returns the callers of the distributed transactions among some zxids, if they are found.</summary>
+    public async Task<Dictionary<long, SessionClient>> FindCallersAsync(IEnumerable<long> zxids)
+    {
+        var (found, wanted) = (new Dictionary<long, SessionClient>(), zxids.ToHashSet());
+        var until = Environment.TickCount64 + VoteSearchTime;
+        try
+        {
+            foreach (var zxid in wanted.OrderDescending().Where(z => z > 0 && !found.ContainsKey(z)))
+            {
+                var authors = new TransactionAuthors(replica.Tree);
+                var position = new Zxid(Math.Max(zxid - VoteDistance, replica.Storage?.Oldest.Value ?? 0));
+                while (position.Value < zxid && Environment.TickCount64 < until && replica.Storage is { } storage
+                    && await storage.ReadLogAsync(position, new Zxid(zxid), BytesOfPart) is [_, ..] txns)
+                {
+                    foreach (var txn in txns)
+                    {
+                        position = txn.Zxid;
+                        if (authors.Add(txn) is { } caller && wanted.Contains(position.Value))
+                        {
+                            found[position.Value] = caller;
+                        }
+                    }
+                }
+            }
+        }
+        catch (Exception error) when (error is IOException or ObjectDisposedException or FormatException)
+        {
+            logger.LogWarning("Tree {Tree}: the log could not be searched: {Reason}", replica.Tree, error.Message);
+        }
+
+        return found;
     }
 
     /// <summary>Searches the log until the page is full, or the limit of reads for one answer is reached.</summary>

@@ -7,6 +7,7 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Compatibility;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Standby;
@@ -90,6 +91,9 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         TransactionLogClient = new TransactionLogClient(
             context.Tree, request => Queue.Add(new ReplicaEvent.LogRequestReceived(request, _generation)), host => Queue.Add(new ReplicaEvent.ListenerAdded(host)), logger);
     }
+
+    /// <summary>Receives the names and identities of clients.</summary>
+    public ClientJournal? Journal { get; init; }
 
     /// <summary>The client connections.</summary>
     public ClientConnections Clients { get; }
@@ -291,7 +295,8 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     /// <summary>Whether an inline step carries out an effect. Other effects are left to the loop.</summary>
     private static bool IsInline(Effect effect) => effect is ZabEffect.Send or ZabEffect.Append
-        or ReplicaEffect.SendToClient or ReplicaEffect.PauseReading or ReplicaEffect.NotifyWhenDrained or ReplicaEffect.CloseConnection;
+        or ReplicaEffect.SendToClient or ReplicaEffect.PauseReading or ReplicaEffect.NotifyWhenDrained or ReplicaEffect.CloseConnection
+            or ReplicaEffect.ClientIdentified;
 
     /// <summary>Whether all inputs come from peers or clients, and are small.</summary>
     private static bool CanRunInline(IReadOnlyList<object> inputs)
@@ -376,6 +381,9 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
                 break;
             case ReplicaEffect.NotifyWhenDrained drained:
                 Clients.NotifyWhenDrained(drained.Connection);
+                break;
+            case ReplicaEffect.ClientIdentified identified:
+                Journal?.Add(identified.Client, isOwn: true);
                 break;
             case ReplicaEffect.CloseConnection close:
                 Clients.Close(close.Connection, close.Reason, close.Cause);
@@ -591,7 +599,12 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         {
             case ReplicaEvent.ClientConnected(var connection):
                 Clients.Add(connection);
-                Step(new ReplicaInput.ConnectionOpened(connection.Id, connection.Address, connection.Certificate, connection.KeptResults, connection.VerifiedCredentials));
+                Step(new ReplicaInput.ConnectionOpened(connection.Id, connection.Address, connection.Certificate)
+                {
+                    ReplyCacheSize = connection.KeptResults,
+                    Credentials = connection.VerifiedCredentials,
+                    Name = connection.Name,
+                });
                 break;
             case ReplicaEvent.ClientActive(var connection):
                 Step(new ReplicaInput.ClientFrames(connection, []));

@@ -2,6 +2,7 @@ using System.Net;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
@@ -9,6 +10,7 @@ using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Server;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
@@ -37,7 +39,8 @@ internal sealed class ReplicaHost : IAsyncDisposable
         var logger = context.Loggers.CreateLogger<ReplicaHost>();
         _context = context;
         _maxQueued = context.Options.Replica.QueuedPerConnection;
-        _loop = new ReplicaEventLoop(context, election, treesListed, loading, logger);
+        Journal = new ClientJournal(context, this, logger);
+        _loop = new ReplicaEventLoop(context, election, treesListed, loading, logger) { Journal = Journal };
         History = new NodeHistoryReader(this, logger);
     }
 
@@ -49,6 +52,9 @@ internal sealed class ReplicaHost : IAsyncDisposable
 
     /// <summary>Commands and queries about the pair of active and standby ensembles.</summary>
     public StandbyCalls Standby => _loop.Standby;
+
+    /// <summary>The clients of present and past sessions.</summary>
+    public ClientJournal Journal { get; }
 
     /// <summary>The history of nodes.</summary>
     public NodeHistoryReader History { get; }
@@ -93,7 +99,11 @@ internal sealed class ReplicaHost : IAsyncDisposable
     public void Start() => _loop.Start();
 
     /// <summary>Stops the replica and releases its files.</summary>
-    public ValueTask DisposeAsync() => _loop.DisposeAsync();
+    public async ValueTask DisposeAsync()
+    {
+        await _loop.DisposeAsync();
+        await Journal.DisposeAsync();
+    }
 
     /// <summary>Receives a peer's batch. On the activation's scheduler only.</summary>
     public PeerBatchAck Deliver(PeerBatch batch) =>
@@ -115,14 +125,26 @@ internal sealed class ReplicaHost : IAsyncDisposable
     public void StopFollowingZooKeeper() => _loop.Post(new ReplicaInput.StandbyEnded());
 
     /// <summary>Opens a client connection. Callers within the server can pass credentials that are already verified. Returns null while the replica is not loaded.</summary>
-    public IReplicaConnection? Open(IPAddress address, string? certificate, IConnectionSink sink, int keptResults = 0, Credentials? caller = null)
+    public IReplicaConnection? Open(
+        IPAddress address,
+        string? certificate,
+        IConnectionSink sink,
+        int keptResults = 0,
+        Credentials? caller = null,
+        ClientName? name = null)
     {
         if (!_loop.IsServing)
         {
             return null;
         }
 
-        var connection = new ReplicaConnection(_loop, ConnectionIdGenerator.Next(), address, certificate, keptResults, sink, _context.Memory.Large, _maxQueued) { VerifiedCredentials = caller };
+        var connection = new ReplicaConnection(
+            _loop, ConnectionIdGenerator.Next(), address, certificate, keptResults, sink, _context.Memory.Large,
+            _maxQueued)
+        {
+            VerifiedCredentials = caller,
+            Name = name ?? ClientName.None,
+        };
         return _loop.Post(new ReplicaEvent.ClientConnected(connection)) ? connection : null;
     }
 
@@ -137,6 +159,9 @@ internal sealed class ReplicaHost : IAsyncDisposable
 
     /// <summary>Ends a session as if its client had been silent for too long, if this server leads.</summary>
     public void Expire(long session) => _loop.Post(new ReplicaInput.ExpireSession(session));
+
+    /// <summary>See <see cref="ReplicaInput.RevokeSession"/>.</summary>
+    public void Revoke(long id, bool needsLeader) => _loop.Post(new ReplicaInput.RevokeSession(id, needsLeader));
 
     /// <summary>Deletes the nodes that have expired, if this server leads.</summary>
     public void CollectNodes() => _loop.Post(new ReplicaInput.CollectNodes());

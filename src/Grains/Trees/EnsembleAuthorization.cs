@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Clients;
 
 namespace GrainKeeper.Grains.Trees;
@@ -14,8 +15,11 @@ internal sealed class EnsembleAuthorization(TreeHosts trees, CallerAuthenticator
         "only the administrator may do this, as with changes of the server list: " + Remedy;
 
     public async Task<bool> IsAuthorizedAsync(TransactionProof[]? transactionProof) =>
-        callers.TryAdmit(transactionProof) is { } caller
-        && (caller.IsSuper || (trees.Find(TreeName.Root)?.Replica is { } root && await root.InspectAsync(core => core.Queries.MayReconfigure(caller) ? caller : null) is not null));
+        callers.TryAdmit(transactionProof) is { } caller && await IsAdministratorAsync(caller);
+
+    public async Task<bool> IsAdministratorAsync(Credentials caller) =>
+        caller.IsSuper || (trees.Find(TreeName.Root)?.Replica is { } root
+            && await root.InspectAsync(core => core.Queries.MayReconfigure(caller) ? caller : null) is not null);
 
     /// <inheritdoc cref="CallerAuthenticator.Forward"/>
     public void ForwardCaller() => callers.Forward();

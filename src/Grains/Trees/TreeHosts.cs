@@ -7,6 +7,7 @@ using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Hosting;
@@ -121,6 +122,20 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
     /// <inheritdoc/>
     public IReplicaConnection? Open(string tree, IPAddress address, string? certificate, IConnectionSink sink, int keptResults = 0) =>
         Find(tree)?.Replica?.Open(address, certificate, sink, keptResults);
+
+    /// <inheritdoc/>
+    public IReplicaConnection? Open(
+        string tree, IPAddress address, string? certificate, IConnectionSink sink, int keptResults, ClientName? name) =>
+        Find(tree)?.Replica?.Open(address, certificate, sink, keptResults, name: name);
+
+    /// <summary>Returns the memory of all trees, and the size at which no more fit; zeros on a witness.</summary>
+    public (long Size, long Capacity) MeasureData()
+    {
+        var size = All.Select(t => t.Replica?.Latest?.Status).OfType<ReplicaStatus>()
+            .Sum(s => s.DataBytes + ((long)s.Nodes * DataTree.BytesOfNode));
+        return options.IsWitness ? default
+            : (size, size + Math.Max(0, Capacity.GetOwnAvailable(Environment.TickCount64)));
+    }
 
     /// <inheritdoc/>
     public Task<ReplicaView?> InspectAsync(string tree, ReplicaReportParts parts, int limit, CancellationToken cancellationToken) =>
@@ -290,7 +305,9 @@ internal static class OneShotRequest
         try
         {
             await using var session = new InternalSession();
-            await session.BeginAsync(sink => replica.Open(IPAddress.None, null, sink, caller: caller), cancellationToken);
+            var name = new ClientName("dashboard", Environment.MachineName, null, null);
+            await session.BeginAsync(
+                sink => replica.Open(IPAddress.None, null, sink, caller: caller, name: name), cancellationToken);
             isSent = true;
             return new NodeChangeResult(await (await session.SendAsync(type, request, cancellationToken)).WaitAsync(cancellationToken), true);
         }

@@ -66,6 +66,9 @@ public static class ServerCallCodec
         writer.Text(status.SetAsideWarning);
         writer.Texts(status.IncompleteTrees);
         writer.Bytes(status.EncodedSummary);
+        writer.Text(status.Version);
+        writer.Long(status.DataSize);
+        writer.Long(status.DataCapacity);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -103,5 +106,8 @@ public static class ServerCallCodec
         SetAsideWarning = reader.OptionalText(),
         IncompleteTrees = reader.Texts(),
         EncodedSummary = reader.Bytes(),
+        Version = reader.OptionalText(),
+        DataSize = reader.Long(),
+        DataCapacity = reader.Long(),
     };
 }

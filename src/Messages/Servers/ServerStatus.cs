@@ -106,6 +106,15 @@ public sealed record ServerStatus
     /// <summary>The trees that this server must still load or copy, sorted; the same in every tree.</summary>
     public string[] IncompleteTrees { get; init; } = [];
 
+    /// <summary>The server's version; null if it is 0.4.0 or earlier.</summary>
+    public string? Version { get; init; }
+
+    /// <summary>The approximate memory of the nodes of all its trees, in bytes.</summary>
+    public long DataSize { get; init; }
+
+    /// <summary>The <see cref="DataSize"/> at which its memory or disk is full; 0 if it is unknown.</summary>
+    public long DataCapacity { get; init; }
+
     /// <summary>The encoded <see cref="Summary"/>. Servers of 0.4.0 or earlier send none.</summary>
     internal byte[]? EncodedSummary { get; init; }
 

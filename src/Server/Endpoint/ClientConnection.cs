@@ -69,7 +69,7 @@ internal sealed class ClientConnection(
         {
             _ when refusal is not null => null,
             { IsForCalls: true } => calls.Open(output, address, certificate),
-            _ => replica.Open(tree, address, certificate, output, native?.ReplyCacheSize ?? 0),
+            _ => replica.Open(tree, address, certificate, output, native?.ReplyCacheSize ?? 0, native?.Name),
         };
         var reason = connection is null ? refusal ?? $"tree '{tree}' does not run on this server (yet)" : "the connection has failed";
         if (native is not null)

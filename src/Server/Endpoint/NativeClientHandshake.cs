@@ -25,6 +25,9 @@ internal sealed class NativeClientHandshake
     /// <summary>Whether the client opens the connection for calls, without a session.</summary>
     public bool IsForCalls => _opening.IsForCalls;
 
+    /// <summary>What the client states about itself.</summary>
+    public ClientName Name => _opening.Name;
+
     /// <summary>The requested tree.</summary>
     public string Tree => _opening.Tree;
 

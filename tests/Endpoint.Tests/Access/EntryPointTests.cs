@@ -162,6 +162,12 @@ public sealed class EntryPointTests(RestrictedServer restricted) : IClassFixture
                 writer.Text("tree.root");
                 writer.Bool(false);
                 break;
+            case OpCode.Inspect:
+                writer.Bytes("""{"topic":"Sessions"}"""u8);
+                break;
+            case OpCode.EndSession:
+                writer.Long(1);
+                break;
             case OpCode.Recover:
                 writer.Bytes([]);
                 writer.Bytes([]);

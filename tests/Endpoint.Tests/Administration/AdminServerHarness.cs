@@ -3,6 +3,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Trees;
@@ -38,6 +39,7 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
         services.AddSingleton<IServerQueries>(Queries);
         services.AddSingleton<ITreeViewer>(Viewer);
         services.AddSingleton<ITreeEditor>(Editor);
+        services.AddSingleton<IEnsembleInspector, EmptyInspector>();
         services.AddSingleton<EndpointStatistics>();
         services.AddSingleton<ClientMemoryLimiter>(s => new ClientMemoryLimiter(new ServerLimits(), s.GetRequiredService<ILogger<ClientMemoryLimiter>>()));
         services.AddSingleton(s => new FourLetterWords(

@@ -152,8 +152,12 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     private ReadOnlyMemory<byte> Opening(bool isForCalls)
     {
         var body = new ArrayBufferWriter<byte>(256);
-        var description = options.Description.Length <= 100 ? options.Description : options.Description[..100];
-        new HandshakeRequest(options.ClusterId, options.Tree, description, options.MaxWritesInFlight) { IsForCalls = isForCalls }.Write(new JuteWriter(body));
+        var name = ProcessName.Of(options);
+        new HandshakeRequest(options.ClusterId, options.Tree, name.Application!, options.MaxWritesInFlight)
+        {
+            IsForCalls = isForCalls,
+            Name = name,
+        }.Write(new JuteWriter(body));
         var frame = new ArrayBufferWriter<byte>(sizeof(int) + body.WrittenCount);
         new JuteWriter(frame).WriteBuffer(body.WrittenSpan);
         return frame.WrittenMemory;

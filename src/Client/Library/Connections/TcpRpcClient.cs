@@ -14,6 +14,8 @@ namespace GrainKeeper.Client.Connections;
 /// <summary>Makes remote calls over a socket. Many calls may be in flight; the server answers each one when it is done.</summary>
 internal sealed class TcpRpcClient : IServerRpcClient
 {
+    internal const string NoInspection = "this needs a server of version 0.5.0 or later";
+
     private readonly IServerConnection _connection;
     private readonly CallConnection _calls;
     private ReadOnlyMemory<byte> _received;
@@ -102,6 +104,8 @@ internal sealed class TcpRpcClient : IServerRpcClient
             return error switch
             {
                 ErrorCode.Ok => read(ref answer),
+                ErrorCode.Unimplemented when type is OpCode.Inspect or OpCode.EndSession =>
+                    throw new ServerConnectionException(NoInspection),
                 ErrorCode.NoAuth when type is >= OpCode.ListTransactions and <= OpCode.ListDatabases =>
                     throw new UnauthorizedAccessException(ServerConnectionException.OneLine(answer.Text())),
                 _ => throw new ServerConnectionException(ServerConnectionException.OneLine(answer.Text())),

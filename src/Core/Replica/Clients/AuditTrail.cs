@@ -262,6 +262,16 @@ public sealed record AuditEntry(
     /// <summary>The participant of that transaction, or null.</summary>
     public string? Participant { get; init; }
 
+    /// <summary>The session that the administrator has ended, as <c>TREE/ID</c>; or null.</summary>
+    public string? Target { get; init; }
+
+    /// <summary>Creates an entry for an attempt to end another client's session.</summary>
+    public static AuditEntry OfEndedSession(Credentials caller, string tree, long session, bool succeeded) =>
+        AuditTrail.EntryOf(session: 0, caller) with
+        {
+            Operation = "endSession", Target = $"{tree}/0x{session:x}", Succeeded = succeeded,
+        };
+
     /// <summary>Creates an entry for a distributed transaction. The caller sets the operation and the result.</summary>
     public static AuditEntry OfTransaction(Credentials caller, TransactionId id, string? participant) =>
         AuditTrail.EntryOf(session: 0, caller) with { Transaction = id.ToString(), Participant = participant };
@@ -279,6 +289,7 @@ public sealed record AuditEntry(
         Append(text, "acl", Acl);
         Append(text, "transaction", Transaction);
         Append(text, "participant", Participant);
+        Append(text, "target", Target);
         Append(text, "result", Succeeded ? "success" : "failure");
         return text.ToString();
     }

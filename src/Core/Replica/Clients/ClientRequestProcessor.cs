@@ -4,6 +4,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
@@ -190,6 +191,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
         ref var pending = ref client.Pipeline[client.Pipeline.Count - 1];
         var (kind, error, body) = _authenticator.Authenticate(client, answer);
+        _connections.Identify(client, _state.LastApplied);
         pending = pending with { Kind = kind, Error = error, Body = body };
         client.AwaitsHost = false;
         if (kind == PendingReplyKind.ReadyThenClose)
@@ -519,6 +521,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
         else if (type is OpCode.ResumeWatches or OpCode.GetHistory)
         {
+            Sample(_connections.Traffic.Reads, client, type, body);
             client.AwaitsHost = true;
             _connections.Enqueue(client, new PendingReply(PendingReplyKind.Log, xid, type, Body: body), body.Length);
             if (client.Pipeline.Count == 1)
@@ -539,6 +542,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         else if (type == OpCode.Auth)
         {
             var isValid = _authenticator.Authenticate(client, body.Span);
+            _connections.Identify(client, _state.LastApplied);
             Answer(client, isValid ? PendingReplyKind.Ready : PendingReplyKind.ReadyThenClose, xid, type, isValid ? ErrorCode.Ok : ErrorCode.AuthFailed);
         }
         else if (type == OpCode.Sasl && _authenticator.OffersSasl)
@@ -602,7 +606,16 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             client.Phase = ClientPhase.Draining;
         }
 
+        Sample(type == OpCode.Sync ? _connections.Traffic.Reads : _connections.Traffic.Writes, client, type, body);
         Submit(Leader, client, pending);
+    }
+
+    private static void Sample(TrafficSampler sampler, ConnectedClient client, OpCode type, ReadOnlyMemory<byte> body)
+    {
+        if (sampler.Selects(body.Length))
+        {
+            sampler.Add(client.Description!, TrafficSampler.PathOf(type, body.Span), body.Length);
+        }
     }
 
     private static void Submit(LeaderLink leader, ConnectedClient client, in PendingReply pending)

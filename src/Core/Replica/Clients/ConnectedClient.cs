@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Wire;
 
@@ -19,6 +20,12 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
 
     /// <summary>The last <see cref="Credentials"/> that satisfied the required schemes; null when none did, or no scheme is required.</summary>
     public Credentials? AuthenticatedAs { get; set; }
+
+    /// <inheritdoc cref="ReplicaInput.ConnectionOpened.Name"/>
+    public ClientName? Name { get; set; }
+
+    /// <summary>Its name and identities for reports; null until its session is open.</summary>
+    public SessionClient? Description { get; set; }
 
     public ClientPhase Phase { get; set; }
 

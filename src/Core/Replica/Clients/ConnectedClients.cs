@@ -1,7 +1,9 @@
 using System.Buffers.Binary;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
 using GrainKeeper.Core.Wire;
@@ -42,6 +44,7 @@ internal sealed class ConnectedClients : IWatchSink
     private readonly List<ConnectedClient> _closing = [];
     private readonly HashSet<ConnectedClient> _flooded = [];
     private readonly List<ReplicaEffect.PauseReading> _pauses = [];
+    private readonly List<ReplicaEffect.ClientIdentified> _identified = [];
     private readonly Stack<ByteBuffer> _spareBuffers = new();
     private readonly List<ByteBuffer> _sent = [];
     private Zxid _lastChecked;
@@ -64,6 +67,12 @@ internal sealed class ConnectedClients : IWatchSink
     public WatchManager Watches { get; }
 
     public FirstContender FirstContender { get; } = new();
+
+    /// <summary>Samples of the clients' operations.</summary>
+    public TrafficSamplers Traffic { get; } = new();
+
+    /// <inheritdoc cref="SessionTracker.Revoked"/>
+    public HashSet<long> Revoked { get; } = [];
 
     /// <summary>Connections.</summary>
     public int Count => _clients.Count;
@@ -118,6 +127,33 @@ internal sealed class ConnectedClients : IWatchSink
 
     /// <summary>Registers the client as its session's connection to this server.</summary>
     public void Bind(ConnectedClient client) => _bySession.Add(client.SessionId, client);
+
+    /// <summary>Updates the description of a client that has opened its session or has authenticated.</summary>
+    public void Identify(ConnectedClient client, Zxid applied)
+    {
+        var next = SessionClient.Of(client.SessionId, client.Name ?? ClientName.None, client.Credentials);
+        if (client.Description?.Identities.SequenceEqual(next.Identities) == true)
+        {
+            return;
+        }
+
+        client.Description = next with { Opened = client.Description?.Opened ?? applied.Value, Since = applied.Value };
+        if (client is { Name: not null, IsReadOnly: false })
+        {
+            _identified.Add(new(client.Description));
+        }
+    }
+
+    /// <summary>See <see cref="ReplicaInput.RevokeSession"/>.</summary>
+    public void Revoke(long session, SessionTable existing)
+    {
+        Revoked.Add(session);
+        Revoked.RemoveWhere(s => !existing.Contains(s));
+        if (FindSession(session) is { } client)
+        {
+            Close(client, "the administrator has ended the session", CloseCause.Routine);
+        }
+    }
 
     /// <summary>Adds a reply to the client's pending ones, which are sent in this order.</summary>
     public void Enqueue(ConnectedClient client, in PendingReply pending, int bytes)
@@ -462,6 +498,12 @@ internal sealed class ConnectedClients : IWatchSink
         }
 
         ReplyLimit.Flush(effects);
+        if (_identified.Count > 0)
+        {
+            effects.AddRange(_identified);
+            _identified.Clear();
+        }
+
         effects.AddRange(_pauses);
         foreach (var client in _closing)
         {
@@ -514,6 +556,10 @@ internal sealed class ConnectedClients : IWatchSink
 
         EndFrame(output, start);
         _eventBytes += output.Length - start;
+        if (Traffic.Events.Selects(output.Length - start))
+        {
+            Traffic.Events.Add(client.Description!, path, output.Length - start);
+        }
     }
 
     /// <summary>Closes a held client whose output exceeds its share of <see cref="EventBytesLimit"/>.</summary>

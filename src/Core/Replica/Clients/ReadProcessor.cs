@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
@@ -90,6 +91,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
 
         var output = connections.BeginFrame(client, out var start);
         var complete = false;
+        var body = reader.Position;
         try
         {
             var writer = new JuteWriter(output);
@@ -115,6 +117,11 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         }
 
         ConnectedClients.EndFrame(output, start);
+        var bytes = output.Length - start + reader.Position - body;
+        if (connections.Traffic.Reads.Selects(bytes))
+        {
+            connections.Traffic.Reads.Add(client.Description!, TrafficSampler.PathOf(type, reader.Since(body)), bytes);
+        }
     }
 
     /// <param name="client">The client.</param>

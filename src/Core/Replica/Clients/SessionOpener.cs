@@ -157,6 +157,7 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
         client.Phase = ClientPhase.Open;
         client.ConnectRequest = default;
         connections.Bind(client);
+        connections.Identify(client, state.LastApplied);
         Span<byte> password = stackalloc byte[SessionPassword.Length];
         _passwords.Derive(client.SessionId, password);
         Respond(client, client.Timeout, client.SessionId, password);

@@ -184,6 +184,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     /// <summary>Deletes expired nodes now, not only at the end of the interval.</summary>
     public void DeleteExpiredNodes() => _collector.Collect(_proposals.Now);
 
+    /// <summary>Refuses the sessions in a set, which may change: see <see cref="SessionTracker.Revoked"/>.</summary>
+    public void RefuseSessions(HashSet<long> revoked) => _sessions.Revoked = revoked;
+
     /// <summary>Ends a session even if its client is active.</summary>
     public void ExpireSession(long session) => _expiry.End(session);
 

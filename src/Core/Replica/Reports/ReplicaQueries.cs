@@ -3,6 +3,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
@@ -30,6 +31,13 @@ public sealed class ReplicaQueries
         _history = new HistoryAccessControl(state, skipAcl);
         _skipAcl = skipAcl;
     }
+
+    /// <summary>Returns the queries that run in steps; null while the tree is still fuzzy after a restore.</summary>
+    public ReplicaInspector? Inspect(Credentials who) =>
+        _state.Tree.IsExact ? new(_state, _connections, _skipAcl ? Credentials.Server : who) : null;
+
+    /// <summary>Returns the ids of all sessions, in no order.</summary>
+    public long[] ListSessionIds() => Array.ConvertAll(_state.Sessions.ToArray(), s => s.Key);
 
     /// <summary>Whether a user may change the ensemble's servers, by the ACL of the node that lists them. For the root tree.</summary>
     public bool MayReconfigure(Credentials who) =>

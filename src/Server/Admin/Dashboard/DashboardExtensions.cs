@@ -25,6 +25,7 @@ internal static class DashboardExtensions
         services.AddSingleton<IAdminRoutes, HistoryRoutes>();
         services.AddSingleton<IAdminRoutes, NodeChangeRoutes>();
         services.AddSingleton<IAdminRoutes, SessionRoutes>();
+        services.AddSingleton<IAdminRoutes, InspectionRoutes>();
         services.AddSingleton<IAdminRoutes, TransactionRoutes>();
         services.AddSingleton<IAdminRoutes, ProtocolTraceRoutes>();
         return services;

@@ -55,7 +55,10 @@ internal sealed record ServerView(
     long? Connections,
     long? Outstanding,
     long? Watches,
-    string? Damage)
+    string? Damage,
+    string? Version,
+    long? DataSize,
+    long? DataCapacity)
 {
     public static ServerView Of(ObservedServer server, ServerEntry entry, int? clientPort, ServerStatus? leader)
     {
@@ -80,7 +83,10 @@ internal sealed record ServerView(
             status?.Connections,
             status?.Outstanding,
             status?.Watches,
-            status?.Damage);
+            status?.Damage,
+            status?.Version,
+            status?.DataSize,
+            status?.DataCapacity);
     }
 }
 

@@ -1,9 +1,12 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Trees;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;
@@ -12,7 +15,12 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 /// Serves the history of a node: which session changed it, when, and to what. It goes back as far as this server's log, which is read in
 /// parts.
 /// </summary>
-internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer trees, ServerFanOut round, IServerQueries queries) : IAdminRoutes
+internal sealed class HistoryRoutes(
+    DashboardAuthentication dashboardAuthentication,
+    ITreeViewer trees,
+    ServerFanOut round,
+    IServerQueries queries,
+    IEnsembleInspector inspector) : IAdminRoutes
 {
     private const int MaxChanges = 500;
 
@@ -48,9 +56,19 @@ internal sealed class HistoryRoutes(DashboardAuthentication dashboardAuthenticat
         var sessions = report.Changes.Select(c => c.SessionId).Where(s => s != 0).Distinct().TakeLast(MaxSessions).ToArray();
         var (found, _) = sessions.Length > 0 ? await round.QueryAllAsync(server => queries.FindSessionsAsync(server, caller, target.Tree, sessions)) : ([], []);
         var addresses = found.SelectMany(f => f).DistinctBy(c => c.Session).ToDictionary(c => c.Session, c => c.Address.Length > 0 ? c.Address : "gateway");
+        var named = report.Changes.DistinctBy(c => c.Zxid).ToList();
+        var authors = named is [] ? null : await inspector.AnswerAsync(target.Tree, caller, new(InspectionTopic.Authors)
+        {
+            Sessions = [.. named.Select(c => c.SessionId)], Zxids = [.. named.Select(c => c.Zxid.Value)],
+        });
+        var clients = named.Select(c => c.Zxid).Zip(authors?.Authors ?? []).ToDictionary();
+        var changes = report.Changes.Select(c =>
+            ChangeView.Of(c, addresses.GetValueOrDefault(c.SessionId))
+                with { Client = clients.GetValueOrDefault(c.Zxid) });
+        var share = ShareOf(report.Since, report.Position, report.Last);
         await DashboardJson.SendAsync(
             context,
-            new HistoryView(report.Since.ToString(), report.Position.ToString(), ShareOf(report.Since, report.Position, report.Last), [.. report.Changes.Select(c => ChangeView.Of(c, addresses.GetValueOrDefault(c.SessionId)))]),
+            new HistoryView(report.Since.ToString(), report.Position.ToString(), share, [.. changes]),
             DashboardJson.Default.HistoryView);
     }
 
@@ -78,6 +96,9 @@ internal sealed record ChangeView(string Zxid, long At, string What, string Path
 {
     /// <summary>The maximum number of data bytes to send, which is enough to recognize the data.</summary>
     private const int MaxBytes = 2_000;
+
+    /// <summary>The client that made the change, if it is known.</summary>
+    public SessionClient? Client { get; init; }
 
     public static ChangeView Of(LoggedChange change, string? address)
     {

@@ -5,6 +5,16 @@ const grouped = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 /** An integer with separated thousands; a dash for null. */
 export const count = value => value === null || value === undefined ? "–" : grouped.format(value).replaceAll(",", "\u202f");
 
+/** A number with its noun. */
+export const counted = (value, noun) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+
+/** A number of bytes. */
+export function size(bytes) {
+  const unit = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), 4);
+  const value = bytes / 1024 ** unit;
+  return `${value.toFixed(unit > 0 && value < 10 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][unit]}`;
+}
+
 /** A duration. */
 export function duration(milliseconds) {
   const seconds = Math.floor(milliseconds / 1000);

@@ -4,6 +4,7 @@ import { h, said, saidInLines } from "./dom.js";
 import { count, moment } from "./format.js";
 import { ask, every } from "./server.js";
 import { bytesOf, hexOf, looksLikeText } from "./bytes.js";
+import { claimed, sessionLink, verified } from "./report.js";
 import { difference } from "./difference.js";
 
 const most = 300;
@@ -64,7 +65,6 @@ function take({ since, position, share, changes }) {
 /** Renders the changes that have been loaded, the newest first. */
 export function history(tree, path, below) {
   const { changes, since, share, leftOut, problem } = state;
-  const session = id => `#/sessions?${new URLSearchParams({ ...(tree !== "root" && { tree }), from: id })}`;
   return h("section", { class: "history", "aria-label": "History" },
     problem && h("p", { class: "problem" }, problem),
     share < 1 && !problem && h("p", { class: "soft", role: "status" }, h("progress", { value: share, max: 1, "aria-label": "Searching the log" }), " Searching the log …"),
@@ -73,8 +73,12 @@ export function history(tree, path, below) {
       h("header", null,
         h("b", null, { created: "Created", data: "Changed", ACL: "New ACL", deleted: "Deleted" }[c.what]),
         h("time", null, moment(c.at)),
-        c.session ? h("span", null, "by ", c.address ? [h("a", { href: session(c.session) }, h("code", null, c.session)), ", ", said(c.address)] : h("code", null, c.session)) : h("span", null, "by the servers"),
+        h("span", null, "by ", c.session ? sessionLink(tree, c.session) : c.client ? "a transaction" : "the servers",
+          !c.client && c.address && [", ", said(c.address)]),
         h("code", { class: "soft" }, c.zxid)),
+      c.client && h("dl", { class: "facts" },
+        c.client.claimed.application && [h("dt", null, "client (claimed)"), h("dd", null, claimed(c.client))],
+        h("dt", null, "identity"), h("dd", null, verified(c.client))),
       below && h("p", { class: "where" }, said(c.path)),
       c.what === "ACL" ? h("p", { class: "value" }, c.acl.map((a, n) => [n > 0 && ", ", said(`${a.scheme}:${a.id}`), " ", h("code", null, a.permissions)])) : partsOf(c).length > 0 && h("pre", { class: "value" }, partsOf(c).map(([kind, text]) => kind === "-" ? h("del", null, text) : kind === "+" ? h("ins", null, text) : text))))),
     share === 1 && h("p", { class: "soft" },

@@ -8,18 +8,25 @@ import { icon } from "./icons.js";
 import * as overview from "./overview.js";
 import * as trees from "./trees.js";
 import * as nodes from "./nodes.js";
+import * as locks from "./locks.js";
+import * as top from "./top.js";
 import * as sessions from "./sessions.js";
 import * as transactions from "./transactions.js";
 import * as messages from "./messages.js";
 import * as signIn from "./signin.js";
 
-const pages = { "": overview, trees, nodes, sessions, transactions, messages };
+const pages = { "": overview, trees, nodes, locks, top, sessions, transactions, messages };
 const state = { ensemble: null, askedAt: 0, lostAt: 0 };
 let current = overview;
 let close = null;
 
 const name = () => location.hash.slice(2).split("?")[0];
 const parameters = () => new URLSearchParams(location.hash.split("?")[1] ?? "");
+
+// The selected tree remains when the user changes the page.
+const addressOf = page =>
+  `#/${page}${page && parameters().has("tree") && [nodes, locks, top, sessions].includes(pages[page])
+    ? `?${new URLSearchParams({ tree: parameters().get("tree") })}` : ""}`;
 
 function open() {
   close?.();
@@ -41,7 +48,8 @@ function draw() {
   show(document.getElementById("top"),
     h("a", { class: "name", href: "#/" }, ensemble ? [!lost && sign(ensemble.condition, 12), said(ensemble.ensemble)] : "GrainKeeper"),
     h("nav", { "aria-label": "Pages" }, Object.entries(pages).map(([path, page]) =>
-      h("a", { key: path, href: `#/${path}`, "aria-current": page === current && "page" }, icon(path), page.title))),
+      h("a", { key: path, href: addressOf(path), "aria-current": page === current && "page" },
+        icon(path), page.title))),
     h("div", { class: "from" },
       ensemble && h("span", { class: "seen" }, h("span", null, "seen from "), `server ${ensemble.self}, ${clock(ensemble.at)}`),
       signIn.render(open)));

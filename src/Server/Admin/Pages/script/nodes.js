@@ -5,6 +5,7 @@ import { count, duration, moment } from "./format.js";
 import { ask, every, isAdministrator } from "./server.js";
 import { bytesOf, hexOf, looksLikeText, save } from "./bytes.js";
 import { beginChild, beginData, forget, formOf, remove, wholeOf } from "./edit.js";
+import { link, sessionLink } from "./report.js";
 import * as past from "./history.js";
 
 export const title = "Nodes";
@@ -96,7 +97,10 @@ function views({ stat }) {
     h("nav", { class: "choice", "aria-label": "What to show" },
       h("a", { href: to(tree, path), "aria-current": !showsPast && "true" }, "now"),
       h("a", { href: to(tree, path, { past: "" }), "aria-current": showsPast && !below && "true" }, "history"),
-      stat.children > 0 && h("a", { href: to(tree, path, { past: "below" }), "aria-current": below && "true" }, "history of all below")),
+      stat.children > 0 &&
+        h("a", { href: to(tree, path, { past: "below" }), "aria-current": below && "true" }, "history of all below"),
+      stat.children > 0 && h("a", { href: link("top", tree, { show: "memory", path }) }, "memory"),
+      stat.children > 0 && h("a", { href: link("locks", tree, { path }) }, "lock holders")),
     isFree && path !== "/" && h("button", { class: "plain grave", onclick: () => remove(tree, path, stat, () => { location.hash = to(tree, parentOf(path)).slice(1); }, tell) }, "Delete"));
 }
 
@@ -194,7 +198,7 @@ const aclOf = node => node.acl && h("section", null,
 function statOf({ stat, kind, ttl }) {
   const facts = [
     ["kind", kind === "ttl" ? `deleted ${duration(ttl)} after its last change` : kind],
-    stat.owner && ["owner", h("a", { href: `#/sessions?${new URLSearchParams({ ...(state.tree !== "root" && { tree: state.tree }), from: stat.owner })}` }, h("code", null, stat.owner))],
+    stat.owner && ["owner", sessionLink(state.tree, stat.owner)],
     ["created", [moment(stat.createdAt), " ", h("code", null, stat.created)]],
     ["data changed", [moment(stat.changedAt), " ", h("code", null, stat.changed)]],
     ["children changed", h("code", null, stat.childrenChanged)],

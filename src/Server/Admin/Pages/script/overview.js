@@ -1,7 +1,7 @@
 // The first page: the health of the ensemble, its leader, problems and remedies; then the servers and their load.
 
 import { h } from "./dom.js";
-import { count, duration } from "./format.js";
+import { count, duration, size } from "./format.js";
 import { conditionOf, sign } from "./sign.js";
 import { follow, load } from "./load.js";
 import { plots } from "./plots.js";
@@ -44,6 +44,8 @@ const columns = [
   ["waiting", "waiting", s => count(s.outstanding)],
   ["watches", "watches", s => count(s.watches)],
   ["nodes", "nodes", s => count(s.nodes)],
+  ["data", "size", s => s.dataCapacity ? `${size(s.dataSize)} of ${size(s.dataCapacity)}` : "–"],
+  ["version", "version", s => s.version ?? "–"],
 ];
 
 const servers = ensemble => h("section", { class: "part" },

@@ -1,61 +1,81 @@
-// The ensemble's sessions, with their clients, ephemeral nodes and watches.
+// The sessions of a tree with their clients, and one session with its locks, ephemeral nodes and watches.
 
 import { h, said } from "./dom.js";
-import { count, duration, missing } from "./format.js";
-import { ask, every } from "./server.js";
-import { to } from "./nodes.js";
+import { confirmed } from "./dialog.js";
+import { count, counted, duration } from "./format.js";
+import { change, isAdministrator } from "./server.js";
+import { claimed, clientColumns, follow, head, link, more, problems, search, sessionLink, table } from "./report.js";
+import { list as locks } from "./locks.js";
 
 export const title = "Sessions";
 
-const state = { tree: "root", from: "", page: null, problem: null };
+const state = {};
+let draw = () => {};
 
-export function open(parameters, draw) {
-  Object.assign(state, { tree: parameters.get("tree") ?? "root", from: parameters.get("from") ?? "", page: null, problem: null });
-  return every(3000, async () => {
-    const { tree, from } = state;
-    try {
-      const page = await ask(`/api/sessions?${new URLSearchParams({ tree, from })}`);
-      if (tree === state.tree && from === state.from) {
-        Object.assign(state, { page, problem: null });
-      }
-    } catch (problem) {
-      state.problem = problem.status ? problem.message : null;
-    }
+export function open(parameters, redraw) {
+  draw = redraw;
+  state.refusal = null;
+  parameters.set("most", parameters.get("most") ?? 50);
+  if (parameters.get("from")) {
+    // Bookmarks may name the session in this way.
+    parameters.set("id", parameters.get("from"));
+  }
+  return follow(state, parameters.has("id") ? "/api/session" : "/api/clients", parameters, draw);
+}
+
+export const render = () => "id" in state.query ? one(state, state.report?.sessions[0]) : all(state);
+
+const all = ({ report, tree }) => [
+  head(state, report ? counted(report.total, "session") : title,
+    search("sessions", state, "filter", "Name, host, identity")),
+  problems(state),
+  report?.sessions.length > 0 && table("Sessions", [
+    ...clientColumns,
+    ["session", s => sessionLink(tree, s.id)],
+    ["state", stateOf],
+    ["nodes", s => count(s.ephemerals), "number"],
+    ["watches", s => count(s.watches), "number"],
+  ], report.sessions),
+  report && more("sessions", state, report.sessions.length, report.total),
+];
+
+const stateOf = s => s.isEnding ? "ended by the administrator; its timeout is running"
+  : s.server === undefined ? "not connected"
+  : `at server ${s.server}${s.waiting > 0 ? `, ${counted(s.waiting, "pending request")}` : ""}`;
+
+const one = ({ report, tree, query, refusal }, session) => [
+  head(state, ["Session ", h("code", null, said(query.id))],
+    session && isAdministrator() && h("button", { class: "plain grave", onclick: () => end(session) }, "End session")),
+  refusal && h("p", { class: "problem", role: "alert" }, refusal),
+  problems(state),
+  session && [
+    h("dl", { class: "facts" }, [
+      ["client (claimed)", claimed(session.client)],
+      ["version (claimed)", said(session.client?.claimed.version ?? "–")],
+      ["identity", said(session.client?.identities.join(", ") || "–")],
+      ["address", session.client?.address ?? "–"],
+      ["state", stateOf(session)],
+      ["timeout", duration(session.timeout)],
+    ].map(([name, value]) => [h("dt", null, name), h("dd", null, value)])),
+    locks(tree, report.locks),
+    paths(tree, "ephemeral node", session.nodes, session.ephemerals),
+    session.watches !== undefined && paths(tree, "watched path", session.watched, session.watches),
+  ],
+];
+
+const paths = (tree, noun, known, total) => h("section", { class: "part paths" },
+  h("h2", null, counted(total, noun)),
+  h("ul", null, known.map(path => h("li", null, h("a", { href: link("nodes", tree, { path }) }, said(path))))),
+  total > known.length && h("p", { class: "soft" },
+    `${count(total - known.length)} are not shown: the list is limited, and ACLs may hide paths.`));
+
+async function end({ id, timeout, ephemerals }) {
+  const { tree } = state;
+  const effect = `Its client is disconnected at once. After about ${duration(timeout)} its locks pass on, `
+    + `and the servers delete its ${counted(ephemerals, "ephemeral node")}.`;
+  if (await confirmed(`End session ${id}?`, effect, "End session")) {
+    state.refusal = await change("/api/session/end", { tree, id })
+      .then(() => null, problem => problem.status ? problem.message : "The server does not respond.");
     draw();
-  });
+  }
 }
-
-export function render() {
-  const { page, problem } = state;
-  return [
-    h("header", { class: "head" }, h("h1", null, page ? `${count(page.total)} ${page.total === 1 ? "session" : "sessions"}` : "Sessions"),
-      h("form", { role: "search", onsubmit: find }, h("input", { name: "id", type: "search", value: state.from, placeholder: "0x…", "aria-label": "First session to show", spellcheck: "false" }), h("button", null, "Find"))),
-    problem && h("p", { class: "problem" }, problem),
-    page?.silent.length > 0 && h("p", { class: "problem" }, `${missing(page.silent)}: it is unknown which clients are connected to them.`),
-    page?.sessions.length > 0 && h("table", { class: "sessions" },
-      h("thead", null, h("tr", null, ["session", "client", "ephemeral nodes", "watches"].map(name => h("th", { scope: "col" }, name)))),
-      h("tbody", null, page.sessions.map(row))),
-    page?.next && h("p", { class: "more" }, h("a", { href: address(page.next) }, "Next")),
-  ];
-}
-
-const address = from => `#/sessions?${new URLSearchParams({ ...(state.tree !== "root" && { tree: state.tree }), from })}`;
-
-function find(event) {
-  event.preventDefault();
-  location.hash = address(event.target.elements.id.value.trim()).slice(1);
-}
-
-const row = s => h("tr", { key: s.id },
-  h("th", { scope: "row" }, h("code", null, s.id), h("small", null, `timeout ${duration(s.timeout)}`)),
-  h("td", { "data-name": "client" }, s.server === undefined
-    ? h("span", { class: "soft" }, "not connected")
-    : h("div", null, s.address ? said(s.address) : "gateway", h("small", null, `server ${s.server}${s.waiting > 0 ? `, ${count(s.waiting)} pending requests` : ""}`))),
-  h("td", { "data-name": "ephemeral nodes" }, paths(s.nodes, s.ephemerals)),
-  h("td", { "data-name": "watches" }, paths(s.watched, s.watches ?? 0)));
-
-const paths = (known, all) => all === 0
-  ? h("span", { class: "soft" }, "none")
-  : h("ul", null,
-    known.map(path => h("li", { key: path }, h("a", { href: to(state.tree, path) }, said(path)))),
-    all > known.length && h("li", { key: "", class: "soft" }, known.length > 0 ? `and ${count(all - known.length)} more` : `${count(all)}; you have no permission to see their paths`));

@@ -1,0 +1,138 @@
+using System.Text.Json.Serialization;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.Clients;
+using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Core.Replica.Inspection;
+
+/// <summary>Begins the scans of one replica for one caller. Use it only between the steps of the replica.</summary>
+public sealed class ReplicaInspector
+{
+    private readonly ReplicaState _state;
+    private readonly ConnectedClients _connections;
+    private readonly Credentials _caller;
+
+    internal ReplicaInspector(ReplicaState state, ConnectedClients connections, Credentials caller) =>
+        (_state, _connections, _caller) = (state, connections, caller);
+
+    /// <summary>Returns Ok if the caller may read a node, and otherwise NoNode or NoAuth.</summary>
+    public ErrorCode Check(byte[] path) => !_state.Tree.TryFind(path, out var node) ? ErrorCode.NoNode
+        : AclChecker.Allows(node.Acl, Permissions.Read, _caller) ? ErrorCode.Ok : ErrorCode.NoAuth;
+
+    /// <summary>Finds the largest subtrees of a node, by memory or by nodes.</summary>
+    public UsageScan ScanUsage(byte[] path, int limit, bool byNodes) => new(_state.Tree, _caller, path, limit, byNodes);
+
+    /// <summary>Finds the locks at and below a node: all, or those of a session.</summary>
+    public LockScan ScanLocks(byte[] path, int limit, Now now, long session = 0) =>
+        new(_state.Tree, _caller, path, limit, now.Wall) { Session = session };
+
+    /// <summary>Sums up the operations of this server's clients.</summary>
+    public TrafficScan ScanTraffic(Now now) => new(_state, _caller, _connections.Traffic, now.Monotonic);
+
+    /// <summary>Describes the given sessions, or all, each with a limited number of paths.</summary>
+    public SessionScan ScanSessions(long[]? sessions, int maxPaths) =>
+        new(_state, _caller, _connections, sessions, maxPaths);
+}
+
+/// <summary>Describes sessions. Only the server of a session's client knows its connection and watches.</summary>
+public sealed class SessionScan : TreeScan
+{
+    private const int MaxExaminedPaths = 2_000;
+
+    private readonly ReplicaState _state;
+    private readonly ConnectedClients _connections;
+    private readonly long[]? _sessions;
+    private readonly int _maxPaths;
+    private readonly List<SessionDetails> _result = [];
+
+    internal SessionScan(
+        ReplicaState state, Credentials caller, ConnectedClients connections, long[]? sessions, int maxPaths)
+        : base(state.Tree, caller) =>
+        (_state, _connections, _sessions, _maxPaths) = (state, connections, sessions, maxPaths);
+
+    /// <summary>The sessions that exist. Only those that are connected to this server have a client.</summary>
+    public IReadOnlyList<SessionDetails> Result => _result;
+
+    private protected override IEnumerable<int> Run()
+    {
+        foreach (var session in _sessions ?? _state.Sessions.ToArray().Select(s => s.Key))
+        {
+            if (_state.Sessions.TryGetTimeout(session, out var timeout))
+            {
+                _result.Add(Describe(session, timeout));
+            }
+
+            if (Spend(CostOfNode))
+            {
+                yield return Pause;
+            }
+        }
+    }
+
+    private SessionDetails Describe(long session, int timeout)
+    {
+        var client = _connections.FindSession(session);
+        var ephemerals = _state.Tree.EphemeralsOf(session);
+        var details = new SessionDetails(session, timeout, ephemerals.Count, _connections.Revoked.Contains(session))
+        {
+            Client = client?.Description,
+            Waiting = client?.Pipeline.Count,
+            Watches = client is null ? null : _connections.Watches.CountOf(client.Id.Value),
+        };
+        if (_maxPaths == 0)
+        {
+            return details;
+        }
+
+        var (nodes, watched) = (new List<string>(), new List<string>());
+        var owned = ephemerals.GetEnumerator();
+        for (var i = 0; i < MaxExaminedPaths && owned.MoveNext(); i++)
+        {
+            Add(nodes, owned.Current.Path);
+        }
+
+        if (client is not null)
+        {
+            _connections.Watches.Visit(client.Id.Value, (path, _) => Add(watched, path), MaxExaminedPaths);
+        }
+
+        return details with
+        {
+            Nodes = [.. nodes.Order(StringComparer.Ordinal)], Watched = [.. watched.Order(StringComparer.Ordinal)],
+        };
+    }
+
+    private void Add(List<string> paths, ReadOnlySpan<byte> path)
+    {
+        Spend(CostOfNode);
+        if (paths.Count < _maxPaths && VisibleLength(Store, path, Caller) == path.Length)
+        {
+            paths.Add(TextOf(path));
+        }
+    }
+}
+
+/// <summary>A session that exists.</summary>
+/// <param name="Id">Its id.</param>
+/// <param name="Timeout">Its timeout in ms.</param>
+/// <param name="Ephemerals">The number of its ephemeral nodes.</param>
+/// <param name="IsEnding">Whether the administrator has ended it, and its timeout is running.</param>
+/// <param name="Client">Its last client, if that is known.</param>
+/// <param name="Server">The server to which the client is connected, or null.</param>
+/// <param name="Waiting">The number of its pending requests at that server.</param>
+/// <param name="Watches">The number of paths that it watches there.</param>
+/// <param name="Nodes">Some ephemeral nodes that the caller may see, if they were requested.</param>
+/// <param name="Watched">The same for the watched paths.</param>
+public sealed record SessionDetails(
+    [property: JsonConverter(typeof(HexadecimalConverter))] long Id,
+    int Timeout,
+    int Ephemerals,
+    bool IsEnding,
+    SessionClient? Client = null,
+    int? Server = null,
+    int? Waiting = null,
+    int? Watches = null,
+    string[]? Nodes = null,
+    string[]? Watched = null);
