@@ -1,7 +1,6 @@
 using System.Security.Cryptography;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Grains.EventLoops;
-using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Transport;
 using Microsoft.Extensions.Logging.Abstractions;

@@ -1,7 +1,6 @@
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.EventLoops;
-using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
 

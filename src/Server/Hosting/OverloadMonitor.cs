@@ -1,6 +1,5 @@
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Grains.EventLoops;
-using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Endpoint;
 
