@@ -607,13 +607,17 @@ public sealed class PairSimulation
         Line.IsPartitioned = false;
         Trees.SelectMany(t => t).ToList().ForEach(e => e.Network.Heal());
         _modelled.ForEach(m => m.Finish());
-        RunUntil(Loop.Now + (26 * EventLoop.Second));
+
+        // Suspensions and outages that have begun last at most this long.
+        var repairedAt = Loop.Now + (26 * EventLoop.Second);
+        Await("faults end", () => Loop.Now >= repairedAt
+            || KnownTrees.All(t => t.All(e => e.IsHealthy) && t.Any(e => e.AcknowledgingLeader is not null)));
         foreach (var server in KnownTrees[0].SelectMany(e => e.Servers))
         {
             server.Start();
         }
 
-        var deadline = Loop.Now + HealingTime;
+        var deadline = repairedAt + HealingTime;
         RunUntil(Loop.Now + (15 * EventLoop.Second));
         _modelled.ForEach(m => m.Leave());
         var before = _clients.ConvertAll(c => c.Acknowledged.Count);
