@@ -39,6 +39,9 @@ public sealed class DiskImage
     /// <summary>What the server knows about the reason why it has no data.</summary>
     public EmptyReason EmptyReason { get; set; }
 
+    /// <summary>The stored servers with another history, because of which the replica has stopped.</summary>
+    public IReadOnlyList<StoredRival> Rivals { get; set; } = [];
+
     /// <summary>The log contains all transactions after this one.</summary>
     public Zxid LogStart { get; private set; }
 
@@ -127,6 +130,7 @@ public sealed class DiskImage
         LogStart = Zxid.Zero;
         HistoryId = HistoryId.None;
         EmptyReason = EmptyReason.Unknown;
+        Rivals = [];
     }
 
     /// <summary>Appends a transaction to the log.</summary>
@@ -214,7 +218,7 @@ public sealed class DiskImage
     {
         Empty();
         (AcceptedEpoch, CurrentEpoch, LogStart) = (copy.AcceptedEpoch, copy.CurrentEpoch, copy.LogStart);
-        (HistoryId, EmptyReason) = (copy.HistoryId, copy.EmptyReason);
+        (HistoryId, EmptyReason, Rivals) = (copy.HistoryId, copy.EmptyReason, copy.Rivals);
         _log.AddRange(copy._log);
         _snapshots.AddRange(copy._snapshots);
     }
@@ -342,6 +346,7 @@ public static class DiskImageRecovery
         {
             Id = image.HistoryId,
             EmptyReason = image.EmptyReason,
+            Rivals = image.Rivals,
         };
     }
 }

@@ -405,11 +405,11 @@ public sealed class PairServer : SimServer
     public bool NeedsSurvey(ServerId peer) => (Replica as Adapter)?.Peer.NeedsSurvey(peer) == true;
 
     /// <summary>Carries out an order of <c>gk recover</c>. A change of files restarts the process.</summary>
-    public void CarryOut(RecoveryStep step, ServerId leader)
+    public void CarryOut(RecoveryStep step, RecoveryPlan plan)
     {
         if (step == RecoveryStep.Elect)
         {
-            Post(new ReplicaInput.Zab(new ZabInput.RecoveryOrdered(leader)));
+            Post(new ReplicaInput.Zab(new ZabInput.RecoveryOrdered(plan.Leader) { Lost = plan.LastEpoch }));
             return;
         }
 
@@ -418,7 +418,8 @@ public sealed class PairServer : SimServer
             _world.Restart(Process, 0);
             var state = new ReplicaState();
             DiskImageRecovery.Load(kept, state.BeginRestore, state.Replay);
-            var later = RestoreEpoch.Find(state, _root is null, kept.Last.Epoch, kept.AcceptedEpoch, Clock.Now.Wall);
+            var later = RestoreEpoch.Find(
+                state, _root is null, kept.Last.Epoch, kept.AcceptedEpoch, Clock.Now.Wall, plan.LastEpoch);
             kept.AcceptedEpoch = Epoch.Max(kept.AcceptedEpoch, later);
             Image.Restore(kept);
         }
@@ -602,6 +603,11 @@ public sealed class PairServer : SimServer
         if (effect is ReplicaEffect.SaveAlone or ZabEffect.CommitSnapshotInstall || (effect is ReplicaEffect.StandbyChanged { State.Generation: var generation } && generation != _rootState.Generation))
         {
             _world.AtStep(this);
+        }
+
+        if (effect is ZabEffect.RoleChanged changed)
+        {
+            Disk.Image.Rivals = changed.Rivals;
         }
 
         // A server sets its damaged files aside when it has found a leader.

@@ -75,7 +75,7 @@ public sealed class RecoveryOperator(PairSimulation world, SimRandom random)
                 if (server.IsAwake && server.Summary.Stamp == replica.Stamp)
                 {
                     world.Trace.Write("op", $"orders {step} at {server.Name}, for server {plan.Leader}");
-                    server.CarryOut(step, plan.Leader);
+                    server.CarryOut(step, plan);
                 }
             });
         }
