@@ -47,6 +47,9 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     /// <summary>Whether the outcome can no longer be determined, because the record was deleted. In that case no database has the transaction prepared.</summary>
     public bool IsForgotten { get; private set; }
 
+    /// <summary>The number of enlisted connections.</summary>
+    public int Count => _resources.Count;
+
     /// <summary>The client's logger.</summary>
     public ILogger? Logger => client.Logger;
 
@@ -88,7 +91,13 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
 
         _resources.Add(resource);
-        if (_record.Databases.Any(d => d.Id == resource.DatabaseId))
+        AddDatabase(new EnlistedDatabase(resource.Name, resource.DatabaseId));
+    }
+
+    /// <summary>Begins to add a database to the record. It may name one that never gets a connection.</summary>
+    public void AddDatabase(EnlistedDatabase database)
+    {
+        if (_disposing.IsCancellationRequested || _record.Databases.Any(d => d.Id == database.Id))
         {
             return;
         }
@@ -96,7 +105,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         _record = client.Describe(_record) with
         {
             Transaction = transaction,
-            Databases = [.. _record.Databases, new EnlistedDatabase(resource.Name, resource.DatabaseId)],
+            Databases = [.. _record.Databases, database],
         };
         if (_creating is null)
         {

@@ -162,7 +162,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <exception cref="InvalidOperationException">The transaction has no participants.</exception>
     public Task<TransactionOutcome> CommitAsync(CancellationToken cancellationToken = default)
     {
-        if (_participants.Count == 0 && _enlisted is null)
+        if (_participants.Count == 0 && _enlisted is not { Count: > 0 })
         {
             throw new InvalidOperationException("a transaction needs at least one participant: add a tree, a grain or a database");
         }
@@ -199,6 +199,15 @@ public sealed class TransactionBuilder : IAsyncDisposable
     {
         Flow.End();
         return _enlisted?.DisposeAsync() ?? ValueTask.CompletedTask;
+    }
+
+    /// <summary>Begins to record a database while its connection is still being enlisted.</summary>
+    internal void Announce(string name, string databaseId)
+    {
+        if (!_submitted && !_isContinued && _enlisted is not { Count: EnlistedTransactionStore.MaxDatabases })
+        {
+            (_enlisted ??= _client.Coordinate(Ticket, _settings, _required)).AddDatabase(new(name, databaseId));
+        }
     }
 
     /// <summary>Adds a connection that needs the name of its branch before its transaction begins.</summary>

@@ -40,6 +40,11 @@ public static class NpgsqlTransactionExtensions
         NpgsqlResource? resource = null;
         try
         {
+            if (PreparedTransactionCommands.FindDatabaseId(connection) is { } known)
+            {
+                transaction.Announce(PreparedTransactionCommands.NameOf(connection), known);
+            }
+
             if (transaction.LockWait is { } wait)
             {
                 var limit = $"SET LOCAL lock_timeout = {TransactionSettings.Milliseconds(wait)}";

@@ -50,6 +50,10 @@ internal static class PreparedTransactionCommands
         return (known.DatabaseId, known.Server, (string)row[0]);
     }
 
+    /// <summary>Returns <see cref="DatabaseId"/> if the session has queried it before; otherwise null.</summary>
+    public static string? FindDatabaseId(NpgsqlConnection connection) =>
+        _identities.TryGetValue(connection.PostgresParameters, out var known) ? known.DatabaseId : null;
+
     /// <summary>Returns the expressions that make commits wait for the synchronous standby if there is one, and report an interruption of that wait, whatever the settings of the role are.</summary>
     public static string DurableSettings(bool isLocal) => string.Create(
         CultureInfo.InvariantCulture,

@@ -18,7 +18,7 @@ internal static class ScopeGuard
     private const string Failed = "db.client.operation.failed";
     private const string Written = "db.client.operation.npgsql.bytes_written";
     private const string Read = "db.client.operation.npgsql.bytes_read";
-    private const string WaitingForPool = "db.client.connection.npgsql.pending_requests";
+    private const string PoolWait = "db.client.connection.npgsql.pending_requests";
 
     // A flow may begin scopes that it never ends.
     private const int MaxNesting = 64;
@@ -116,7 +116,7 @@ internal static class ScopeGuard
         {
             InstrumentPublished = (instrument, listener) =>
             {
-                if (instrument is { Meter.Name: Source, Name: Executing or Failed or WaitingForPool or Written or Read })
+                if (instrument is { Meter.Name: Source, Name: Executing or Failed or Written or Read or PoolWait })
                 {
                     listener.EnableMeasurementEvents(instrument);
                     _seesErrors |= instrument is Counter<int> { Name: Failed };
@@ -148,7 +148,7 @@ internal static class ScopeGuard
         else if (change > 0 && _finishing is { Ended.IsCompleted: false } finishing)
         {
             finishing.IsLeftPrepared = true;
-            if (instrument.Name == WaitingForPool)
+            if (instrument.Name == PoolWait)
             {
                 // Npgsql wants a second connection for each open one, and all users of the pool may be doing the same.
                 throw new InvalidOperationException("the pool is full, so GrainKeeper finishes this transaction");
