@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 
@@ -22,4 +23,7 @@ public sealed record NodeDetails(ReadOnlyMemory<byte> Data, AclList Acl, NodeKin
 
     /// <summary>Whether the server has stated that it masked nothing in the ACL.</summary>
     internal bool IsAclStored { get; init; }
+
+    /// <summary>What a restore compares.</summary>
+    internal NodeContent Content => new(Data, DataIsNull, Acl, Kind, TimeToLive);
 }

@@ -40,27 +40,13 @@ internal static class BackupRestore
                 return ExitCode.Failed;
             }
 
-            await PrepareAsync(context, parsed, backup, stream, above, token);
-            stream.Seek(0, SeekOrigin.Begin);
-            await using var lines = new BoundedLineReader(stream, ExportReader.MaxLineLength);
-            await lines.ReadAsync(token);
             var nodes = 0L;
-            foreach (var tree in backup.Trees)
+            await new RestorePipeline
             {
-                await using var client = await context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, tree.Tree), token);
-                await context.AdoptFrameLimitAsync(parsed, client, token);
-                await client.BeginRestoreAsync(exceedsQuotas: true, token);
-                var reader = new ExportReader(lines);
-                await reader.BeginAsync(token);
-                var importer = new Importer(client, reader, "/", ExistingNodes.Replace, persistent: false);
-                nodes += await ConsoleProgressBar.ShowAsync(context.Terminal, $"restore of tree {tree.Tree}", async progress =>
-                {
-                    await importer.RunAsync(() => progress.Report(lines.Bytes, stream.Length), token);
-                    return importer.Created + importer.Replaced + importer.Same;
-                });
-                await context.Terminal.WarnAsync(importer.Warnings.Select(w => $"tree {tree.Tree}: {w}"));
-            }
-
+                Check = () => CheckAsync(context, parsed, backup, stream, token),
+                RaiseTokens = () => PrepareTreesAsync(context, parsed, backup, above, token),
+                WriteNodes = async () => nodes = await WriteAsync(context, parsed, backup, stream, token),
+            }.RunAsync();
             if (json)
             {
                 context.Terminal.Json(new { file, nodes, trees = backup.Trees.Select(t => t with { Origin = null }) });
@@ -98,30 +84,17 @@ internal static class BackupRestore
         }
     }
 
-    /// <summary>Refuses a restore that would stop halfway or lower the tokens, and creates the missing trees.</summary>
-    private static async Task PrepareAsync(
-        CommandContext context,
-        ParseResult parsed,
-        BackupHeader backup,
-        FileStream file,
-        Zxid? above,
-        CancellationToken token)
+    /// <summary>Creates the missing trees, and raises the epochs.</summary>
+    private static async Task PrepareTreesAsync(
+        CommandContext context, ParseResult parsed, BackupHeader backup, Zxid? above, CancellationToken token)
     {
-        await using var root = await ConnectAsync(TreeName.Root);
+        await using var root = await ConnectAsync(context, parsed, TreeName.Root, token);
         var directory = new TreeDirectory(root);
         var existing = (await directory.ListAsync(token)).ToHashSet(StringComparer.Ordinal);
         var fence = above is null ? null : new RestoreFence(root, backup, context.TimeoutOf(parsed), above.Value);
-        foreach (var (index, tree) in backup.Trees.Index())
+        if (fence is not null && backup.Trees.FirstOrDefault(t => !existing.Contains(t.Tree)) is { } missing)
         {
-            if (existing.Contains(tree.Tree))
-            {
-                await using var client = await ConnectAsync(tree.Tree);
-                await CheckQuotasAsync(client, file, index, token);
-            }
-            else if (fence is not null)
-            {
-                await fence.CheckNewTreeAsync(tree, token);
-            }
+            await fence.CheckNewTreeAsync(missing, token);
         }
 
         foreach (var tree in backup.Trees.OrderBy(t => !existing.Contains(t.Tree)))
@@ -133,40 +106,78 @@ internal static class BackupRestore
 
             if (fence is not null)
             {
-                await using var client = await ConnectAsync(tree.Tree);
+                await using var client = await ConnectAsync(context, parsed, tree.Tree, token);
                 await fence.RaiseAsync(client, tree, token);
             }
         }
 
         await context.Terminal.WarnAsync(fence?.Warnings ?? []);
-
-        Task<GrainKeeperClient> ConnectAsync(string tree) =>
-            context.ConnectAsync(parsed, BackupCommand.WithoutChroot(context.ClientOptions(parsed), tree), token);
     }
 
-    private static async Task CheckQuotasAsync(
-        GrainKeeperClient client, FileStream file, int indexOfTree, CancellationToken token)
+    private static Task<GrainKeeperClient> ConnectAsync(
+        CommandContext context, ParseResult parsed, string tree, CancellationToken token) =>
+        context.ConnectAsync(parsed, BackupCommand.WithoutChroot(context.ClientOptions(parsed), tree), token);
+
+    private static async Task CheckAsync(
+        CommandContext context, ParseResult parsed, BackupHeader backup, FileStream file, CancellationToken token)
     {
-        if (await QuotaForecast.ReadAsync(client, token) is not { } forecast)
+        await using var root = await ConnectAsync(context, parsed, TreeName.Root, token);
+        if (await PermissionForecast.CreateAsync(root, token) is not { } ofRoot)
         {
             return;
         }
 
+        var existing = await new TreeDirectory(root).ListAsync(token);
         file.Seek(0, SeekOrigin.Begin);
         await using var lines = new BoundedLineReader(file, ExportReader.MaxLineLength);
         await lines.ReadAsync(token);
-        for (var index = 0; index <= indexOfTree; index++)
+        foreach (var tree in backup.Trees.Select(t => t.Tree))
         {
+            await using var client = existing.Contains(tree) ? await ConnectAsync(context, parsed, tree, token) : null;
+            if (client is null && !await ofRoot.MayCreateAsync($"/zookeeper/trees/{tree}", token))
+            {
+                throw TreesCommand.AdministratorRequired();
+            }
+
+            await (client is null ? Task.CompletedTask : context.AdoptFrameLimitAsync(parsed, client, token));
+            var quotas = client is null ? null : await QuotaForecast.ReadAsync(client, token);
+            var permissions = client is null ? null : await PermissionForecast.CreateAsync(client, token);
             var reader = new ExportReader(lines);
             await reader.BeginAsync(token);
             while (await reader.NextAsync(token) is { } node)
             {
-                if (index == indexOfTree)
-                {
-                    await forecast.AddAsync(node.Path, node.Data?.Length ?? 0, token);
-                }
+                var copy = Importer.CopyOf(reader, node, node.Path, persistent: false);
+                await (quotas?.AddAsync(node.Path, copy.Data.Length, token) ?? Task.CompletedTask);
+                await (permissions?.AddAsync(copy, token) ?? Task.CompletedTask);
             }
         }
+    }
+
+    /// <returns>The number of nodes.</returns>
+    private static async Task<long> WriteAsync(
+        CommandContext context, ParseResult parsed, BackupHeader backup, FileStream file, CancellationToken token)
+    {
+        file.Seek(0, SeekOrigin.Begin);
+        await using var lines = new BoundedLineReader(file, ExportReader.MaxLineLength);
+        await lines.ReadAsync(token);
+        var nodes = 0L;
+        foreach (var tree in backup.Trees.Select(t => t.Tree))
+        {
+            await using var client = await ConnectAsync(context, parsed, tree, token);
+            await context.AdoptFrameLimitAsync(parsed, client, token);
+            await client.BeginRestoreAsync(exceedsQuotas: true, token);
+            var reader = new ExportReader(lines);
+            await reader.BeginAsync(token);
+            var importer = new Importer(client, reader, "/", ExistingNodes.Replace, persistent: false);
+            nodes += await ConsoleProgressBar.ShowAsync(context.Terminal, $"restore of tree {tree}", async progress =>
+            {
+                await importer.RunAsync(() => progress.Report(lines.Bytes, file.Length), token);
+                return importer.Created + importer.Replaced + importer.Same;
+            });
+            await context.Terminal.WarnAsync(importer.Warnings.Select(w => $"tree {tree}: {w}"));
+        }
+
+        return nodes;
     }
 
     private static async Task CreateTreeAsync(TreeDirectory directory, string tree, CancellationToken token)

@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Diagnostics;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
@@ -14,8 +13,6 @@ namespace GrainKeeper.Console.Backups;
 /// <summary>The command that raises the <see cref="EpochFloor"/> of all trees.</summary>
 internal static class EpochCommand
 {
-    private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(50);
-
     internal static Command Make(CommandContext context)
     {
         var by = new Option<int>("--by")
@@ -41,7 +38,7 @@ internal static class EpochCommand
                 var floor = (long)Math.Max(present.Value, parsed.GetValue(above).Epoch.Value) + parsed.GetValue(by);
                 Require(floor > EpochFloor.Max
                     ? $"choose a smaller --by, because the highest epoch is {EpochFloor.Max}"
-                    : await RaiseAsync(client, new Epoch((int)floor), context.TimeoutOf(parsed), token));
+                    : await RaiseAsync(root, client, new Epoch((int)floor), context.TimeoutOf(parsed), token));
                 raised.Add((tree, new Zxid(client.LastZxid).Epoch.Value));
             }
 
@@ -83,44 +80,30 @@ internal static class EpochCommand
     /// <param name="root">A session of the root tree.</param>
     /// <param name="token">Cancels the request.</param>
     internal static async Task<string?> FindObstacleAsync(GrainKeeperClient root, CancellationToken token) =>
-        (await root.ReadSettingsAsync(token)).GetValueOrDefault("paired") switch
-        {
-            null => "upgrade all servers",
-            "true" => "end the pair with the standby, which reserves ranges of epochs",
-            _ => null,
-        };
+        (await root.ReadSettingsAsync(token)).ContainsKey("paired") ? null : "upgrade all servers";
 
-    /// <summary>Writes the floor of a tree, and waits for a leader that has reached it.</summary>
+    /// <summary>Raises the epoch of a tree. In a pair, no tree passes the root tree, so that is raised first.</summary>
     /// <returns>The remedy if the epoch stays lower; otherwise null.</returns>
     internal static async Task<string?> RaiseAsync(
-        GrainKeeperClient client, Epoch floor, TimeSpan timeout, CancellationToken token)
+        GrainKeeperClient root, GrainKeeperClient client, Epoch floor, TimeSpan timeout, CancellationToken token)
     {
-        var isWritten = false;
-        for (var begun = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(begun) < timeout;)
+        var isPaired = (await root.ReadSettingsAsync(token)).GetValueOrDefault("paired") == "true";
+        foreach (var tree in isPaired ? [root, client] : new[] { client })
         {
-            try
+            switch (await RestorePipeline.RaiseEpochAsync(new EpochSession(tree), floor, timeout, token))
             {
-                if (await ReadEpochAsync(client, token) >= floor)
-                {
-                    return null;
-                }
-
-                await (isWritten ? Task.Delay(_pause, token) : WriteAsync(client, floor, token));
-                isWritten = true;
-            }
-            catch (NoAuthException)
-            {
-                return "give the administrator's credentials in the variable GK_AUTH (without an administrator, an "
-                    + "epoch can be raised once a minute)";
-            }
-            catch (GrainKeeperException e) when (e is ConnectionLossException or OutcomeUnknownException)
-            {
-                // The election closes all connections.
-                await Task.Delay(_pause, token);
+                case ErrorCode.NoAuth:
+                    return "give the administrator's credentials in the variable GK_AUTH (without an administrator, an "
+                        + "epoch can be raised once a minute)";
+                case ErrorCode.OperationTimeout:
+                    return "check with 'gk status' that the tree has a leader and that all servers are upgraded"
+                        + (isPaired ? ", and with 'gk standby status' that the standby follows" : string.Empty);
+                default:
+                    continue;
             }
         }
 
-        return "check with 'gk status' that the tree has a leader and that all servers are upgraded";
+        return null;
     }
 
     private static void Require(string? remedy)
@@ -138,16 +121,40 @@ internal static class EpochCommand
         return new Zxid(client.LastZxid).Epoch;
     }
 
-    private static async Task WriteAsync(GrainKeeperClient client, Epoch floor, CancellationToken token)
+    private sealed class EpochSession(GrainKeeperClient client) : IRestoreSession
     {
-        var data = EpochFloor.Encode(floor);
-        try
+        public async Task<Epoch?> ReadEpochAsync(CancellationToken token)
         {
-            await client.CreateAsync(EpochFloor.Path, data, acl: AclList.ReadOnly, cancellationToken: token);
+            try
+            {
+                return await EpochCommand.ReadEpochAsync(client, token);
+            }
+            catch (GrainKeeperException e) when (e is ConnectionLossException or OutcomeUnknownException)
+            {
+                return null;
+            }
         }
-        catch (NodeExistsException)
+
+        public async Task<ErrorCode> WriteFloorAsync(byte[] data, CancellationToken token)
         {
-            await client.SetDataAsync(EpochFloor.Path, data, cancellationToken: token);
+            try
+            {
+                try
+                {
+                    await client.CreateAsync(EpochFloor.Path, data, acl: AclList.ReadOnly, cancellationToken: token);
+                }
+                catch (NodeExistsException)
+                {
+                    await client.SetDataAsync(EpochFloor.Path, data, cancellationToken: token);
+                }
+
+                return ErrorCode.Ok;
+            }
+            catch (GrainKeeperException e)
+                when (e is ConnectionLossException or OutcomeUnknownException or NoAuthException)
+            {
+                return e.Code;
+            }
         }
     }
 }

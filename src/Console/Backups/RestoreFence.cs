@@ -88,7 +88,7 @@ internal sealed class RestoreFence(GrainKeeperClient root, BackupHeader backup, 
             : TimeSpan.Zero;
         var floor = EpochFloor.After(last, age);
         var remedy = await EpochCommand.FindObstacleAsync(root, token)
-            ?? await EpochCommand.RaiseAsync(client, floor, timeout, token);
+            ?? await EpochCommand.RaiseAsync(root, client, floor, timeout, token);
         if (remedy is null || new Zxid(client.LastZxid).Epoch.Value >= EpochFloor.After(last, default).Value - Slack)
         {
             return;

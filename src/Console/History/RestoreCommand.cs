@@ -4,6 +4,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Console.History;
@@ -78,10 +79,13 @@ internal static class RestoreCommand
                         return ExitCode.Failed;
                     }
 
-                    await CheckQuotasAsync(context, parsed, client, plan, token);
-                    await client.BeginRestoreAsync(exceedsQuotas: true, token);
-                    await ApplyAsync(client, plan, token);
-                    await context.Terminal.WarnAsync(await CompleteAsync(client, plan, sequences, token));
+                    await new RestorePipeline
+                    {
+                        Check = () => CheckAsync(context, parsed, client, plan, token),
+                        WriteNodes = () => ApplyAsync(client, plan, token),
+                        RaiseSequences = async () =>
+                            await context.Terminal.WarnAsync(await CompleteAsync(client, plan, sequences, token)),
+                    }.RunAsync();
                     if (OutputFormat.IsJson(parsed, output))
                     {
                         context.Terminal.Json(new { path = node, at = OutputFormat.Zxid(moment), created = plan.Created, changed = plan.Changed, deleted = plan.Deleted, acls = plan.Acls.Count });
@@ -98,9 +102,14 @@ internal static class RestoreCommand
         return command;
     }
 
-    private static async Task CheckQuotasAsync(
+    private static async Task CheckAsync(
         CommandContext context, ParseResult parsed, GrainKeeperClient client, RestorePlan plan, CancellationToken token)
     {
+        if (await PermissionForecast.CreateAsync(client, token) is { } permissions)
+        {
+            await permissions.AddAsync(plan.Operations, plan.Acls.Select(a => a.Path), token);
+        }
+
         if ((await client.ReadSettingsAsync(token)).GetValueOrDefault("enforceQuota") != "true")
         {
             return;
@@ -253,22 +262,9 @@ internal static class RestoreCommand
     /// <summary>Applies the plan, in one transaction if it is not too large, so that no client sees an intermediate state.</summary>
     private static async Task ApplyAsync(GrainKeeperClient client, RestorePlan plan, CancellationToken token)
     {
-        var (batch, bytes) = (new List<TreeOperation>(), 0);
-        var maxBytes = Math.Min(MaxBytes, client.MaxMultiBytes);
-        foreach (var operation in plan.Operations)
-        {
-            var size = client.SizeOf(operation);
-            if (batch.Count == MaxOperations || (batch.Count > 0 && bytes + size > maxBytes))
-            {
-                await SendAsync(client, batch, token);
-                (batch, bytes) = ([], 0);
-            }
-
-            batch.Add(operation);
-            bytes += size;
-        }
-
-        if (batch.Count > 0)
+        await client.BeginRestoreAsync(exceedsQuotas: true, token);
+        var batches = new RestoreBatches<TreeOperation>(MaxOperations, Math.Min(MaxBytes, client.MaxMultiBytes));
+        foreach (var batch in batches.Of(plan.Operations, client.SizeOf))
         {
             await SendAsync(client, batch, token);
         }

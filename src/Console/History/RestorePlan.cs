@@ -67,7 +67,7 @@ internal sealed class RestorePlan
         {
             Create(past);
         }
-        else if (past.Kind is null || (past.Kind, past.TimeToLive) == (present.Kind, present.TimeToLive))
+        else if (!NodeDifference.Of(past.Content, present.Content).Kind)
         {
             Change(past, present);
         }
@@ -114,14 +114,14 @@ internal sealed class RestorePlan
             return;
         }
 
-        if (past is { HasDataChangedSince: true, Data: { } data }
-            && (!data.Span.SequenceEqual(present.Data.Span) || past.DataIsNull != present.DataIsNull))
+        var difference = NodeDifference.Of(past.Content, present.Content);
+        if (past is { HasDataChangedSince: true, Data: { } data } && difference.Data)
         {
             var change = new TreeOperation.SetData(past.Path, data, present.Stat.Version);
             _changed.Add(change with { DataIsNull = past.DataIsNull });
         }
 
-        if (past is { HasAclChangedSince: true, Acl: { } acl } && !acl.Equals(present.Acl))
+        if (past is { HasAclChangedSince: true, Acl: { } acl } && difference.Acl)
         {
             Acls.Add((past.Path, WithoutHiddenDigests(past, acl)));
         }
@@ -150,6 +150,8 @@ internal sealed class HistoricalNode(string path, long at)
     internal NodeKind? Kind { get; private set; }
 
     internal TimeSpan? TimeToLive { get; private set; }
+
+    internal NodeContent Content => new(Data, DataIsNull, Acl, Kind, TimeToLive);
 
     /// <summary>Whether the data may have changed since.</summary>
     internal bool HasDataChangedSince { get; private set; }

@@ -37,6 +37,10 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     /// <summary>The number of existing nodes that got new data or a new ACL.</summary>
     internal long Replaced => _done.Replaced;
 
+    /// <summary>Returns the node to load for a line of an export.</summary>
+    internal static BulkNode CopyOf(ExportReader reader, ExportNode node, string path, bool persistent) =>
+        node.ToNode(path, persistent) with { DataIsNull = reader.IsExact ? node.DataIsNull : null, IsCopy = true };
+
     /// <summary>Imports all nodes of the export.</summary>
     /// <param name="reported">Called after each transaction.</param>
     /// <param name="token">Cancels the import.</param>
@@ -45,13 +49,13 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     internal async Task RunAsync(Action reported, CancellationToken token)
     {
         _reported = reported;
-        await LoadAsync(NodesAsync(token), token);
-        if (await _sequences.RaiseAsync(client, token) is { } warning)
+        await new RestorePipeline
         {
-            Warnings.Add(warning);
-        }
-
-        await LoadAsync(_quotaLimits.ToAsyncEnumerable(), token);
+            WriteNodes = () => LoadAsync(NodesAsync(token), token),
+            RaiseSequences = async () =>
+                Warnings.AddRange(await _sequences.RaiseAsync(client, token) is { } warning ? [warning] : []),
+            WriteQuotas = () => LoadAsync(_quotaLimits.ToAsyncEnumerable(), token),
+        }.RunAsync();
         if (!_different.IsEmpty)
         {
             var first = _different.Keys.Min(StringComparer.Ordinal);
@@ -93,11 +97,7 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
         while (await reader.NextAsync(token) is { } node)
         {
             var path = node.Path == "/" ? to : to == "/" ? node.Path : to + node.Path;
-            var copy = node.ToNode(path, persistent) with
-            {
-                DataIsNull = reader.IsExact ? node.DataIsNull : null,
-                IsCopy = true,
-            };
+            var copy = CopyOf(reader, node, path, persistent);
             if (RestoreRequests.IsQuotaLimit(path))
             {
                 _quotaLimits.Add(copy);

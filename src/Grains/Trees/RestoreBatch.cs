@@ -19,24 +19,19 @@ internal readonly record struct RestoreBatch(OpCode Type, ReadOnlyMemory<byte> B
     public static IEnumerable<RestoreBatch> Combine(IEnumerable<RestoreBatch> changes, int maxFrame)
     {
         var max = Math.Min(MaxBytes, maxFrame - RestoreRequests.MultiOverhead);
-        var (body, count, first) = (new ArrayBufferWriter<byte>(), 0, string.Empty);
+        return new RestoreBatches<RestoreBatch>(MaxChanges, max).Of(changes, SizeOf)
+            .Select(batch => batch is [{ Type: not OpCode.Multi } only] && SizeOf(only) > max ? only : Join(batch));
+    }
+
+    // No multi can contain a setACL.
+    private static int SizeOf(RestoreBatch change) =>
+        change.Type == OpCode.SetAcl ? int.MaxValue : MultiHeader.Size + change.Body.Length;
+
+    private static RestoreBatch Join(List<RestoreBatch> changes)
+    {
+        var body = new ArrayBufferWriter<byte>();
         foreach (var change in changes)
         {
-            var size = MultiHeader.Size + change.Body.Length;
-            var isAlone = change.Type == OpCode.SetAcl || (size > max && change.Type != OpCode.Multi);
-            if (count > 0 && (isAlone || count == MaxChanges || body.WrittenCount + size > max))
-            {
-                yield return End(body, first);
-                (body, count) = (new ArrayBufferWriter<byte>(), 0);
-            }
-
-            if (isAlone)
-            {
-                yield return change;
-                continue;
-            }
-
-            first = count++ == 0 ? change.First : first;
             if (change.Type != OpCode.Multi)
             {
                 MultiHeader.Request(change.Type).Write(new JuteWriter(body));
@@ -45,15 +40,7 @@ internal readonly record struct RestoreBatch(OpCode Type, ReadOnlyMemory<byte> B
             body.Write(change.Body.Span);
         }
 
-        if (count > 0)
-        {
-            yield return End(body, first);
-        }
-    }
-
-    private static RestoreBatch End(ArrayBufferWriter<byte> body, string first)
-    {
         MultiHeader.End.Write(new JuteWriter(body));
-        return new RestoreBatch(OpCode.Multi, body.WrittenMemory, first);
+        return new RestoreBatch(OpCode.Multi, body.WrittenMemory, changes[0].First);
     }
 }

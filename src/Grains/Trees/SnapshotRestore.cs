@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Text;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Jute;
@@ -35,35 +34,24 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
         var wanted = await Task.Factory.StartNew(() => Read(snapshot), cancellationToken, TaskCreationOptions.LongRunning, TaskScheduler.Default);
         var present = await trees.CopyAsync(tree, cancellationToken) ?? throw new IOException($"tree {tree} is not served here at present: try again, or use another server");
         var plan = new TreeRestorePlan(wanted, present.Tree, Options.MaxFrame);
-        if (wanted.Nodes.FirstOrDefault(n => IsTooLarge(n.Key, n.Value, present.Tree)).Key is { } large)
-        {
-            throw new ImportException($"the path and data of {large} exceed jute.maxbuffer, {Options.MaxFrame} bytes: "
-                + "raise it on all servers, and restore again. Nothing was changed");
-        }
-
         var ephemerals = wanted.Nodes.Count(n => n.Value.Owner.Kind == NodeKind.Ephemeral);
         plan.Warnings.Add($"not restored: versions, times, zxids, transaction records, {ephemerals} ephemeral nodes");
-        if (!IsEarlierStateOf(present, wanted) && !await TryRaiseEpochAsync(tree, wanted, present, cancellationToken))
-        {
-            plan.Warnings.Add("fencing tokens may be lower than those of the snapshot's ensemble, because a pair or "
-                + "a leader of an earlier version keeps its epoch: end the pair or upgrade, and run 'gk raise-epoch'");
-        }
-
         await using var session = new InternalSession();
-        await session.BeginAsync(sink => trees.OpenInternal(tree, sink), cancellationToken);
-        Check(await SendAsync(session, plan.Nodes(), cancellationToken));
-        var sequences = await SendAsync(session, plan.Sequences(), cancellationToken);
-        if (sequences.Error == ErrorCode.BadArguments)
+        await new RestorePipeline
         {
-            plan.Warnings.Add($"sequence numbers are lower than before, for example below {sequences.First}, because "
-                + "the leader runs an earlier version: upgrade all servers, and restore again");
-        }
-        else
-        {
-            Check(sequences);
-        }
-
-        Check(await SendAsync(session, plan.Quotas(), cancellationToken));
+            Check = () => wanted.Nodes.FirstOrDefault(n => IsTooLarge(n.Key, n.Value, present.Tree)).Key is { } large
+                ? throw new ImportException($"the path and data of {large} exceed jute.maxbuffer, {Options.MaxFrame} "
+                    + "bytes: raise it on all servers, and restore again. Nothing was changed")
+                : Task.CompletedTask,
+            RaiseTokens = () => RaiseTokensAsync(tree, wanted, present, plan.Warnings, cancellationToken),
+            WriteNodes = async () =>
+            {
+                await session.BeginAsync(sink => trees.OpenInternal(tree, sink), cancellationToken);
+                Check(await SendAsync(session, plan.Nodes(), cancellationToken));
+            },
+            RaiseSequences = () => RaiseSequencesAsync(session, plan, cancellationToken),
+            WriteQuotas = async () => Check(await SendAsync(session, plan.Quotas(), cancellationToken)),
+        }.RunAsync();
         var last = session.LastSeen > present.LastApplied ? session.LastSeen : present.LastApplied;
         return new RestoreReport(last, plan.Created, plan.Changed, plan.Deleted, plan.Warnings);
     }
@@ -85,49 +73,33 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
         && RestoreFrames.FieldsOfSetData + Encoding.UTF8.GetByteCount(path) + node.Data?.Length > Options.MaxFrame
         && !(present.TryFind(Encoding.UTF8.GetBytes(path), out var there) && there.Data.SequenceEqual(node.Data));
 
-    /// <summary>Writes the <see cref="EpochFloor"/>, and waits for the election that it causes.</summary>
-    private async Task<bool> TryRaiseEpochAsync(
-        string tree, ImportedTree wanted, ReplicaState present, CancellationToken token)
+    private async Task RaiseTokensAsync(
+        string tree, ImportedTree wanted, ReplicaState present, List<string> warnings, CancellationToken token)
     {
         // A snapshot does not contain its own time, so the last change stands for it.
         var changed = wanted.Nodes.Values.Select(n => n.Stat.Mtime).DefaultIfEmpty().Max();
         var age = changed <= 0 ? 0 : Math.Max(0, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - changed);
         var floor = EpochFloor.After(new Zxid(wanted.NewestZxid), TimeSpan.FromMilliseconds(age));
-        if (present.LastApplied.Epoch >= floor || present.Standby is not null)
+        if (!IsEarlierStateOf(present, wanted) && ErrorCode.Ok
+            != await RestorePipeline.RaiseEpochAsync(new EpochSession(trees, tree), floor, _electionTimeout, token))
         {
-            return present.LastApplied.Epoch >= floor;
+            warnings.Add("fencing tokens may be lower than those of the snapshot's ensemble, because the standby is "
+                + "down or a server runs an earlier version: repair that, and run 'gk raise-epoch'");
         }
+    }
 
-        var (path, data) = (Encoding.ASCII.GetBytes(EpochFloor.Path), EpochFloor.Encode(floor));
-        var node = new CopiedNode(path, data, DataIsNull: false, AclList.ReadOnly, CreateMode.Persistent, Ttl: 0);
-        for (var begun = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(begun) < _electionTimeout;)
+    private async Task RaiseSequencesAsync(InternalSession session, TreeRestorePlan plan, CancellationToken token)
+    {
+        var sequences = await SendAsync(session, plan.Sequences(), token);
+        if (sequences.Error == ErrorCode.BadArguments)
         {
-            try
-            {
-                await using var session = new InternalSession();
-                await session.BeginAsync(sink => trees.OpenInternal(tree, sink), token);
-                var created = await session.SendAsync(node.Type, RestoreRequests.Create(node), token);
-                var exists = await created.WaitAsync(token) == ErrorCode.NodeExists;
-                if (session.LastSeen.Epoch >= floor)
-                {
-                    return true;
-                }
-
-                if (exists)
-                {
-                    var body = RestoreRequests.SetData(path, data, isNull: false);
-                    await (await session.SendAsync(OpCode.SetData, body, token)).WaitAsync(token);
-                }
-            }
-            catch (IOException)
-            {
-                // The election closes all connections.
-            }
-
-            await Task.Delay(100, token);
+            plan.Warnings.Add($"sequence numbers are lower than before, for example below {sequences.First}, because "
+                + "the leader runs an earlier version: upgrade all servers, and restore again");
         }
-
-        return false;
+        else
+        {
+            Check(sequences);
+        }
     }
 
     /// <summary>Sends changes until one fails.</summary>
@@ -180,6 +152,38 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
                 : "Stop the clients";
             throw new ImportException($"a change of {result.First} or of nodes after it was rejected: {result.Error}. "
                 + $"{remedy}, and restore again: completed changes are skipped");
+        }
+    }
+
+    /// <summary>Opens a session for each request, which is a write of the present epoch.</summary>
+    private sealed class EpochSession(ITreeTransfer trees, string tree) : IRestoreSession
+    {
+        public async Task<Epoch?> ReadEpochAsync(CancellationToken token) =>
+            (await SendAsync(OpCode.CloseSession, default, token)).Epoch;
+
+        public async Task<ErrorCode> WriteFloorAsync(byte[] data, CancellationToken token)
+        {
+            var path = Encoding.ASCII.GetBytes(EpochFloor.Path);
+            var node = new CopiedNode(path, data, DataIsNull: false, AclList.ReadOnly, CreateMode.Persistent, Ttl: 0);
+            var (error, _) = await SendAsync(node.Type, RestoreRequests.Create(node), token);
+            return error == ErrorCode.NodeExists
+                ? (await SendAsync(OpCode.SetData, RestoreRequests.SetData(path, data, isNull: false), token)).Error
+                : error;
+        }
+
+        private async Task<(ErrorCode Error, Epoch? Epoch)> SendAsync(
+            OpCode type, ReadOnlyMemory<byte> body, CancellationToken token)
+        {
+            try
+            {
+                await using var session = new InternalSession();
+                await session.BeginAsync(sink => trees.OpenInternal(tree, sink), token);
+                return (await (await session.SendAsync(type, body, token)).WaitAsync(token), session.LastSeen.Epoch);
+            }
+            catch (IOException)
+            {
+                return (ErrorCode.ConnectionLoss, null);
+            }
         }
     }
 }

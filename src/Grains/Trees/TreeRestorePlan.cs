@@ -138,10 +138,14 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
     }
 
     private bool IsWanted(string path) => wanted.Nodes.TryGetValue(path, out var node) && TryFind(path, out var there)
-        && HasKind(there, node);
+        && !Compare(node, there).Kind;
 
-    private static bool HasKind(NodeRef there, ImportedNode node) =>
-        node.Owner.Kind == there.Kind && (node.Owner.Kind != NodeKind.Ttl || node.Owner.Value == there.Ttl);
+    private static NodeDifference Compare(ImportedNode node, NodeRef there) => NodeDifference.Of(
+        new(node.Data ?? [], node.Data is null, node.Acl, node.Owner.Kind, TtlOf(node.Owner.Kind, node.Owner.Value)),
+        new(there.Data.ToArray(), there.DataIsNull, there.Acl, there.Kind, TtlOf(there.Kind, there.Ttl)));
+
+    private static TimeSpan? TtlOf(NodeKind kind, long ms) =>
+        kind == NodeKind.Ttl ? TimeSpan.FromMilliseconds(ms) : null;
 
     private bool TryFind(string path, out NodeRef node) => present.TryFind(Encoding.UTF8.GetBytes(path), out node) && !_deleted.Contains(path);
 
@@ -157,7 +161,7 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
             }
 
             var exists = TryFind(path, out var there);
-            otherKinds += exists && !HasKind(there, node) ? 1 : 0;
+            otherKinds += exists && Compare(node, there).Kind ? 1 : 0;
             foreach (var change in exists ? Change(path, node, there) : Create(path, node))
             {
                 yield return change;
@@ -192,15 +196,15 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
 
     private List<RestoreBatch> Change(string path, ImportedNode node, NodeRef there)
     {
-        var changes = new List<RestoreBatch>();
+        var (changes, difference) = (new List<RestoreBatch>(), Compare(node, there));
         var isUsage = RestoreRequests.IsQuota(path) && path.EndsWith("/zookeeper_stats", StringComparison.Ordinal);
-        if (!isUsage && (there.DataIsNull != node.Data is null || !there.Data.SequenceEqual(node.Data)))
+        if (!isUsage && difference.Data)
         {
             var body = RestoreRequests.SetData(Utf8(path), node.Data, node.Data is null);
             changes.Add(new RestoreBatch(OpCode.SetData, body, path));
         }
 
-        if (!there.Acl.Equals(node.Acl))
+        if (difference.Acl)
         {
             changes.Add(new RestoreBatch(OpCode.SetAcl, RestoreRequests.SetAcl(Utf8(path), node.Acl!), path));
         }

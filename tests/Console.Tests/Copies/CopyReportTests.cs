@@ -101,6 +101,43 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
         }
     }
 
+    [Theory]
+    [InlineData("cdwa", "cdrwa", "the ACL of .*/z .* 'r'")]
+    [InlineData("cdra", "cdra", "the ACL of .*/z .* 'w'")]
+    [InlineData("cdrw", "cdrwa", "the ACL of .*/z .* 'a'")]
+    [InlineData("drwa", "drwa", "the ACL of .*/z .* 'c'")]
+    [InlineData("cdrwa", "r", "the restored ACL of .*/z .* 'c'")]
+    [InlineData(null, "r", "the restored ACL of .*/z .* 'c'")]
+    [InlineData("rwa", "cr", null)]
+    public async Task Missing_permission_stops_a_restore_before_its_first_change(
+        string? present, string restored, string? refusal)
+    {
+        var top = _servers[_servers.IndexOf('/', StringComparison.Ordinal)..];
+        await (present is null ? Task.CompletedTask : GkAsync(["create", "/z", "old", $"world:anyone:{present}"]));
+        var backup = Backup(
+            2,
+            $$"""{"path":"{{top}}","data":"eA=="}""",
+            $$"""{"path":"{{top}}/z","acl":[{"perms":"{{restored}}","scheme":"world","id":"anyone"}]}""",
+            $$"""{"path":"{{top}}/z/child"}""");
+        var (code, _, error) = await GkAsync(["restore", "-", "--yes", "--keep-epoch"], backup);
+        Assert.Matches(refusal is null ? "^$" : $"^gk: {refusal}. Nothing was changed: ", error);
+        await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
+        Assert.Equal(refusal is null ? (0, 1) : (1, 0), (code, (await client.GetDataAsync("/")).Stat.Version));
+    }
+
+    [Fact]
+    public async Task Missing_permission_stops_an_undo_before_its_first_change()
+    {
+        await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
+        await client.CreateAsync("/q");
+        var moment = $"0x{(await client.CreateAsync("/q/z")).Stat.Czxid:x}";
+        await client.CreateAsync("/q/later");
+        await client.SetAclAsync("/q/z", AclList.ReadOnly);
+        var (code, _, error) = await GkAsync(["restore", "/q", "-r", "--at", moment, "--yes"]);
+        Assert.Matches("^gk: the ACL of /q/z .* 'a'. Nothing was changed: ", error);
+        Assert.Equal((1, 2), (code, await client.GetAllChildrenNumberAsync("/q")));
+    }
+
     [Fact]
     public async Task Import_raises_sequence_numbers_without_all_permissions_and_reports_one_that_it_may_not_raise()
     {

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 
@@ -55,27 +56,23 @@ internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions optio
 
     private async IAsyncEnumerable<List<BulkNode>> BatchesAsync(IAsyncEnumerable<BulkNode> nodes, [EnumeratorCancellation] CancellationToken token)
     {
-        var (batch, bytes) = (new List<BulkNode>(), 0L);
         var maxBytes = Math.Min(options.MaxBytesPerBatch, client.MaxMultiBytes);
+        var batches = new RestoreBatches<BulkNode>(options.MaxNodesPerBatch, maxBytes);
         var source = nodes.GetAsyncEnumerator(token);
         await using var sourceEnd = source.ConfigureAwait(false);
         while (await NextAsync(source).ConfigureAwait(false))
         {
             var node = source.Current;
             var size = client.SizeOf(new TreeOperation.Create(node.Path, node.Data, Acl: node.Acl));
-            if (batch.Count > 0 && (batch.Count == options.MaxNodesPerBatch || bytes + size > maxBytes))
+            if (batches.Add(node, size) is { } full)
             {
-                yield return batch;
-                (batch, bytes) = ([], 0);
+                yield return full;
             }
-
-            batch.Add(node);
-            bytes += size;
         }
 
-        if (batch.Count > 0)
+        if (batches.Take() is { } last)
         {
-            yield return batch;
+            yield return last;
         }
     }
 
@@ -170,6 +167,10 @@ internal sealed class BulkLoader(GrainKeeperClient client, BulkLoadOptions optio
             var error = result.Results[result.FailedAt].Error;
             var node = left[result.FailedAt];
             var mayPass = error == ErrorCode.NodeExists ? options.Existing != ExistingNodes.Fail : error == ErrorCode.NoNode && repairs == 0;
+
+            // The servers check the permission first, which a node that exists does not need.
+            mayPass |= error == ErrorCode.NoAuth && node.IsCopy && options.Existing == ExistingNodes.Replace
+                && repairs == 0;
             if (!mayPass || repairs == MaxRepairs)
             {
                 throw Failure(
@@ -258,32 +259,29 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
         }
 
         var isAclKnown = there.IsAclStored || there.Acl.All(e => e.Scheme != "digest");
-        if (!HasKind(there, node) || (isAclKnown && !there.Acl.Equals(node.Acl ?? AclList.Open)))
+        var difference = NodeDifference.Of(node.Content with { DataIsNull = null }, there.Content);
+        if (difference.Kind || (isAclKnown && difference.Acl))
         {
             differs?.Invoke(node.Path);
         }
 
-        return there.Data.Span.SequenceEqual(node.Data.Span)
+        return !difference.Data
             ? ExistingNodeOutcome.Kept
             : throw GrainKeeperException.WithMessage(
                 ErrorCode.NodeExists, $"{node.Path} exists with other data ({there.Data.Length} bytes, version {there.Stat.Version}, not {node.Data.Length} bytes as given)", node.Path);
     }
 
-    private static bool HasKind(NodeDetails there, BulkNode node) =>
-        there.Kind == node.Kind && there.TimeToLive == node.TimeToLive;
-
     private async Task<ExistingNodeOutcome> ReplaceAsync(BulkNode node, CancellationToken token)
     {
         var there = await client.GetNodeAsync(node.Path, cancellationToken: token).ConfigureAwait(false);
         var acl = node.Acl ?? AclList.Open;
-        var (hasData, hasAcl) = (there.Data.Span.SequenceEqual(node.Data.Span), there.Acl.Equals(acl));
-        hasData &= (node.DataIsNull ?? there.DataIsNull) == there.DataIsNull;
-        if (!HasKind(there, node))
+        var difference = NodeDifference.Of(node.Content, there.Content);
+        if (difference.Kind)
         {
             differs?.Invoke(node.Path);
         }
 
-        if (!hasData)
+        if (difference.Data)
         {
             var change = new TreeOperation.SetData(node.Path, node.Data, there.Stat.Version)
             {
@@ -295,11 +293,11 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
             }
         }
 
-        if (!hasAcl)
+        if (difference.Acl)
         {
             await client.SetAclAsync(node.Path, acl, cancellationToken: token).ConfigureAwait(false);
         }
 
-        return hasData && hasAcl ? ExistingNodeOutcome.Kept : ExistingNodeOutcome.Replaced;
+        return difference.Data || difference.Acl ? ExistingNodeOutcome.Replaced : ExistingNodeOutcome.Kept;
     }
 }

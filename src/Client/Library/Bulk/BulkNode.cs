@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Bulk;
@@ -20,4 +21,7 @@ public sealed record BulkNode(
 
     /// <inheritdoc cref="TreeOperation.Create.IsCopy"/>
     internal bool IsCopy { get; init; }
+
+    /// <summary>What a restore compares.</summary>
+    internal NodeContent Content => new(Data, DataIsNull, Acl ?? AclList.Open, Kind, TimeToLive);
 }
