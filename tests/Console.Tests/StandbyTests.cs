@@ -93,6 +93,43 @@ public sealed class StandbyTests
     }
 
     [Fact]
+    public async Task Restore_into_a_pair_raises_the_tokens_which_a_switch_and_a_promotion_continue()
+    {
+        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        await using var first = await starting[0];
+        await using var second = await starting[1];
+        var (eu, us) = ($"localhost:{first.GatewayPort}", $"localhost:{second.GatewayPort}");
+        string[] options = ["--auth", TestSilo.Administrator, "--timeout", "60"];
+        await Gk.RunAsync(first, ["trees", "create", "t", .. options]);
+        var (_, backup, _) = await Gk.RunAsync(first, ["backup", "-", .. options]);
+        await SucceedAsync(second, "follow", eu, "--replace", "--yes");
+        var tokens = new Dictionary<string, long> { ["root"] = 3_000_000L << 32, ["t"] = 3_000_000L << 32 };
+
+        var (code, _, error) = await Gk.RunAsync(
+            first, ["restore", "-", "--yes", "--above", $"0x{tokens["t"]:x}", .. options], backup);
+        Assert.Equal((0, string.Empty), (code, error));
+        await AssertTokensIncreaseAsync(first);
+        await SwitchAsync(second, eu, us);
+        await AssertTokensIncreaseAsync(second);
+        await Eventually.Is(
+            async () => (await RunAsync(first, "status")).Output.Contains("behind", StringComparison.Ordinal),
+            "the standby to follow");
+        await second.StopAsync();
+        await SucceedAsync(first, "promote", "--stopped", us);
+        await AssertTokensIncreaseAsync(first);
+
+        async Task AssertTokensIncreaseAsync(TestSilo silo)
+        {
+            foreach (var (tree, before) in tokens.ToList())
+            {
+                await using var client = await GrainKeeperClient.ConnectAsync(silo.ClientOptions with { Tree = tree });
+                tokens[tree] = (await client.SetDataAsync("/", "x")).Mzxid;
+                Assert.True(tokens[tree] >> 32 > before >> 32, $"{tree}: {tokens[tree]:x} after {before:x}");
+            }
+        }
+    }
+
+    [Fact]
     public async Task Detach_ends_the_pair_in_both_ensembles_and_opens_the_standby_only_on_request()
     {
         var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };

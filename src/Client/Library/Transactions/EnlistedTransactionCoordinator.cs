@@ -604,7 +604,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
     }
 
-    private TransactionNo Explain(MultiResult result, IReadOnlyList<TreeOperation> operations)
+    private TransactionNo Explain(MultiResult result, TreeOperation[] operations)
     {
         var error = result.Results[result.FailedAt].Error;
         if (error is Core.Jute.ErrorCode.NoNode or Core.Jute.ErrorCode.BadVersion

@@ -23,6 +23,7 @@ internal sealed class PairLeadership(
     private readonly PendingCommands _commands = services.Commands;
     private readonly StandbySource _source = new(services.State, services.Peer);
     private readonly PlannedSwitch _switch = new(services.Pair, services.State, services.Peer, services.Commands);
+    private readonly PairFloor _floor = new(services);
     private readonly PairDeparture _departure =
         new(services.Pair, services.State, services.Peer, services.Commands, services.Lineage, services.Calls);
 
@@ -333,6 +334,11 @@ internal sealed class PairLeadership(
         if (_pair.IsRoot)
         {
             services.ServerLists.ContinueActive(record, _source.StandbyCommitted, IsChanging);
+        }
+
+        if (!IsChanging)
+        {
+            _floor.Continue(record);
         }
 
         _switch.Continue(record, _source.StandbyCommitted, _pair.Now.Monotonic);

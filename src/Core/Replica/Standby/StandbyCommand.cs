@@ -90,6 +90,9 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
 
     /// <summary>Whether the record was loaded from a log that no leader has confirmed since.</summary>
     internal bool MayBeUncommitted { get; init; }
+
+    /// <summary>In a pair: the epoch of the last applied transaction.</summary>
+    internal Epoch Epoch { get; init; }
 }
 
 /// <summary>The mode in which a replica operates in a pair of ensembles.</summary>

@@ -253,6 +253,7 @@ internal sealed class StandbyCoordinator
         {
             Lineage = _lineage.Lineage,
             LineageStoredAt = _lineage.StoredAt,
+            Epoch = _pair.IsPaired ? _state.LastApplied.Epoch : default,
             MayBeUncommitted = _pair.MayBeUncommitted,
         };
         if (_pair.IsRoot && state != _reported)

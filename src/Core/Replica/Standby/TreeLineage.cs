@@ -35,6 +35,9 @@ internal sealed class TreeLineage(
     /// <summary>The wall-clock time at which the root tree has stored its lineage, or null.</summary>
     public long? StoredAt { get; private set; }
 
+    /// <summary>On a leader: the <see cref="EpochFloor"/>.</summary>
+    public Epoch Floor => _floor;
+
     /// <summary>Why this leader needs a later epoch; null if it does not, or if this server does not lead.</summary>
     public EpochDemand? Unmet => !IsLeader ? null
         : _demanded ?? (FindLowest(readPair()) is var own && own.Lowest > peer.CurrentEpoch ? own : null);
@@ -226,7 +229,7 @@ internal sealed class TreeLineage(
         return false;
     }
 
-    /// <summary>A pair chooses its own epochs, so it ignores the floor.</summary>
+    /// <summary>In a pair, <see cref="PairFloor"/> decides when the floor applies.</summary>
     private EpochDemand FindLowest(PairEpochs pair) =>
         pair.Mode is not (StandbyMode.None or StandbyMode.Active) ? default
         : pair.Record is null && state.Standby is null && _floor > Lineage.FirstEpoch
