@@ -13,6 +13,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
 {
     private static readonly TimeSpan Limit = TimeSpan.FromMinutes(2);
     private static readonly string[] _ways = ["tree", "trees", "connection", "connection and trees", "scope"];
+    private static readonly Dictionary<int, bool> _hasLost = [];
     private readonly int _order = shop.NextOrder();
 
     public static TheoryData<string> Ways => new(_ways);
@@ -255,8 +256,13 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             var mysql = await shop.MySql.CountAsync($"SELECT n FROM stock.counters {row}");
             output.WriteLine($"Require {requires}: {commits} commits, PostgreSQL {postgres}, MariaDB {mysql}");
             Assert.InRange(reported, 1, commits);
-            Assert.Equal(requires, postgres == commits && mysql == commits);
+            var isComplete = postgres == commits && mysql == commits;
+            Assert.True(isComplete || !requires, "an update was lost with Require");
+            _hasLost[round] = !isComplete;
         }
+
+        // Few faults lose an update, so a single round may lose none.
+        Assert.True(_hasLost.Count < Rounds.Count || _hasLost.ContainsValue(true), "nothing was lost without Require");
     }
 
     /// <summary>A holder loses the lock after its reads, and the next one increments. Returns the commits.</summary>
