@@ -1,6 +1,9 @@
 using GrainKeeper.Testing.Shared;
 using Xunit.Abstractions;
 
+// Many busy threads delay the optimizing compiler, and so cost more processor time. Seeds still run in parallel.
+[assembly: CollectionBehavior(DisableTestParallelization = true)]
+
 namespace GrainKeeper.Simulation.Tests;
 
 /// <summary>Runs the simulator over many seeds. A failure names the seed and the command that repeats it.</summary>

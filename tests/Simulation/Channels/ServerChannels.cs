@@ -23,7 +23,8 @@ public sealed class ServerChannels
     private bool _hasEnded;
 
     /// <summary>Creates the streams of a starting process.</summary>
-    public ServerChannels(SimServer server, SimEnsemble world, SimRandom random, StreamChecker checker, Func<bool> hasRoom)
+    public ServerChannels(
+        SimServer server, SimEnsemble world, SimRandom random, StreamChecker checker, Func<bool> hasRoom)
     {
         _server = server;
         _loop = world.Loop;

@@ -16,7 +16,8 @@ internal sealed class LibraryProgram : ILogger
     private readonly bool _expectsFailures;
     private readonly List<Call> _calls = [];
 
-    public LibraryProgram(string name, SimEnsemble world, SimRandom random, LibraryChecker checker, bool expectsFailures)
+    public LibraryProgram(
+        string name, SimEnsemble world, SimRandom random, LibraryChecker checker, bool expectsFailures)
     {
         (Name, _world, _random, _checker, _expectsFailures) = (name, world, random, checker, expectsFailures);
         Threads = new VirtualScheduler(world.Loop, random.Fork()) { Stepped = CountSteps };

@@ -183,8 +183,8 @@ public sealed record ServerData(
     Membership? Membership);
 
 /// <summary>
-/// A server's replica of one tree in a pair of ensembles. It sends requests to the other ensemble through <see cref="PairLine"/>. The replicas of the same
-/// server start, stop and are suspended together.
+/// A server's replica of one tree in a pair of ensembles. It sends requests to the other ensemble through
+/// <see cref="PairLine"/>. The replicas of the same server start, stop and are suspended together.
 /// </summary>
 public sealed class PairServer : SimServer
 {
