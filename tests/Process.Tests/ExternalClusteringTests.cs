@@ -70,6 +70,7 @@ public sealed class ExternalClusteringTests
         {
             await servers.KillAsync(id);
             servers.Start(id);
+            await servers.AllServeAsync();
             await using var there = await ConnectAsync(servers, id);
             await there.SetDataAsync("/value", Encoding.ASCII.GetBytes($"after {id}"));
         }

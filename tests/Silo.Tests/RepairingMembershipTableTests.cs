@@ -52,12 +52,45 @@ public sealed class RepairingMembershipTableTests
         Assert.Equal(["1@1 Active", "2@2 Active"], Living(await first.ReadAll()));
     }
 
+    [Theory]
+    [InlineData(0, 6)]
+    [InlineData(2, 6)]
+    [InlineData(2, 4)]
+    public async Task Repaired_table_is_newer_than_a_lost_one_that_arrived_by_gossip(int kept, int gossiped)
+    {
+        var store = new LossyMembershipTable();
+        ClusterMembershipSnapshot? view = null;
+        await using var first = await JoinAsync(store, 1, view: () => view);
+        view = ViewOf(await first.ReadAll(), gossiped);
+        store.Restore(store.At(kept));
+        await using var second = await JoinAsync(store, 2);
+
+        var table = await first.ReadAll();
+        Assert.Equal(gossiped + 1, table.Version.Version);
+        Assert.Equal(["1@1 Active", "2@1 Active"], Living(table));
+
+        // Gossip that agrees with the store causes no write.
+        await using var third = await JoinAsync(store, 3);
+        view = ViewOf(await store.ReadAll(), gossiped + 3);
+        Assert.Equal(gossiped + 3, (await first.ReadAll()).Version.Version);
+    }
+
+    private static ClusterMembershipSnapshot ViewOf(MembershipTableData table, int version) => new(
+        table.Members.Select(m => m.Item1)
+            .ToImmutableDictionary(e => e.SiloAddress, e => new ClusterMember(e.SiloAddress, e.Status, e.SiloName)),
+        new MembershipVersion(version));
+
     private static string[] Living(MembershipTableData table) =>
         [.. table.Members.Select(m => m.Item1).Where(e => e.Status != SiloStatus.Dead).Select(e => $"{e.SiloAddress.Endpoint.Port}@{e.SiloAddress.Generation} {e.Status}").Order()];
 
-    private static async Task<RepairingMembershipTable> JoinAsync(LossyMembershipTable lossyMembershipTable, int port, int generation = 1)
+    private static async Task<RepairingMembershipTable> JoinAsync(
+        LossyMembershipTable lossyMembershipTable,
+        int port,
+        int generation = 1,
+        Func<ClusterMembershipSnapshot?>? view = null)
     {
-        var table = new RepairingMembershipTable(lossyMembershipTable, "the store", NullLogger<RepairingMembershipTable>.Instance);
+        var table = new RepairingMembershipTable(
+            lossyMembershipTable, "the store", view ?? (() => null), NullLogger<RepairingMembershipTable>.Instance);
 
         // Writes directly to the store, because the table would start to read periodically.
         await lossyMembershipTable.InitializeMembershipTable(true);

@@ -97,7 +97,11 @@ public static class MembershipExtensions
         var table = services.Last(s => s.ServiceType == typeof(IMembershipTable));
         services.Remove(table);
         services.AddSingleton<IMembershipTable>(s => new RepairingMembershipTable(
-            (IMembershipTable)(table.ImplementationFactory?.Invoke(s) ?? ActivatorUtilities.CreateInstance(s, table.ImplementationType!)), store, s.GetRequiredService<ILogger<RepairingMembershipTable>>()));
+            (IMembershipTable)(table.ImplementationFactory?.Invoke(s)
+                ?? ActivatorUtilities.CreateInstance(s, table.ImplementationType!)),
+            store,
+            () => s.GetRequiredService<IClusterMembershipService>().CurrentSnapshot,
+            s.GetRequiredService<ILogger<RepairingMembershipTable>>()));
     }
 
     // A silo is declared dead by the votes of two others, within about three seconds. An evicted silo terminates its process, so it needs a

@@ -8,7 +8,11 @@ namespace GrainKeeper.Silo.Membership;
 /// restart after a loss would terminate all others. To prevent this, each server remembers the newest table that it has seen, detects lost data, and
 /// writes that data again before Orleans reads the table.
 /// </summary>
-internal sealed class RepairingMembershipTable(IMembershipTable store, string name, ILogger<RepairingMembershipTable> logger) : IMembershipTable, IAsyncDisposable
+internal sealed class RepairingMembershipTable(
+    IMembershipTable store,
+    string name,
+    Func<ClusterMembershipSnapshot?> currentView,
+    ILogger<RepairingMembershipTable> logger) : IMembershipTable, IAsyncDisposable
 {
     // The interval between two checks of the store. Orleans' own reads of the table are not sufficient: Orleans pauses for up to a minute after
     // the store was unavailable, and other silos may start during that time.
@@ -35,8 +39,15 @@ internal sealed class RepairingMembershipTable(IMembershipTable store, string na
     {
         // The known table is taken before the read: only writes that were seen before the read began must be in its result.
         var knownTable = Volatile.Read(ref _knownTable);
+        var view = currentView();
         var table = await ReadStoreAsync();
-        if (knownTable.HasLostWrites(table))
+
+        // Orleans also learns tables by gossip. It would ignore a repaired table that is not newer than those.
+        if (view?.Version.Value > knownTable.Version && (knownTable.HasLostWrites(table) || Contradicts(table, view)))
+        {
+            table = await RepairAsync(knownTable with { Version = (int)view.Version.Value }, table);
+        }
+        else if (knownTable.HasLostWrites(table))
         {
             table = await RepairAsync(knownTable, table);
         }
@@ -84,6 +95,12 @@ internal sealed class RepairingMembershipTable(IMembershipTable store, string na
 
         _stop.Dispose();
     }
+
+    /// <summary>Whether the table is older than Orleans' view, or has used its version for other silos.</summary>
+    private static bool Contradicts(MembershipTableData table, ClusterMembershipSnapshot view) =>
+        table.Version.Version < view.Version.Value
+        || (table.Version.Version == view.Version.Value && table.Members.Any(
+            m => m.Item1.Status == SiloStatus.Active && view.GetSiloStatus(m.Item1.SiloAddress) != SiloStatus.Active));
 
     private async Task<MembershipTableData> ReadStoreAsync()
     {
