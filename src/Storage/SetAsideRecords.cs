@@ -17,6 +17,9 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
 {
     public const string Prefix = "aside-";
 
+    /// <summary>The directory for the trees that the root tree no longer lists.</summary>
+    public const string DeletedTrees = ".deleted";
+
     /// <summary>The maximum number of sets that truncations and installations leave.</summary>
     public const int MaxSets = 16;
 
@@ -45,6 +48,20 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
            group name[length..] by name[..length] into set
            select new RecordSet(set.Key, [.. set], set.Contains(Alarm) || set.Contains(FileNames.Diverged)),
     ];
+
+    /// <summary>Whether a directory has the alarm of a tree whose creation was lost.</summary>
+    public static bool IsLostTree(string path) => File.Exists(Path.Combine(path, Alarm));
+
+    /// <summary>Returns such directories below that of a server's trees.</summary>
+    public static string[] FindLostTrees(string trees) =>
+        Path.Combine(trees, DeletedTrees) is var deleted && Directory.Exists(deleted)
+            ? [.. Directory.GetDirectories(deleted).Where(IsLostTree).Order(StringComparer.Ordinal)]
+            : [];
+
+    /// <summary>Also returns all files of such a tree, as a set without a prefix.</summary>
+    public List<RecordSet> ListForExport() => files.List(directory) is var names && names.Contains(Alarm)
+        ? [.. List(), new RecordSet(string.Empty, [.. names], HasAlarm: true)]
+        : List();
 
     /// <summary>Returns the prefix of a new set. At the limit, deletes an old one.</summary>
     /// <param name="last">The last zxid of the log.</param>
@@ -175,10 +192,10 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
         }
     }
 
-    /// <summary>Deletes a set, durably.</summary>
+    /// <summary>Deletes a set, durably. A lost tree loses only its alarm, and stays like a deleted one.</summary>
     public void Remove(RecordSet set)
     {
-        foreach (var name in set.Names.OrderBy(n => n == Alarm))
+        foreach (var name in set.Names.Where(n => set.Prefix.Length > 0 || n == Alarm).OrderBy(n => n == Alarm))
         {
             files.Delete(PathOf(set, name));
         }

@@ -28,9 +28,9 @@ internal static class LogExportCommand
         command.SetAction(async (parsed, token) =>
         {
             var (files, error) = (DiskFileSystem.Instance, context.Terminal.Error);
-            var replica = ReplicaDirectory.Find(parsed.GetValue(directory)!, context.Tree(parsed));
+            var replica = FindReplica(parsed.GetValue(directory)!, context.Tree(parsed));
             var records = new SetAsideRecords(files, replica, NullLogger.Instance);
-            var found = records.List();
+            var found = records.ListForExport();
             var sets = found.FindAll(s => s.HasAlarm || parsed.GetValue(all));
             if (sets.Count == 0)
             {
@@ -62,6 +62,12 @@ internal static class LogExportCommand
         });
         return command;
     }
+
+    /// <summary>Prefers a lost tree of that name, until its alarm has ended.</summary>
+    private static string FindReplica(string directory, string tree) =>
+        new[] { Path.Combine(directory, "trees"), directory }.SelectMany(SetAsideRecords.FindLostTrees)
+            .FirstOrDefault(lost => Path.GetFileName(lost).StartsWith(tree + "@", StringComparison.Ordinal))
+        ?? ReplicaDirectory.Find(directory, tree);
 
     private static string NewFile(ParseResult parsed, Argument<string> file) =>
         parsed.GetValue(file)! is var name && new FileInfo(name) is { Exists: true, LinkTarget: null, Length: > 0 }

@@ -92,6 +92,12 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
                 continue;
             }
 
+            if (request is { Grows: true, IsDryRun: false } && due.Find(t => t.Plan.Absent.Count > 0) is { } starting)
+            {
+                await WaitAsync($"server {string.Join(", ", starting.Plan.Absent)} does not answer: start it", token);
+                continue;
+            }
+
             if (open.Count == 0 && _confirmed.Count > 0)
             {
                 if (trees.Find(t => !t.Plan.IsFinished) is { } copying)
@@ -164,7 +170,9 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
 
         if (request.From is null && trees.Find(t => t.Plan.NeedsChoice) is { } unclear)
         {
-            var found = unclear.Plan.HasSeveralHistories ? "two histories" : "no copy with data";
+            var found = unclear.Plan.HasSeveralHistories ? "two histories"
+                : unclear.Plan.StandbyMayHaveMore ? "a standby, which may have a better copy"
+                : "no copy with data";
             await FailAsync(
                 $"tree {unclear.Tree} has {found}: "
                 + $"to continue as shown, add --from {unclear.Plan.Source.Server}; or name another server");

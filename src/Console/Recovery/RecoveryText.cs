@@ -97,6 +97,16 @@ internal static class RecoveryText
             yield return $"Server {replica.Server} sets its files aside.";
         }
 
+        if (plan.StandbyMayHaveMore)
+        {
+            yield return "The standby may have these writes: stop this ensemble, and run 'gk standby promote' there.";
+        }
+
+        if (plan.MayLoseWrites && !isRoot)
+        {
+            yield return "A transaction over several trees may remain in only some of them.";
+        }
+
         if (isRoot && plan is { MayLoseWrites: true, MayBeGrowing: true })
         {
             yield return "If the empty servers were just added and have never had data, add --new-servers.";

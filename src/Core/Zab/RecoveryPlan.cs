@@ -60,8 +60,12 @@ public sealed class RecoveryPlan
     /// <summary>Whether intact copies of several histories exist. Only the operator knows the right one.</summary>
     public bool HasSeveralHistories => Replicas.Any(r => IsIntact(r) && IsOfOtherHistory(r));
 
-    /// <summary>Whether the operator must name the source, because the plan discards a whole history.</summary>
-    public bool NeedsChoice => HasSeveralHistories || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
+    /// <summary>Whether a promotion of the standby may keep writes that this plan would lose.</summary>
+    public bool StandbyMayHaveMore => MayLoseWrites && Replicas.Any(r => r.HasStandby);
+
+    /// <summary>Whether the operator must name the source: the plan discards a history, or ignores a standby.</summary>
+    public bool NeedsChoice =>
+        HasSeveralHistories || StandbyMayHaveMore || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
 
     /// <summary>Whether a server has not loaded the tree yet. It may have the best copy.</summary>
     public bool AwaitsReports => Replicas.Any(r => r.Condition == ReplicaCondition.Unknown);

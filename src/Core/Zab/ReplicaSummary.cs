@@ -82,6 +82,9 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     /// <summary>Where its last committed epochs have ended; at most 255.</summary>
     public IReadOnlyList<EpochEnd> EpochEnds { get; init; } = [];
 
+    /// <summary>Whether its ensemble is active, and has a standby with a complete copy.</summary>
+    public bool HasStandby { get; init; }
+
     /// <summary>Decodes a summary. Later versions may append fields.</summary>
     /// <exception cref="FormatException">The bytes are malformed.</exception>
     public static ReplicaSummary Decode(ReadOnlyMemory<byte> bytes)
@@ -104,6 +107,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
                 ? QuorumConfigurationCodec.Decode(list.Span, out _)
                 : null,
             EpochEnds = ReadEpochEnds(ref reader),
+            HasStandby = reader.Bool("has a standby"),
         };
     }
 
@@ -138,6 +142,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             writer.Int(next.Value);
         }
 
+        writer.Bool(HasStandby);
         writer.Flush();
         return output.WrittenSpan.ToArray();
     }

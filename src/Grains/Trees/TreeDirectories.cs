@@ -1,6 +1,7 @@
 using System.Globalization;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Storage;
 
 namespace GrainKeeper.Grains.Trees;
 
@@ -11,7 +12,7 @@ namespace GrainKeeper.Grains.Trees;
 internal static class TreeDirectories
 {
     /// <summary>The directory for the data of deleted trees.</summary>
-    public const string Deleted = ".deleted";
+    public const string Deleted = SetAsideRecords.DeletedTrees;
 
     /// <summary>Returns the directory of a tree.</summary>
     public static string Of(string dataDirectory, string tree, Zxid created) =>
@@ -53,6 +54,12 @@ internal static class TreeDirectories
         Directory.Move(directory, target);
         return target;
     }
+
+    /// <summary>Returns the creation of the tree in a directory that <see cref="Find"/> has returned.</summary>
+    public static Zxid CreationOf(string directory) => new(long.Parse(
+        directory.AsSpan(directory.LastIndexOf('@') + 1),
+        NumberStyles.AllowHexSpecifier,
+        CultureInfo.InvariantCulture));
 
     private static string OfCreated(string dataDirectory, string tree, Zxid created) =>
         Path.Combine(dataDirectory, string.Create(CultureInfo.InvariantCulture, $"{tree}@{created.Value:x}"));

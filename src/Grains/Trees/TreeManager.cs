@@ -12,6 +12,8 @@ using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Trees;
@@ -269,8 +271,10 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
     {
         try
         {
+            _trees.LostTrees = SetAsideRecords.FindLostTrees(_options.DataDirectory);
             while (!_stopping.IsCancellationRequested)
             {
+                _trees.LostTrees = Array.FindAll(_trees.LostTrees, SetAsideRecords.IsLostTree);
                 TreeListing? listed;
                 lock (_gate)
                 {
@@ -413,12 +417,22 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
                 // A witness keeps only the end of the log, from which no tree can be restored.
                 Directory.Delete(target, recursive: true);
             }
+            else if (await IsLostAsync(TreeDirectories.CreationOf(directory)))
+            {
+                new SetAsideRecords(DiskFileSystem.Instance, target, _logger).RaiseAlarm(string.Empty, Zxid.Zero);
+                _trees.LostTrees = [.. _trees.LostTrees, target];
+            }
             else
             {
                 _logger.LogInformation("The data of a deleted tree was moved to {Directory}; remove it when it is no longer needed", target);
             }
         }
     }
+
+    /// <summary>Whether the root tree's history may lack the creation of an unlisted tree.</summary>
+    private async Task<bool> IsLostAsync(Zxid created) => _trees.Find(TreeName.Root)?.Replica is not { } root
+        || await root.InspectAsync(core => new { core.Gaps, core.Status.LastLogged }) is not { } history
+        || created > history.LastLogged || history.Gaps.Any(gap => gap.Contains(created));
 
     private void Refuse(string name, string remedy)
     {

@@ -44,7 +44,7 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 1, "only the administrator", "recover", "--yes");
         await ExpectAsync(cluster, 2, "add --above with its highest token", "recover");
         await ExpectAsync(cluster, 2, "needs a whole token", "recover", "--above", "1000000");
-        await ExpectAsync(cluster, 1, "omit --new-servers", "recover", "--yes", "--new-servers");
+        await ExpectAsync(cluster, 1, "server 3 does not answer", "recover", "-y", "--new-servers", "--timeout", "1");
         string[] above = ["--above", $"{1_000_000L << 32}"];
         await ExpectAsync(cluster, 0, "serve: root, orders", ["recover", "--yes", .. above, .. Administrator]);
         await ExpectAsync(cluster, 1, "run 'gk raise-epoch --above", "recover", "--above", $"{1L << 60}");
@@ -93,6 +93,36 @@ public sealed class RecoverCommandTests
 
         ReplicaCondition? ConditionOfFirst() =>
             cluster.Running.Single(s => s.Id == 1).Services.GetRequiredService<TreeHosts>().GetCondition("root");
+    }
+
+    [Fact]
+    public async Task Tree_whose_creation_is_lost_raises_an_alarm_and_can_be_exported()
+    {
+        await using var cluster = await StartAsync(isExplicit: false);
+        await cluster.WaitForLeaderAsync();
+        await ExpectAsync(cluster, 0, "/early", "create", "/early");
+        await cluster.WaitUntilSynchronizedAsync("root");
+        await cluster.KillAsync(1);
+        await FillAsync(cluster, "/late");
+        await cluster.KillAsync(3);
+        await EmptyAsync(cluster, 2);
+        await cluster.StartAsync(1, 2);
+        await cluster.WaitForFullMeshAsync();
+        await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", .. Administrator]);
+        await cluster.StartAsync(3);
+        var trees = cluster.Running.Single(s => s.Id == 3).Services.GetRequiredService<TreeHosts>();
+
+        await WaitForAlarmAsync(true);
+        var data = cluster.ConfigurationOf(3).DataDirectory;
+        var file = Path.Combine(data, "lost.jsonl");
+        await ExpectAsync(cluster, 0, "operations from", "--tree", "orders", "log", "export", data, file, "--remove");
+        Assert.Contains("/late", await File.ReadAllTextAsync(file), StringComparison.Ordinal);
+        await WaitForAlarmAsync(false);
+
+        Task WaitForAlarmAsync(bool isRaised) => Eventually.Is(
+            () => Task.FromResult($"{trees.SetAsideWarning}".Contains("orders", StringComparison.Ordinal) == isRaised),
+            () => $"the warning is '{trees.SetAsideWarning}'",
+            Ensemble.TimeoutMilliseconds);
     }
 
     [Fact]

@@ -59,6 +59,16 @@ public sealed class RecoveryPlanTests
         Assert.Equal((areNew, areNew), (!plan.MayLoseWrites, plan.Obstacle is null));
     }
 
+    [Theory]
+    [InlineData("D5", true)]
+    [InlineData("C5 E E", true)]
+    [InlineData("C5 D7", false)]
+    public void Loss_beside_a_standby_needs_the_operators_choice(string servers, bool needsChoice)
+    {
+        var replicas = Plan(servers, 0).Replicas.Select(r => (r with { HasStandby = true }).Encode());
+        Assert.Equal(needsChoice, RecoveryPlan.For([.. replicas.Select(r => ReplicaSummary.Decode(r))])!.NeedsChoice);
+    }
+
     private static RecoveryPlan Plan(string servers, int from, bool grows = false)
     {
         var words = servers.Split(' ');
