@@ -40,6 +40,9 @@ public sealed class PairTests(ITestOutputHelper output)
         Hold(6, Features.Migration | Features.ForeignDisk);
 
     [Fact]
+    public void Three_phase_commit_ends_after_a_recovery_whose_first_election_failed() => Hold(101_149);
+
+    [Fact]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
         var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();

@@ -32,7 +32,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(250);
 
     private readonly Dictionary<string, RecoveryPlan> _confirmed = new(StringComparer.Ordinal);
-    private readonly Dictionary<string, Epoch> _lastEpochs = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, LostEpochTracker> _lostEpochs = new(StringComparer.Ordinal);
     private readonly Stopwatch _waited = Stopwatch.StartNew();
     private string? _awaited;
 
@@ -129,9 +129,9 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
 
             foreach (var tree in due)
             {
-                // The reports no longer show the epochs of files that were set aside.
-                Epoch[] known = [_lastEpochs.GetValueOrDefault(tree.Tree), tree.Plan.LastEpoch, request.Above.Epoch];
-                await OrderAsync(tree, _lastEpochs[tree.Tree] = known.Max(), request.Grows, token);
+                _lostEpochs.TryAdd(tree.Tree, new LostEpochTracker());
+                Epoch[] known = [_lostEpochs[tree.Tree].Add(tree.Plan), request.Above.Epoch];
+                await OrderAsync(tree, known.Max(), request.Grows, token);
             }
 
             await WaitAsync(RecoveryText.Awaited(due[0]), token);

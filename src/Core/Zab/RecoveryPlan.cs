@@ -80,9 +80,6 @@ public sealed class RecoveryPlan
     public bool MayBeGrowing => Source.Condition == ReplicaCondition.Complete && Absent.Count == 0
         && Replicas.All(r => !Lacking.Contains(r.Server) || !r.ProvesHistory(_list));
 
-    /// <summary>The highest epoch that a server has entered, also one whose files are set aside.</summary>
-    public Epoch LastEpoch => Replicas.Max(r => Epoch.Max(r.CurrentEpoch, r.Extent.Epoch));
-
     /// <summary>Why the plan cannot be carried out, with the remedy; or null.</summary>
     public string? Obstacle =>
         !IsServed && !_list.CanLead(Source.Server)
@@ -165,6 +162,32 @@ public sealed class RecoveryPlan
     private bool HasListOfOtherHistory(ReplicaSummary replica) =>
         replica.Created == Zxid.Zero && IsOfOtherHistory(replica)
         && replica.Configuration is { } own && own.Version != Zxid.Zero && own.Version >= _list.Version;
+}
+
+/// <summary>
+/// Finds the highest epoch of the lost history during one recovery of a tree. Later reports no longer show files that
+/// were set aside. They do show the recovery's own failed elections, after which no further epochs must be skipped.
+/// </summary>
+public sealed class LostEpochTracker
+{
+    private readonly HashSet<(ServerId Server, Zxid Source)> _electing = [];
+    private Epoch _highest;
+
+    /// <summary>Adds a plan before its orders are sent, and returns the epoch for these orders.</summary>
+    public Epoch Add(RecoveryPlan plan)
+    {
+        foreach (var replica in plan.Replicas.Where(r => !_electing.Contains((r.Server, r.LastZxid))))
+        {
+            _highest = Epoch.Max(_highest, Epoch.Max(replica.CurrentEpoch, replica.Extent.Epoch));
+        }
+
+        if (plan.NextOrders is [(_, RecoveryStep.Elect), ..])
+        {
+            _electing.UnionWith(plan.Replicas.Select(r => (r.Server, plan.Source.LastZxid)));
+        }
+
+        return _highest;
+    }
 }
 
 /// <summary>An order of a <see cref="RecoveryPlan"/> for one replica. The values are sent to servers.</summary>

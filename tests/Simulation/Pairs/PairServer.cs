@@ -405,11 +405,11 @@ public sealed class PairServer : SimServer
     public bool NeedsSurvey(ServerId peer) => (Replica as Adapter)?.Peer.NeedsSurvey(peer) == true;
 
     /// <summary>Carries out an order of <c>gk recover</c>. A change of files restarts the process.</summary>
-    public void CarryOut(RecoveryStep step, RecoveryPlan plan)
+    public void CarryOut(RecoveryStep step, ServerId leader, Epoch lost)
     {
         if (step == RecoveryStep.Elect)
         {
-            Post(new ReplicaInput.Zab(new ZabInput.RecoveryOrdered(plan.Leader) { Lost = plan.LastEpoch }));
+            Post(new ReplicaInput.Zab(new ZabInput.RecoveryOrdered(leader) { Lost = lost }));
             return;
         }
 
@@ -419,7 +419,7 @@ public sealed class PairServer : SimServer
             var state = new ReplicaState();
             DiskImageRecovery.Load(kept, state.BeginRestore, state.Replay);
             var later = RestoreEpoch.Find(
-                state, _root is null, kept.Last.Epoch, kept.AcceptedEpoch, Clock.Now.Wall, plan.LastEpoch);
+                state, _root is null, kept.Last.Epoch, kept.AcceptedEpoch, Clock.Now.Wall, lost);
             kept.AcceptedEpoch = Epoch.Max(kept.AcceptedEpoch, later);
             Image.Restore(kept);
         }

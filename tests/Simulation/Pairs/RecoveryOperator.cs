@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;
@@ -44,7 +45,7 @@ public sealed class RecoveryOperator(PairSimulation world, SimRandom random)
         {
             if (Plan(tree) is { MayLoseWrites: false, NeedsChoice: false } plan)
             {
-                Order(tree, plan);
+                Order(tree, plan, new LostEpochTracker().Add(plan));
             }
         }
 
@@ -54,18 +55,22 @@ public sealed class RecoveryOperator(PairSimulation world, SimRandom random)
     private static RecoveryPlan? Plan(PairEnsemble tree) => RecoveryPlan.For(
         [.. tree.Servers.Where(s => s.Process is { Running: true, IsAwake: true }).Select(s => s.Summary)]);
 
-    private void Finish(PairEnsemble tree, Func<RecoveryPlan, bool> confirms) => world.Await("a recovery ends", () =>
+    private void Finish(PairEnsemble tree, Func<RecoveryPlan, bool> confirms)
     {
-        if (Plan(tree) is { NextOrders.Count: > 0 } plan && confirms(plan))
+        var lost = new LostEpochTracker();
+        world.Await("a recovery ends", () =>
         {
-            Order(tree, plan);
-        }
+            if (Plan(tree) is { NextOrders.Count: > 0 } plan && confirms(plan))
+            {
+                Order(tree, plan, lost.Add(plan));
+            }
 
-        return tree.IsHealthy;
-    });
+            return tree.IsHealthy;
+        });
+    }
 
     /// <summary>Orders may be late or lost. A replica ignores one that was planned for an earlier state.</summary>
-    private void Order(PairEnsemble tree, RecoveryPlan plan)
+    private void Order(PairEnsemble tree, RecoveryPlan plan, Epoch lost)
     {
         foreach (var (replica, step) in plan.NextOrders.Where(_ => random.Chance(0.9)))
         {
@@ -75,7 +80,7 @@ public sealed class RecoveryOperator(PairSimulation world, SimRandom random)
                 if (server.IsAwake && server.Summary.Stamp == replica.Stamp)
                 {
                     world.Trace.Write("op", $"orders {step} at {server.Name}, for server {plan.Leader}");
-                    server.CarryOut(step, plan);
+                    server.CarryOut(step, plan.Leader, lost);
                 }
             });
         }
