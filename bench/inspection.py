@@ -57,9 +57,15 @@ class Session:
         return 1000 * (time.perf_counter() - start)
 
 
-def measure(session, name, command):
+def collector_pauses(admin):
+    lines = urllib.request.urlopen(f"{admin}/metrics").read().decode().splitlines()
+    return 1000 * sum(float(line.split("}")[-1].split()[0 if "}" in line else 1])
+                      for line in lines if line.startswith("dotnet_gc_pause_time"))
+
+
+def measure(session, admin, name, command):
     """Writes once a millisecond while a command runs."""
-    start, times = time.perf_counter(), []
+    paused, start, times = collector_pauses(admin), time.perf_counter(), []
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as running:
         while running.poll() is None:
             times.append(session.timed_write())
@@ -67,7 +73,8 @@ def measure(session, name, command):
     assert running.returncode == 0
     times.sort()
     print(f"{name:24} {time.perf_counter() - start:5.1f} s {len(times):6} writes, "
-          f"99 % within {times[len(times) * 99 // 100]:.1f} ms, the longest {times[-1]:.1f} ms", flush=True)
+          f"99 % within {times[len(times) * 99 // 100]:.1f} ms, the longest {times[-1]:.1f} ms; "
+          f"garbage collection {collector_pauses(admin) - paused:.0f} ms in all", flush=True)
 
 
 def run(port, admin):
@@ -79,10 +86,10 @@ def run(port, admin):
     for first in range(0, NODES // 40, 1_000):
         session.multi(b"".join(create(f"/locks/{n}") + create(f"/locks/{n}/lock-", SEQUENTIAL | EPHEMERAL) * 3
                                for n in range(first, first + 1_000)))
-    measure(session, "after the load", ["sleep", "8"])
-    measure(session, "no query", ["sleep", "4"])
+    measure(session, admin, "after the load", ["sleep", "8"])
+    measure(session, admin, "no query", ["sleep", "4"])
     for query in ["du?path=/", "du?path=/wide", "locks?path=/"]:
-        measure(session, "10 x " + query, ["curl", "-sf"] + [f"{admin}/api/{query}"] * 10)
+        measure(session, admin, "10 x " + query, ["curl", "-sf"] + [f"{admin}/api/{query}"] * 10)
     print(json.load(urllib.request.urlopen(f"{admin}/api/du"))["usage"]["total"])
 
 

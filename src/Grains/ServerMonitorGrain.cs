@@ -124,8 +124,9 @@ internal sealed class ServerMonitorGrain(
         Verify(call).IsSuper ? await migrations.ExchangeAsync(record) : null;
 
     /// <inheritdoc/>
-    public async Task<byte[]?> Inspect(DelegatedCredentials call, string tree, byte[] query) =>
-        (await inspector.AnswerAsync(tree, Verify(call), InspectionQuery.Decode(query)))?.Encode();
+    public Task<byte[]?> Inspect(DelegatedCredentials call, string tree, byte[] query) =>
+        BackgroundScheduler.Reports.RunAsync(async () =>
+            (await inspector.AnswerAsync(tree, Verify(call), InspectionQuery.Decode(query)))?.Encode());
 
     /// <inheritdoc/>
     public Task AddClients(DelegatedCredentials call, string tree, byte[] records)

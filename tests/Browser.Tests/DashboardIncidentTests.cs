@@ -26,6 +26,7 @@ public sealed partial class DashboardIncidentTests(BrowserEnsemble ensemble)
         await ShowsAsync("memory", first, "mostly in /shop/cache/images", "8.0 MiB");
         await page.GotoAsync("/#/nodes?path=/shop/limit&past");
         await ShowsAsync("history", page.Locator(".history li").First, "deploy", Environment.MachineName, "digest:ci");
+        await Expect(page.Locator(".children li").First).ToHaveTextAsync("cache33 below8.0 MiB");
         await FollowAsync("Sessions");
         await ShowsAsync("sessions", first, "worker-");
         await FollowAsync("Locks");

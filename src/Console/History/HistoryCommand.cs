@@ -11,6 +11,7 @@ using GrainKeeper.Console.Inspection;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Inspection;
 using Spectre.Console;
 
@@ -132,8 +133,10 @@ internal static class HistoryCommand
             .Add("from", 3, false, r =>
                 r.Change.Type == NodeChangeType.AclChanged ? string.Empty : Markup.Escape(TextOf(r.Before)))
             .Add("to", 0, false, r => Markup.Escape(r.Change.Type switch { NodeChangeType.AclChanged => r.Change.Acl!.ToString(), NodeChangeType.Deleted => string.Empty, _ => TextOf(r.Change.Data) }));
-        table = recursive ? table.Add("path", 0, false, r => Markup.Escape(r.Change.Path)) : table;
-        var needsAddress = rows.Any(r => r.Client is { Claimed.Host: null });
+        table = recursive
+            ? table.Add("path", 0, false, r => Markup.Escape(ClientName.Printable(r.Change.Path, int.MaxValue)!))
+            : table;
+        var needsAddress = rows.Any(r => r.Client is { Claimed.Application: null, Identities: [] });
         AddIfKnown("client (claimed)", 0, ClientColumns.Claim);
         AddIfKnown("address", needsAddress ? 0 : 5, c => c?.Address ?? string.Empty);
         AddIfKnown("identity", 1, ClientColumns.Identities);

@@ -54,7 +54,7 @@ internal static class InspectionCommands
 
     private static Command Locks(CommandContext context)
     {
-        var (path, most) = (context.PathArgument("A lock, or a node above locks", true), MostOption("locks", 20));
+        var (path, most) = (context.PathArgument("A lock, or a node above locks", true), MostOption("locks", 10));
         return Query(
             context,
             new(

@@ -72,7 +72,7 @@ internal sealed class InspectionText(InspectionReport report, int width)
             .Add("data", 0, true, s => Size(s.Bytes))
             .Add("nodes", 0, true, s => Number(s.Nodes))
             .Add("path", 0, false, s => s == usage.Total ? $"{s.Path} (total)" : s.Path)
-            .Add("mostly in", 1, false, s => s.Mostly?.Path ?? string.Empty)
+            .Add("mostly in", 0, false, s => s.Mostly?.Path ?? string.Empty)
             .Lines([.. usage.Subtrees, usage.Total], width)
             .Concat(More(usage.Children - usage.Hidden - usage.Subtrees.Length, "subtree", "raise --most"));
     }
@@ -85,7 +85,7 @@ internal sealed class InspectionText(InspectionReport report, int width)
             + $"{Count((long)total.Writes, "write")}, {Size(total.Bytes)}, {Count((long)total.Events, "watch event")}";
         var clients = Numbers().AddClient(r => r.Client)
             .Add("session", 0, false, r => r.EndedSessions > 0 ? $"{r.EndedSessions} ended" : Id(r.Client!.Session))
-            .Add("busiest path", 4, false, r => r.Path ?? string.Empty)
+            .Add("busiest path", 4, false, r => ClientName.Printable(r.Path, 48) ?? string.Empty)
             .Lines(traffic.Clients, width);
         var paths = Numbers().Add("path", 0, false, r => r.Path!).Lines(traffic.Paths, width);
         return traffic.Clients is [] ? [headline] : [headline, string.Empty, .. clients, string.Empty, .. paths];

@@ -82,7 +82,8 @@ public sealed class ServerCallHandler(IGrainFactory grains)
                 answer.Record(await MigrateAsync(body), MigrationCallCodec.Write);
                 break;
             case OpCode.Inspect or OpCode.EndSession when Inspector is not null:
-                answer.Bytes((await InspectAsync(type, body)).Encode());
+                answer.Bytes(
+                    await BackgroundScheduler.Reports.RunAsync(async () => (await InspectAsync(type, body)).Encode()));
                 break;
             case OpCode.Recover:
                 answer.Bytes(await RecoverAsync(body));

@@ -48,7 +48,7 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
             if (!_isClosed && _pending.Count < MaxPending)
             {
                 _pending.Add((client, isOwn));
-                _writing ??= Task.Run(WriteAsync);
+                _writing ??= BackgroundScheduler.Names.CallAsync(WriteAsync).Unwrap();
             }
         }
     }

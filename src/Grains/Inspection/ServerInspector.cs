@@ -1,7 +1,6 @@
 using System.Text;
 using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Core;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
@@ -25,6 +24,7 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
     private readonly Task[] _lanes = [.. Enumerable.Repeat(Task.CompletedTask, MaxQueries)];
     private readonly Lock _gate = new();
     private int _waiting;
+    private bool _isWarm;
 
     private Now Now => new(MonotonicClock.Milliseconds, trees.Clock.Now);
 
@@ -69,7 +69,8 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
 
         async Task<InspectionReport?> RunAfterAsync(Task previous)
         {
-            await previous.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ForceYielding);
+            await previous.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ForceYielding
+                | ConfigureAwaitOptions.ContinueOnCapturedContext);
             try
             {
                 return await ReadAsync(replica, caller, query);
@@ -136,7 +137,7 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
             case InspectionTopic.Authors:
                 var (sessions, zxids) = (query.Sessions!, query.Zxids!);
                 var callers = await replica.History.FindCallersAsync(zxids.Where((_, i) => sessions[i] == 0));
-                var clients = replica.Journal.Find(sessions, zxids);
+                var clients = await BackgroundScheduler.Names.CallAsync(() => replica.Journal.Find(sessions, zxids));
                 return new() { Authors = [.. clients.Select((c, i) => c ?? callers.GetValueOrDefault(zxids[i]))] };
             default:
                 var paths = query.Topic == InspectionTopic.Session ? query.Limit : 0;
@@ -145,7 +146,8 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
                     return null;
                 }
 
-                var matching = replica.Journal.Complete(scan.Result).Where(s => Matches(s, query.Filter)).ToList();
+                var named = await BackgroundScheduler.Names.CallAsync(() => replica.Journal.Complete(scan.Result));
+                var matching = named.Where(s => Matches(s, query.Filter)).ToList();
                 var shown = Sort(matching).Take(query.Sessions?.Length ?? query.Limit)
                     .Select(s => s with { Server = s.Watches is null ? null : options.Self.Value });
                 return new() { Sessions = [.. shown], Total = matching.Count };
@@ -154,6 +156,11 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
 
     private async Task<InspectionReport?> ReadNodesAsync(ReplicaHost replica, Credentials caller, InspectionQuery query)
     {
+        if (!Interlocked.Exchange(ref _isWarm, true))
+        {
+            ReplicaInspector.WarmUp();
+        }
+
         var (path, error) = (Encoding.UTF8.GetBytes(query.Path), ErrorCode.Ok);
         var scan = await ScanAsync<TreeScan>(replica, caller, tree => (error = tree.Check(path)) != ErrorCode.Ok ? null
             : query.Topic == InspectionTopic.Usage ? tree.ScanUsage(path, query.Limit, query.ByNodes)

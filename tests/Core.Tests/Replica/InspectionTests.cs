@@ -141,10 +141,10 @@ public class InspectionTests
     public void Claims_are_limited_and_printable_and_identities_have_no_hashes()
     {
         var name = new ClientName("a\e\n\u202e\ud800", new string('h', 1_000), -1, string.Empty);
-        var who = Credentials.None.Authenticate("digest", "ann:password"u8, null)!;
+        var who = Credentials.None.Authenticate("digest", "ann, super:password"u8, null)!;
         var client = SessionClient.Decode(SessionClient.Of(1, name, who).Encode());
         Assert.Equal(("a???\ufffd", 64), (client.Claimed.Application, client.Claimed.Host!.Length));
-        Assert.Equal((name, "digest:ann"), (client.Claimed, Assert.Single(client.Identities)));
+        Assert.Equal((name, "digest:ann??super"), (client.Claimed, Assert.Single(client.Identities)));
     }
 
     private static T Run<T>(T scan)

@@ -16,7 +16,7 @@ public sealed class LockScan : TreeScan
     private const int MaxEntriesOfLock = 1_000;
 
     /// <summary>The limit for all entries among which cycles are searched.</summary>
-    private const int MaxGraphEntries = 20_000;
+    private const int MaxGraphEntries = 5_000;
 
     private const int MaxReportedEntries = 5_000;
 
@@ -59,7 +59,9 @@ public sealed class LockScan : TreeScan
 
     private protected override IEnumerable<int> Run()
     {
-        var seen = new BitArray(Store.HighWater);
+        // Pages, because one large array would cause a full garbage collection.
+        const int PageSize = 1 << 16;
+        var seen = new Dictionary<int, BitArray>();
         foreach (var parent in FindParents())
         {
             if (parent == Pause)
@@ -68,12 +70,12 @@ public sealed class LockScan : TreeScan
                 continue;
             }
 
-            if (parent >= seen.Length || seen[parent])
+            if (seen.GetValueOrDefault(parent / PageSize)?[parent % PageSize] == true)
             {
                 continue;
             }
 
-            Spend(CostOfNode);
+            Spend(4 * CostOfNode);
             var layout = LockLayout.Of(Store, parent);
             var size = Visit(layout.Queue) + Visit(layout.Leases);
             var isSelected = IsSelected(parent) || IsSelected(layout.Top);
@@ -118,9 +120,10 @@ public sealed class LockScan : TreeScan
 
         int Visit(int node)
         {
-            if (node >= 0 && node < seen.Length)
+            if (node >= 0)
             {
-                seen[node] = true;
+                var page = seen.GetValueOrDefault(node / PageSize) ?? (seen[node / PageSize] = new(PageSize));
+                page[node % PageSize] = true;
             }
 
             return node < 0 ? 0 : Store.NumChildrenOf(node);
@@ -193,7 +196,7 @@ public sealed class LockScan : TreeScan
             MayMissCycles |= omitted > 0;
         }
 
-        if (Spend(4 * CostOfNode * (entries.Length + 1)))
+        if (Spend(8 * CostOfNode * (entries.Length + 1)))
         {
             yield return Pause;
         }

@@ -17,6 +17,21 @@ public sealed class ReplicaInspector
     internal ReplicaInspector(ReplicaState state, ConnectedClients connections, Credentials caller) =>
         (_state, _connections, _caller) = (state, connections, caller);
 
+    /// <summary>Scans a tiny tree, so that no write waits while the code of a step is compiled. Any thread.</summary>
+    public static void WarmUp()
+    {
+        var tree = new DataTree();
+        foreach (var path in new[] { "/lock-0000000000"u8.ToArray(), "/lock-0000000001"u8.ToArray() })
+        {
+            var node = tree.Store.Add(path);
+            tree.Store.SetValues(node, [], false, tree.Store[0].Acl, NodeKind.Ephemeral, lifetime: 1);
+            tree.Store.Link(0, node);
+        }
+
+        new UsageScan(tree, Credentials.None, "/"u8.ToArray(), limit: 2, byNodes: false).Step();
+        new LockScan(tree, Credentials.None, "/"u8.ToArray(), limit: 2, wall: 0).Step();
+    }
+
     /// <summary>Returns Ok if the caller may read a node, and otherwise NoNode or NoAuth.</summary>
     public ErrorCode Check(byte[] path) => !_state.Tree.TryFind(path, out var node) ? ErrorCode.NoNode
         : AclChecker.Allows(node.Acl, Permissions.Read, _caller) ? ErrorCode.Ok : ErrorCode.NoAuth;

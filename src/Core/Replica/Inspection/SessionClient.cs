@@ -47,7 +47,9 @@ public sealed record SessionClient(
             }
             else if (scheme != AuthSchemes.Super)
             {
-                var user = scheme == AuthSchemes.Digest ? id.Split(':')[0] : id;
+                // A client chooses this name freely. It must not look like a list of identities.
+                var user = scheme != AuthSchemes.Digest ? id
+                    : string.Concat(id.Split(':')[0].Select(c => c == ',' || char.IsWhiteSpace(c) ? '?' : c));
                 identities.Add(ClientName.Printable($"{scheme}:{user}", MaxIdentityLength)!);
             }
         }

@@ -18,7 +18,8 @@ public sealed class TrafficScan : TreeScan
     /// <summary>Returns the busiest clients and paths.</summary>
     public TrafficReport GetResult(TrafficOrder order, int limit)
     {
-        var clients = _rows.GroupBy(TrafficReport.KeyOfClient).Select(rows => TrafficRow.Sum(rows) with
+        var samples = _rows.GroupBy(TrafficReport.KeyOfClient).Select(Confirmed);
+        var clients = samples.Select(rows => TrafficRow.Sum(rows) with
         {
             Path = TrafficReport.Fold(rows).MaxBy(p => p.Rank(order))?.Path,
             Client = rows.MaxBy(r => r.Client!.Order)!.Client,
@@ -54,6 +55,15 @@ public sealed class TrafficScan : TreeScan
             }
         }
     }
+
+    /// <summary>Counts a client's only sample of a kind once. In a flood it could stand for thousands.</summary>
+    private static List<TrafficRow> Confirmed(IEnumerable<TrafficRow> samples) =>
+    [
+        .. from kind in samples.GroupBy(s => (s.Reads > 0, s.Writes > 0))
+           from s in kind
+           let n = kind.Count() > 1 ? 1 : Math.Max(1, s.Reads + s.Writes + s.Events)
+           select s with { Reads = s.Reads / n, Writes = s.Writes / n, Bytes = s.Bytes / n, Events = s.Events / n },
+    ];
 
     private string VisiblePart(ReadOnlySpan<byte> path)
     {

@@ -240,7 +240,10 @@ public sealed class ReplicaQueries
                 return (children, true);
             }
 
-            children.Add(new ChildReport(node.Name.ToArray(), node.Kind, node.NumChildren, node.Stat.DataLength));
+            children.Add(new ChildReport(node.Name.ToArray(), node.Kind, node.NumChildren, node.Stat.DataLength)
+            {
+                Subtree = Allows(node.Acl, Permissions.Read, query.Credentials) ? store.UsageOf(child) : null,
+            });
         }
 
         return (children, false);
@@ -277,7 +280,11 @@ public sealed class ReplicaQueries
 /// <param name="Kind">The kind of the node.</param>
 /// <param name="Children">The number of its children.</param>
 /// <param name="DataLength">Bytes of its data.</param>
-public readonly record struct ChildReport(ReadOnlyMemory<byte> Name, NodeKind Kind, int Children, int DataLength);
+public readonly record struct ChildReport(ReadOnlyMemory<byte> Name, NodeKind Kind, int Children, int DataLength)
+{
+    /// <summary>Its size with all descendants; null if the user may not read it.</summary>
+    public QuotaUsage? Subtree { get; init; }
+}
 
 /// <summary>A part of a node's history, without the changes that the user may not see.</summary>
 /// <param name="IsAllowed">Whether the user may read the history. If not, the rest is empty.</param>

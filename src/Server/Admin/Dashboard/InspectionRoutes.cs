@@ -21,7 +21,10 @@ internal sealed class InspectionRoutes(DashboardAuthentication authentication, I
         routes.MapMethods("/api/session/end", [HttpMethods.Post], authentication.RequireAdministrator(EndAsync));
 
         void Get(string route, InspectionTopic topic) => routes.MapMethods(
-            route, [HttpMethods.Get], authentication.AuthenticateAsClient((c, caller) => AskAsync(c, caller, topic)));
+            route,
+            [HttpMethods.Get],
+            authentication.AuthenticateAsClient((context, caller) =>
+                BackgroundScheduler.Reports.CallAsync(() => AskAsync(context, caller, topic)).Unwrap()));
     }
 
     private static string? Parameter(HttpContext context, string name) =>

@@ -87,7 +87,9 @@ internal sealed record AclView(string Scheme, string Id, string Permissions)
 /// <param name="Kind">The kind of node: persistent, ephemeral, container or TTL.</param>
 /// <param name="Children">The number of its children.</param>
 /// <param name="Length">The length of its data in bytes.</param>
-internal sealed record ChildView(string Name, string Kind, int Children, int Length);
+/// <param name="Descendants">The number of all nodes below it; null if the user may not read it.</param>
+/// <param name="Bytes">The size of its data and theirs; null in the same case.</param>
+internal sealed record ChildView(string Name, string Kind, int Children, int Length, long? Descendants, long? Bytes);
 
 /// <summary>The node that a request refers to.</summary>
 /// <param name="Tree">The tree.</param>
@@ -143,7 +145,13 @@ internal sealed record NodeView(
             : new StatView(Hex(s.Czxid), Hex(s.Mzxid), Hex(s.Pzxid), s.Ctime, s.Mtime, s.Version, s.CVersion, s.AVersion, s.EphemeralOwner == 0 ? null : Hex(s.EphemeralOwner), s.DataLength, s.NumChildren),
         report.IsReadable ? report.Data.ToArray() : null,
         report.Acl is null ? null : AclView.Of(report.Acl),
-        [.. report.Children.Select(c => new ChildView(Encoding.UTF8.GetString(c.Name.Span), NameOf(c.Kind), c.Children, c.DataLength))],
+        [.. report.Children.Select(c => new ChildView(
+            Encoding.UTF8.GetString(c.Name.Span),
+            NameOf(c.Kind),
+            c.Children,
+            c.DataLength,
+            c.Subtree?.Count - 1,
+            c.Subtree?.Bytes))],
         report.HasMore);
 
     private static string Hex(long value) => new Zxid(value).ToString();

@@ -1,7 +1,7 @@
 // The nodes of a tree: data, ACL, stat, children and history; and changes by the administrator.
 
 import { h, said, saidInLines } from "./dom.js";
-import { count, duration, moment } from "./format.js";
+import { count, duration, moment, size } from "./format.js";
 import { ask, every, isAdministrator } from "./server.js";
 import { bytesOf, hexOf, looksLikeText, save } from "./bytes.js";
 import { beginChild, beginData, forget, formOf, remove, wholeOf } from "./edit.js";
@@ -148,8 +148,8 @@ function listOf(node) {
       list.children.map(c => h("li", { key: c.name },
         h("a", { href: to(tree, below(list.of, c.name)), "aria-current": !own && c.name === nameOf(path) && "true" }, said(c.name)),
         h("span", null, c.kind === "persistent" ? "" : c.kind),
-        h("span", { class: "number" }, c.children > 0 ? `${count(c.children)} below` : ""),
-        h("span", { class: "number" }, c.length > 0 ? `${count(c.length)} B` : "")))),
+        h("span", { class: "number" }, c.children > 0 ? `${count(c.descendants ?? c.children)} below` : ""),
+        h("span", { class: "number" }, (c.bytes ?? c.length) > 0 ? size(c.bytes ?? c.length) : "")))),
     list.more && h("button", { onclick: loadMore }, "Show more"));
 }
 
