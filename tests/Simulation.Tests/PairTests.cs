@@ -43,6 +43,9 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Three_phase_commit_ends_after_a_recovery_whose_first_election_failed() => Hold(101_149);
 
     [Fact]
+    public void Recovery_without_a_readable_record_takes_no_missing_decision_for_an_abort() => Hold(102_058);
+
+    [Fact]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
         var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();

@@ -72,8 +72,10 @@ internal sealed class TreeLineage(
     private bool IsRestored => state.LastApplied.Epoch < peer.CurrentEpoch
         && (RestoreEpoch.IsShownBy(peer.CurrentEpoch, state, isRoot) || IsRestoredInPair || SkipsLostEpochs);
 
-    private bool HasNewGap =>
-        state.LastApplied != Zxid.Zero && (IsRestored || state.LastApplied.Epoch < Lineage.CompleteFrom);
+    /// <summary>A new tree is empty too, but begins in the lineage's first epoch.</summary>
+    private bool HasNewGap => state.LastApplied == Zxid.Zero
+        ? IsRestored && peer.CurrentEpoch.Value - Lineage.FirstEpoch.Value >= Lineage.EpochsOfRestore
+        : IsRestored || state.LastApplied.Epoch < Lineage.CompleteFrom;
 
     private bool IsLeader => peer.Role == ReplicaRole.Leading && peer.Phase == ZabPhase.Broadcast;
 
@@ -110,13 +112,15 @@ internal sealed class TreeLineage(
     /// <summary>See <see cref="IZabApplication.MayLeadAfterLoss"/>.</summary>
     public bool MayLeadAfterLoss(long time)
     {
-        var isExempt = state.Standby is null && (readPair().Record is not null || peer.LastLogged == Zxid.Zero);
+        var lost = peer.OwnOrder?.Lost ?? Epoch.None;
+        var isNew = peer.LastLogged == Zxid.Zero && lost == Epoch.None;
+        var isExempt = state.Standby is null && (readPair().Record is not null || isNew);
 
         // The lowest epoch grows with the time, so all elections for one loss use the time of the first.
         var (last, found) = (_loss = _loss?.Last == peer.LastLogged ? _loss : (peer.LastLogged, time)).Value;
         var lowest = isExempt
             ? Epoch.None
-            : RestoreEpoch.Find(state, isRoot, last.Epoch, peer.AcceptedEpoch, found, peer.OwnOrder?.Lost ?? default);
+            : RestoreEpoch.Find(state, isRoot, last.Epoch, peer.AcceptedEpoch, found, lost);
         if (peer.AcceptedEpoch >= lowest)
         {
             return true;
