@@ -1,6 +1,6 @@
 using System.Data.Common;
 using System.Diagnostics;
-using System.Diagnostics.CodeAnalysis;
+using System.Reflection;
 using System.Runtime.CompilerServices;
 
 namespace GrainKeeper.Client.Transactions;
@@ -13,6 +13,10 @@ internal sealed class PooledContexts : IObserver<DiagnosticListener>, IObserver<
 {
     private const string Source = "Microsoft.EntityFrameworkCore";
     private const string TransactionUsed = Source + ".Database.Transaction.TransactionUsed";
+
+    // Public types of EF Core, on which this package does not depend.
+    private const string EventType = Source + ".Diagnostics.TransactionEventData, " + Source + ".Relational";
+    private const string ContextType = Source + ".DbContext, " + Source;
     private static readonly ConditionalWeakTable<object, ReopeningRule> _rules = [];
     private static readonly Lazy<IDisposable> _subscription =
         new(() => DiagnosticListener.AllListeners.Subscribe(new PooledContexts()));
@@ -35,14 +39,14 @@ internal sealed class PooledContexts : IObserver<DiagnosticListener>, IObserver<
     public void OnNext(KeyValuePair<string, object?> value)
     {
         if (value.Key == TransactionUsed
-            && Read(value.Value, "Transaction") is { } transaction
+            && Read(value.Value, Type.GetType(EventType)?.GetProperty("Transaction")) is { } transaction
             && _rules.TryGetValue(transaction, out var rule)
-            && Read(value.Value, "Context") is { } context
-            && Read(context, "ContextId") is { } lease)
+            && Read(value.Value, Type.GetType(EventType)?.GetProperty("Context")) is { } context
+            && LeaseOf(context) is { } lease)
         {
             // Npgsql reuses its transaction objects, which must not keep the context alive.
             _rules.Remove(transaction);
-            rule.HasNextUser = () => !lease.Equals(Read(context, "ContextId"));
+            rule.HasNextUser = () => !lease.Equals(LeaseOf(context));
         }
     }
 
@@ -54,8 +58,9 @@ internal sealed class PooledContexts : IObserver<DiagnosticListener>, IObserver<
     {
     }
 
-    // Reads a public property, because this package does not depend on EF Core.
-    [UnconditionalSuppressMessage("Trimming", "IL2075", Justification = "Without the property, the next user waits.")]
-    private static object? Read(object? owner, string name) =>
-        owner?.GetType().GetProperties().LastOrDefault(p => p.Name == name)?.GetValue(owner);
+    private static object? LeaseOf(object context) =>
+        Read(context, Type.GetType(ContextType)?.GetProperty("ContextId"));
+
+    private static object? Read(object? owner, PropertyInfo? property) =>
+        property?.DeclaringType?.IsInstanceOfType(owner) == true ? property.GetValue(owner) : null;
 }
