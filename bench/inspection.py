@@ -88,7 +88,7 @@ def run(port, admin):
                                for n in range(first, first + 1_000)))
     measure(session, admin, "after the load", ["sleep", "8"])
     measure(session, admin, "no query", ["sleep", "4"])
-    for query in ["du?path=/", "du?path=/wide", "locks?path=/"]:
+    for query in ["du?path=/", "du?path=/wide", "locks?path=/"] * 3:
         measure(session, admin, "10 x " + query, ["curl", "-sf"] + [f"{admin}/api/{query}"] * 10)
     print(json.load(urllib.request.urlopen(f"{admin}/api/du"))["usage"]["total"])
 

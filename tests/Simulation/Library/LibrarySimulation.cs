@@ -120,11 +120,21 @@ public sealed class LibrarySimulation
             ("deaf server", () => others.ForEach(other => _world.Network.Cut(other, server, _loop.Now + time))),
             ("mute server", () => others.ForEach(other => _world.Network.Cut(server, other, _loop.Now + time))),
             ("broken links", () => others.ForEach(other => _world.Network.Break(server, other, time))),
+            ("revocation", () => Revoke(program.Client.SessionId)),
             ("collection", () => _world.Servers.ForEach(s => s.Post(new ReplicaInput.CollectNodes()))),
         ];
         var (name, apply) = faults[_random.Below(_hasOutages ? faults.Length : 3)];
         _world.Trace.Write("fault", $"{name} of {program.Name} or {server.Name} for {time / Millisecond} ms");
         apply();
+    }
+
+    /// <summary>Ends a session as the administrator does. Some servers learn of it late, or never.</summary>
+    private void Revoke(long session)
+    {
+        foreach (var server in _world.Servers.Where(_ => _random.Chance(0.7)))
+        {
+            _loop.After(_random.Pick([0, 0, 2]) * Second, () => server.Post(new ReplicaInput.RevokeSession(session)));
+        }
     }
 
     private void Refuse(VirtualDialer network, long time)
