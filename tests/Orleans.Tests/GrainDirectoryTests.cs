@@ -143,7 +143,8 @@ public sealed class GrainDirectoryTests(GrainKeeperFixture grainKeeperFixture)
         using var log = new RecordingLoggerProvider();
         await NewDirectory(_silos, log: log).UnregisterSilos([Silo(1)]);
         Assert.Equal((true, false), (await IsStoredAsync("somebody"), await IsStoredAsync(neighbour)));
-        Assert.Contains(log.Problems, line => line.EndsWith($"delete {PathOf("somebody")}: NotEmpty", StringComparison.Ordinal));
+        Assert.Contains(
+            log.Problems, line => line.EndsWith($"delete {PathOf("somebody")}: NotEmpty", StringComparison.Ordinal));
     }
 
     [Fact]
@@ -183,7 +184,8 @@ public sealed class GrainDirectoryTests(GrainKeeperFixture grainKeeperFixture)
         Assert.Equal(address, await NewDirectory(behind).Lookup(address.GrainId));
     }
 
-    private GrainKeeperGrainDirectory NewDirectory(ClusterMembership membership, RecordingLoggerProvider? log = null, CancellationToken stopping = default) =>
+    private GrainKeeperGrainDirectory NewDirectory(
+        ClusterMembership membership, RecordingLoggerProvider? log = null, CancellationToken stopping = default) =>
         new(Name, _nodes, membership, membership, () => null, log?.For<GrainKeeperGrainDirectory>() ?? NullLogger<GrainKeeperGrainDirectory>.Instance, stopping);
 
     private string PathOf(string grain) => new NodeTable(_nodes, $"directory-{NodeNameEncoder.Of(Name)}").PathOf(EntryKey.Of(Address(1, grain).GrainId));

@@ -112,7 +112,10 @@ public sealed class OptionsTests
         Assert.Equal(2_000_000, clients.OfService(host.Services.OptionsOf<GrainKeeperReminderOptions>(string.Empty)).MaxRequestSize);
         Assert.Empty(log.Problems);
         Assert.Equal(2_000_000, clients.OfService(host.Services.OptionsOf<GrainKeeperGrainStorageOptions>("Default")).MaxRequestSize);
-        Assert.Equal("The Client settings of GrainKeeperGrainStorageOptions have no effect, because Client.Servers is empty there: change them where the servers are set", Assert.Single(log.Problems));
+        Assert.Equal(
+            "The Client settings of GrainKeeperGrainStorageOptions have no effect, because Client.Servers is empty "
+                + "there: change them where the servers are set",
+            Assert.Single(log.Problems));
         await ((IAsyncDisposable)host).DisposeAsync();
     }
 

@@ -39,7 +39,8 @@ public sealed class OwnServerTests : IDisposable
         var owner = (await account.WhereAsync())[^1] - '1';
         await Record.ExceptionAsync(() => _hosts[owner].StopAsync(new CancellationToken(canceled: true)));
         account = AccountOf(_hosts[(owner + 1) % 3].Services);
-        await Eventually.Is(() => _log.Problems.Count(l => l.Contains("grains move", StringComparison.Ordinal)) > 1, Log);
+        await Eventually.Is(
+            () => _log.Problems.Count(l => l.Contains("grains move", StringComparison.Ordinal)) > 1, Log);
         await Eventually.Is(async () => await Record.ExceptionAsync(account.WhereAsync) is null, Log);
         Assert.Equal(7, await account.AddAsync(1));
         await StopAsync();

@@ -101,7 +101,9 @@ public sealed class ReminderTableTests : IDisposable
         Assert.Equal("readable", Assert.Single((await _table.ReadRows(0, 0)).Reminders).ReminderName);
         Assert.Equal("readable", Assert.Single((await _table.ReadRows(readable.GrainId)).Reminders).ReminderName);
         var problem = $"node {path} was not written by this library: delete it, or choose another Root";
-        Assert.Equal([$"A reminder cannot be read and will not fire: {problem}", $"A reminder cannot be read and will not fire: {problem}"], _log.Problems);
+        Assert.Equal(
+            [$"A reminder cannot be read and will not fire: {problem}",
+            $"A reminder cannot be read and will not fire: {problem}"], _log.Problems);
         Assert.Equal(problem, (await Assert.ThrowsAsync<FormatException>(() => _table.ReadRow(unreadable.GrainId, "unreadable"))).Message);
     }
 

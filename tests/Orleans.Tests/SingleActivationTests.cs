@@ -286,7 +286,9 @@ public sealed class SingleActivationTests(GrainKeeperFixture grainKeeperFixture)
             activation, new GrainKeeperGrainDirectory("directory", nodes, _silos, _silos, () => activation, NullLogger<GrainKeeperGrainDirectory>.Instance, CancellationToken.None), NewStorage(activation, deletes, nodes));
     }
 
-    private GrainKeeperGrainStorage NewStorage(Activation activation, bool deletes, ProviderNamespace nodes, bool enforces = true, RecordingLoggerProvider? log = null)
+    private GrainKeeperGrainStorage NewStorage(
+        Activation activation, bool deletes, ProviderNamespace nodes, bool enforces = true,
+        RecordingLoggerProvider? log = null)
     {
         var options = new GrainKeeperGrainStorageOptions
         {

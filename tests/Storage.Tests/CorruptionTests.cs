@@ -34,7 +34,9 @@ public sealed class CorruptionTests
                 Assert.True(offset >= provenEnd, $"a flip at {offset}, in durable data, was not seen");
                 Assert.InRange(last.Value, Z(1, 8).Value, Z(1, 12).Value);
                 Assert.Equal(offset < recordsEnd ? (uint)(8 + ((offset - provenEnd) / LogFormat.RecordSize(40))) : 12u, last.Counter);
-                Assert.Contains(storageHarness.Logged, l => l.Level == LogLevel.Warning && l.Message.Contains("torn end", StringComparison.Ordinal));
+                Assert.Contains(
+                    storageHarness.Logged,
+                    l => l.Level == LogLevel.Warning && l.Message.Contains("torn end", StringComparison.Ordinal));
                 cut++;
             }
             catch (StorageCorruptException e)

@@ -99,7 +99,9 @@ public sealed class LogReaderTests
         var segment = storageHarness.Storage.Log.Catalog.SegmentsAfter(Zxid.Zero)[^1].Path;
         files.FlipBit(segment, LogFormat.HeaderSize + 400);
         Assert.Null(storageHarness.Reader.Read(Zxid.Zero, Z(1, 30), int.MaxValue));
-        Assert.Contains(storageHarness.Logged, l => l.Level == LogLevel.Critical && l.Message.Contains("cannot be read", StringComparison.Ordinal));
+        Assert.Contains(
+            storageHarness.Logged,
+            l => l.Level == LogLevel.Critical && l.Message.Contains("cannot be read", StringComparison.Ordinal));
         Assert.Equal(10, storageHarness.Reader.Read(Z(1, 20), Z(1, 30), int.MaxValue)!.Count);
     }
 

@@ -62,7 +62,8 @@ public sealed class LowDiskSpaceTests
         storageHarness.Storage.Snapshots.PurgeSuperseded(Z(1, 30));
         storageHarness.Storage.Snapshots.PurgeSuperseded(Z(1, 30));
         Assert.Equal(3, Snapshots.Count());
-        Assert.Single(storageHarness.Logged, l => l.Message.Contains("no snapshots are deleted", StringComparison.Ordinal));
+        Assert.Single(
+            storageHarness.Logged, l => l.Message.Contains("no snapshots are deleted", StringComparison.Ordinal));
     }
 
     [Fact]

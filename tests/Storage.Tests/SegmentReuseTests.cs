@@ -58,7 +58,9 @@ public sealed class SegmentReuseTests
         Assert.Equal(new LogInspectionItem.Torn(LastSegment, second, "a record's checksum does not match"), Assert.Single(Problems()));
         using var storage = Open(_files);
         Assert.Equal(Z(1, 41), storage.History.LastLogged);
-        Assert.Contains(storage.Logged, l => l.Level == LogLevel.Warning && l.Message.Contains("torn end", StringComparison.Ordinal));
+        Assert.Contains(
+            storage.Logged,
+            l => l.Level == LogLevel.Warning && l.Message.Contains("torn end", StringComparison.Ordinal));
     }
 
     [Fact]
@@ -73,7 +75,9 @@ public sealed class SegmentReuseTests
         Assert.Equal(new LogInspectionItem.Torn(LastSegment, third, "a record's checksum does not match"), Assert.Single(Problems()));
         using var storage = Open(_files);
         Assert.Equal(Z(1, 42), storage.History.LastLogged);
-        Assert.Contains(storage.Logged, l => l.Level == LogLevel.Warning && l.Message.Contains("torn end", StringComparison.Ordinal));
+        Assert.Contains(
+            storage.Logged,
+            l => l.Level == LogLevel.Warning && l.Message.Contains("torn end", StringComparison.Ordinal));
     }
 
     /// <summary>

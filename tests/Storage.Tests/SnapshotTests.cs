@@ -120,7 +120,10 @@ public sealed class SnapshotTests
         {
             Assert.Equal(25, again.State.Applied.Count);
             Assert.Equal(Range(1, 11, 25).Select(t => t.Zxid), again.State.Replayed);
-            Assert.Contains(again.Logged, l => l.Level == LogLevel.Critical && l.Message.Contains("snapshot.000000010000000a instead", StringComparison.Ordinal));
+            Assert.Contains(
+                again.Logged,
+                l => l.Level == LogLevel.Critical
+                    && l.Message.Contains("snapshot.000000010000000a instead", StringComparison.Ordinal));
             Assert.Contains("snapshot.0000000100000014.damaged", _files.List(StorageHarness.Directory));
             again.Append(1, 26, 26);
             again.Snapshot();

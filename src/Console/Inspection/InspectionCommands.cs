@@ -58,7 +58,10 @@ internal static class InspectionCommands
         return Query(
             context,
             new(
-                "locks", "Show the holder and the queue of each lock, and sessions that wait in a cycle") { path, most },
+                "locks", "Show the holder and the queue of each lock, and sessions that wait in a cycle")
+            {
+                path, most,
+            },
             parsed => new(InspectionTopic.Locks, FullPath(context, parsed, path), parsed.GetValue(most)),
             text => text.Locks());
     }

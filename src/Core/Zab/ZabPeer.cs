@@ -608,7 +608,8 @@ public sealed class ZabPeer
                 }
 
                 break;
-            case ZabInput.Elected elected when History.IsLost && _order?.Given is { } own && own.Leader != elected.Leader:
+            case ZabInput.Elected elected
+                when History.IsLost && _order?.Given is { } own && own.Leader != elected.Leader:
                 SetOrder(null, now, effects);
                 break;
             case ZabInput.Elected elected:

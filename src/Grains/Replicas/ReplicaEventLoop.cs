@@ -295,7 +295,8 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
 
     /// <summary>Whether an inline step carries out an effect. Other effects are left to the loop.</summary>
     private static bool IsInline(Effect effect) => effect is ZabEffect.Send or ZabEffect.Append
-        or ReplicaEffect.SendToClient or ReplicaEffect.PauseReading or ReplicaEffect.NotifyWhenDrained or ReplicaEffect.CloseConnection
+        or ReplicaEffect.SendToClient or ReplicaEffect.PauseReading or ReplicaEffect.NotifyWhenDrained
+        or ReplicaEffect.CloseConnection
             or ReplicaEffect.ClientIdentified;
 
     /// <summary>Whether all inputs come from peers or clients, and are small.</summary>

@@ -105,7 +105,9 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var logger = new FakeLogger();
         await new EnlistedTransactionRecovery(client, Replica.Clock, logger).RecoverAsync(database, [], default);
         Assert.Equal([$"roll back {id}/2"], database.Calls);
-        Assert.Contains($"{id} was rolled back in db1/orders, because it has no record", Assert.Single(logger.Collector.GetSnapshot()).Message, StringComparison.Ordinal);
+        Assert.Contains(
+            $"{id} was rolled back in db1/orders, because it has no record",
+            Assert.Single(logger.Collector.GetSnapshot()).Message, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -66,7 +66,8 @@ public sealed class TlsRestrictionTests : IDisposable
         using var client = between.Issue("CN=client");
         using var sent = new X509Chain { ChainPolicy = { ExtraStore = { middle } } };
         Assert.Null(Trust().Validate(client, sent));
-        Assert.Equal("CN=between is revoked", Trust(_authority.Revoke(_clock.GetUtcNow(), middle)).Validate(client, sent));
+        Assert.Equal(
+            "CN=between is revoked", Trust(_authority.Revoke(_clock.GetUtcNow(), middle)).Validate(client, sent));
     }
 
     [Fact]
@@ -101,7 +102,8 @@ public sealed class TlsRestrictionTests : IDisposable
         Assert.NotNull(trust.Validate(forged, null));
         Assert.Equal(0, requests);
         Assert.Contains("cannot be read", After(published), StringComparison.Ordinal);
-        Assert.EndsWith("has not signed the list", After(stranger.Revoke(_clock.GetUtcNow())), StringComparison.Ordinal);
+        Assert.EndsWith(
+            "has not signed the list", After(stranger.Revoke(_clock.GetUtcNow())), StringComparison.Ordinal);
         var empty = _authority.Revoke(_clock.GetUtcNow());
         Assert.Null(After(empty));
         Assert.Null(After("an outage"));

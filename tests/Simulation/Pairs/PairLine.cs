@@ -10,7 +10,8 @@ namespace GrainKeeper.Simulation.Pairs;
 /// </summary>
 public sealed class PairLine(SimRandom random, PairSimulation world)
 {
-    private readonly Dictionary<long, (PairServer From, long Ticket, PairServer To, Zxid? Acknowledged)> _questions = [];
+    private readonly Dictionary<long, (PairServer From, long Ticket, PairServer To, Zxid? Acknowledged)> _questions =
+        [];
     private readonly Dictionary<PairEnsemble, long> _stalledUntil = [];
     private long _last;
 
@@ -19,7 +20,10 @@ public sealed class PairLine(SimRandom random, PairSimulation world)
 
     private EventLoop Loop => world.Loop;
 
-    /// <summary>Drops the requests that one tree of one ensemble sends to the other ensemble, for a while. The other tree is not affected.</summary>
+    /// <summary>
+    /// Drops the requests that one tree of one ensemble sends to the other ensemble, for a while. The other tree is
+    /// not affected.
+    /// </summary>
     public void Stall(PairEnsemble tree, long duration) => _stalledUntil[tree] = Loop.Now + duration;
 
     /// <summary>Passes a request to the other ensemble.</summary>
@@ -27,7 +31,8 @@ public sealed class PairLine(SimRandom random, PairSimulation world)
     {
         if (IsPartitioned || !to.Running || Loop.Now < _stalledUntil.GetValueOrDefault(from.Home))
         {
-            // The request is lost. Sometimes the sender is notified of the failure at once, and sometimes it has to wait for its own timeout.
+            // The request is lost. Sometimes the sender is notified of the failure at once, and sometimes it has to
+            // wait for its own timeout.
             if (random.Chance(0.7))
             {
                 Loop.After(LineDelay(), () => from.Post(new ReplicaInput.RemoteAnswered(question.Ticket, default)));
@@ -69,7 +74,9 @@ public sealed class PairLine(SimRandom random, PairSimulation world)
         var copies = IsPartitioned ? 0 : random.Chance(0.05) ? 2 : 1;
         for (var i = 0; i < copies; i++)
         {
-            Loop.After(random.Chance(0.03) ? random.Between(0, 5 * EventLoop.Second) : LineDelay(), () => question.From.Post(new ReplicaInput.RemoteAnswered(question.Ticket, answer.Answer)));
+            Loop.After(
+                random.Chance(0.03) ? random.Between(0, 5 * EventLoop.Second) : LineDelay(),
+                () => question.From.Post(new ReplicaInput.RemoteAnswered(question.Ticket, answer.Answer)));
         }
     }
 

@@ -315,7 +315,10 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         await Eventually.Is(() => rig.Database.Leadership?.LastCheckedAt is not null, () => rig.Database.Leadership?.Problem ?? "not looked at");
         Assert.True(await IsPreparedAsync(gid));
         Assert.Equal("no longer in the log", Assert.Single(rig.Database.Leadership!.Prepared).State);
-        Assert.Contains(rig.Log.Collector.Problems(), l => l.Contains(gid, StringComparison.Ordinal) && l.Contains("COMMIT PREPARED or ROLLBACK PREPARED", StringComparison.Ordinal));
+        Assert.Contains(
+            rig.Log.Collector.Problems(),
+            l => l.Contains(gid, StringComparison.Ordinal)
+                && l.Contains("COMMIT PREPARED or ROLLBACK PREPARED", StringComparison.Ordinal));
         await server.RunAsync($"ROLLBACK PREPARED '{gid}'");
     }
 
@@ -327,7 +330,10 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         await using var reporter = server.Participant(rig.Identity, PostgresTransactionHarness.Options.Commit, logger: log);
         var mark = PreparedTransactionId.Decode(rig.Database.CreatePreparedTransactionId(NewId(), 1)) with { Xid = "1000000000" };
         await reporter.FinishAsync(mark, commit: true);
-        Assert.Contains(log.Collector.Problems(), l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("is lost", StringComparison.Ordinal) && l.Contains("permanently inconsistent", StringComparison.Ordinal));
+        Assert.Contains(
+            log.Collector.Problems(),
+            l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("is lost", StringComparison.Ordinal)
+                && l.Contains("permanently inconsistent", StringComparison.Ordinal));
     }
 
     [Fact]
@@ -360,7 +366,10 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         database.Lead(rig.Rig["db"], 1);
         var gid = $"{database.Prefix}1:home:1:9";
         await PrepareByHandAsync(gid);
-        await Eventually.Is(() => log.Collector.Problems().Any(l => l.Contains(gid, StringComparison.Ordinal) && l.Contains("1 transactions stay prepared", StringComparison.Ordinal)), () => string.Join('\n', log.Collector.Problems()));
+        await Eventually.Is(
+            () => log.Collector.Problems().Any(l => l.Contains(gid, StringComparison.Ordinal)
+                && l.Contains("1 transactions stay prepared", StringComparison.Ordinal)),
+            () => string.Join('\n', log.Collector.Problems()));
         listener.RecordObservableInstruments();
         Assert.Equal(1, measured["grainkeeper.databases.prepared"]);
         Assert.True(measured["grainkeeper.databases.prepared.age"] >= 1_000, $"{measured["grainkeeper.databases.prepared.age"]} ms");
@@ -380,7 +389,11 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
             var mark = PreparedTransactionId.Decode(answer.Redo);
             await server.RunAsync($"{(commit ? "ROLLBACK" : "COMMIT")} PREPARED '{mark.Gid}'");
             await reporter.FinishAsync(mark, commit);
-            Assert.Contains(log.Collector.Problems(), l => l.Contains(mark.Gid, StringComparison.Ordinal) && l.Contains("permanently inconsistent", StringComparison.Ordinal) && l.Contains(commit ? "aborted" : "committed", StringComparison.Ordinal));
+            Assert.Contains(
+                log.Collector.Problems(),
+                l => l.Contains(mark.Gid, StringComparison.Ordinal)
+                    && l.Contains("permanently inconsistent", StringComparison.Ordinal)
+                    && l.Contains(commit ? "aborted" : "committed", StringComparison.Ordinal));
             Assert.Equal(id, mark.Id);
         }
     }

@@ -271,7 +271,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
     }
 
-    private async Task<TransactionOutcome> PrepareAndDecideAsync(IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
+    private async Task<TransactionOutcome> PrepareAndDecideAsync(
+        IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
     {
         _trace?.Enter("Prepare");
         if (await StoreAsync().ConfigureAwait(false) is { } refusal)
