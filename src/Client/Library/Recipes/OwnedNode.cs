@@ -102,7 +102,9 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
         var entry = Created?.Path ?? (await call.SendAsync(call.List(parent)))?.Names
             .Select(name => Chroot.Child(parent, name))
             .FirstOrDefault(child => child.StartsWith(path, StringComparison.Ordinal));
-        if (entry is not null)
+
+        // The nodes of a session that the administrator has ended outlast its renewal.
+        if (entry is not null && MayExist)
         {
             await call.SendAsync(call.Delete(entry));
         }
