@@ -79,14 +79,18 @@ public sealed class CorruptDataTests
     {
         await using var cluster = await Ensemble.StartAsync(3, configuration =>
         {
-            File.WriteAllText(Path.Combine(Directory.CreateDirectory(Path.Combine(configuration.DataDirectory, "trees", "root")).FullName, "foreign"), string.Empty);
+            var folder = Directory.CreateDirectory(Path.Combine(configuration.DataDirectory, "trees", "root"));
+            File.WriteAllText(Path.Combine(folder.FullName, "stray"), string.Empty);
             return WithAdministrator(configuration);
         });
 
         // The new servers refuse a directory that contains a foreign file. After that file is deleted, they still count as new servers and elect a leader.
         await Eventually.Is(
-            async () => (await cluster.StatusAsync()).All(s => s.Damage?.Contains("holds foreign", StringComparison.Ordinal) == true), () => cluster.Describe(), Ensemble.TimeoutMilliseconds);
-        cluster.Ids.ToList().ForEach(id => File.Delete(Path.Combine(TreeOf(cluster, id, "root"), "foreign")));
+            async () => (await cluster.StatusAsync())
+                .All(s => s.Damage?.Contains("holds stray", StringComparison.Ordinal) == true),
+            () => cluster.Describe(),
+            Ensemble.TimeoutMilliseconds);
+        cluster.Ids.ToList().ForEach(id => File.Delete(Path.Combine(TreeOf(cluster, id, "root"), "stray")));
         await cluster.WaitForLeaderAsync();
         await using (var root = await cluster.ConnectAsync(cluster.Ids))
         {

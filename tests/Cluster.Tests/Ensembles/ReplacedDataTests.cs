@@ -116,7 +116,10 @@ public sealed class ReplacedDataTests
         await EmptyAsync(cluster, 2);
         await EmptyAsync(cluster, 3);
         await cluster.StartAsync(1, 2);
-        await WaitForObstacleAsync(cluster, 1, "server 2 has no data");
+
+        // Server 1 waits for server 3, which may have the other history, unless it has stored only server 2.
+        await WaitAsync(cluster, 1, s => s.Summary.Condition == ReplicaCondition.Foreign
+            || s.LeadershipObstacle?.Contains("server 2 has no data", StringComparison.Ordinal) == true);
         await cluster.StartAsync(3);
         await cluster.WaitForLeaderAsync();
         Assert.Equal(["old", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
