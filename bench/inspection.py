@@ -51,9 +51,9 @@ class Session:
         reply = self.ask(struct.pack(">ii", 1, 14) + operations + struct.pack(">i?i", -1, True, -1))
         assert struct.unpack_from(">ii", reply, 12) == (0, 1), reply[:40]
 
-    def timed_write(self):
+    def timed_write(self, size):
         start = time.perf_counter()
-        self.ask(struct.pack(">ii", 1, 5) + sized(b"/wide") + sized(b"x") + struct.pack(">i", -1))
+        self.ask(struct.pack(">ii", 1, 5) + sized(b"/wide") + sized(bytes(size)) + struct.pack(">i", -1))
         return 1000 * (time.perf_counter() - start)
 
 
@@ -63,12 +63,12 @@ def collector_pauses(admin):
                       for line in lines if line.startswith("dotnet_gc_pause_time"))
 
 
-def measure(session, admin, name, command):
+def measure(session, admin, name, command, size=1):
     """Writes once a millisecond while a command runs."""
     paused, start, times = collector_pauses(admin), time.perf_counter(), []
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as running:
         while running.poll() is None:
-            times.append(session.timed_write())
+            times.append(session.timed_write(size))
             time.sleep(0.001)
     assert running.returncode == 0
     times.sort()
@@ -86,7 +86,9 @@ def run(port, admin):
     for first in range(0, NODES // 40, 1_000):
         session.multi(b"".join(create(f"/locks/{n}") + create(f"/locks/{n}/lock-", SEQUENTIAL | EPHEMERAL) * 3
                                for n in range(first, first + 1_000)))
-    measure(session, admin, "after the load", ["sleep", "8"])
+
+    # Larger writes cause the first garbage collections after the load, which shows their pauses without a query.
+    measure(session, admin, "after the load", ["sleep", "8"], size=8_000)
     measure(session, admin, "no query", ["sleep", "4"])
     for query in ["du?path=/", "du?path=/wide", "locks?path=/"] * 3:
         measure(session, admin, "10 x " + query, ["curl", "-sf"] + [f"{admin}/api/{query}"] * 10)
