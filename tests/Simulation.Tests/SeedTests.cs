@@ -12,13 +12,13 @@ public sealed class SeedTests(ITestOutputHelper output)
     [Fact]
     public void Ensemble_properties_hold_for_all_seeds_despite_faults()
     {
-        var seen = Hold(first: 1, TestDepth.Of(gate: 64, whole: DefaultSeeds.Whole), bare: false);
+        var seen = Hold(first: 1, DefaultSeeds.Whole, bare: false);
         Assert.True(seen.AcknowledgedWrites > 50 * seen.Runs, "clients had writes acknowledged");
         Assert.True(seen.UnknownWrites > 5 * seen.Runs / 2, "some answers were lost");
         Assert.True(seen.RepeatsAnswered > 5 * seen.Runs / 2, "writes were sent again and answered");
         Assert.True(seen.LinearizableReads > 10 * seen.Runs, "linearizable reads were answered");
         Assert.True(seen.WatchEvents > 10 * seen.Runs, "watches fired");
-        Assert.True(seen.ExpiredSessions > seen.Runs / TestDepth.Of(gate: 30, whole: 10), "sessions expired");
+        Assert.True(seen.ExpiredSessions > seen.Runs / 10, "sessions expired");
         Assert.True(seen.PartyRecords > 25 * seen.Runs, "records of atomic commit were acknowledged");
         Assert.True(seen.LostPartyRecords > seen.Runs / 20, "some were lost with their leader");
         Assert.True(seen.TreeTransactions > seen.Runs / 2 && seen.TreeTransactionsGivenUp > seen.Runs / 4 && seen.LockTimeouts > seen.Runs / 7, "trees took part in transactions");
