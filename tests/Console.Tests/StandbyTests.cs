@@ -211,6 +211,18 @@ public sealed class StandbyTests
                 return code == 1 && error.Contains("the active ensemble cannot be reached", StringComparison.Ordinal);
             },
             () => error);
+
+        await second.StopAsync();
+        await first.StopAsync();
+        await first.StartAsync();
+        options[1] = eu;
+        await Eventually.Is(
+            async () =>
+            {
+                (var code, _, error) = await Gk.RunAsync([.. options, "status"]);
+                return code == 1 && error.Contains("root waits until the standby permits", StringComparison.Ordinal);
+            },
+            () => error);
     }
 
     [Theory]

@@ -46,6 +46,9 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Recovery_without_a_readable_record_takes_no_missing_decision_for_an_abort() => Hold(102_058);
 
     [Fact]
+    public void Promotion_is_refused_at_once_while_only_some_servers_migrate() => Hold(110_114);
+
+    [Fact]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
         var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();

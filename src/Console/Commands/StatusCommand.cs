@@ -32,6 +32,7 @@ internal static class StatusCommand
 
             await WarnAsync(context.Terminal, report);
             var isWritable = standby is null || await CheckStandbyAsync(context, parsed, standby, token);
+            isWritable &= await CheckPermissionAsync(context.Terminal, report);
             var isUnited = await CheckHistoriesAsync(context.Terminal, report);
             return report.AllTreesServe && isWritable && isUnited ? ExitCode.Ok : ExitCode.Failed;
         });
@@ -78,6 +79,19 @@ internal static class StatusCommand
             $"gk: {(runs ? "warning:" : "the active ensemble cannot be reached:")} only a standby answers, and it "
             + "accepts no writes: see 'gk standby status'");
         return runs;
+    }
+
+    /// <returns>Whether no leader waits for the standby.</returns>
+    private static async Task<bool> CheckPermissionAsync(Terminal terminal, EnsembleReport report)
+    {
+        var waiting = report.Servers.Where(s => s.Status is { AwaitsPermission: true }).ToList();
+        foreach (var leader in waiting)
+        {
+            await terminal.Error.WriteLineAsync(
+                $"gk: tree {leader.Tree} waits until the standby permits it to serve: see 'gk standby status'");
+        }
+
+        return waiting.Count == 0;
     }
 
     /// <returns>Whether each tree has only one history.</returns>

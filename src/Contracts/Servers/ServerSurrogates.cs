@@ -92,6 +92,7 @@ internal struct ServerStatusSurrogate
     [Id(32)] public string? Version;
     [Id(33)] public long DataSize;
     [Id(34)] public long DataCapacity;
+    [Id(35)] public bool AwaitsPermission;
 }
 
 [RegisterConverter]
@@ -134,6 +135,7 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         Version = surrogate.Version,
         DataSize = surrogate.DataSize,
         DataCapacity = surrogate.DataCapacity,
+        AwaitsPermission = surrogate.AwaitsPermission,
     };
 
     public ServerStatusSurrogate ConvertToSurrogate(in ServerStatus value) => new()
@@ -173,5 +175,6 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         Version = value.Version,
         DataSize = value.DataSize,
         DataCapacity = value.DataCapacity,
+        AwaitsPermission = value.AwaitsPermission,
     };
 }

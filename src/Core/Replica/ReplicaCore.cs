@@ -62,6 +62,7 @@ public sealed class ReplicaCore : IZabApplication
     private readonly AccessPolicy _access;
     private readonly ReplicaReportBuilder _reports;
     private readonly TreeLineage _lineage;
+    private readonly EpochAlignment _alignment = new();
     private readonly StandbyCoordinator _standby;
     private readonly ServerChangeGuard _serverChanges;
     private readonly ReplicaHostInfo _host = new();
@@ -182,7 +183,8 @@ public sealed class ReplicaCore : IZabApplication
         LeaderlessSince = _isServing ? null : _stoppedAt,
         PausedConnections = _connections.PausedCount,
         KeeperFeaturesObstacle = _features.Obstacle,
-        LeadershipObstacle = _peer.LeadershipObstacle,
+        LeadershipObstacle = _peer.LeadershipObstacle ?? _peer.Survey.FindLackOfCopies(),
+        KnowsTransactionsFrom = _isServing ? _lineage.Lineage.ParticipantsFrom : default,
         StateDifference = _peer.StateDifference,
         Standby = _standby.Member?.Describe(),
     };
@@ -570,6 +572,14 @@ public sealed class ReplicaCore : IZabApplication
                 break;
             case ReplicaInput.TransactionLogCall call:
                 WriteTransactionLog(call.Request, effects);
+                break;
+            case ReplicaInput.AlignEpoch(var lowest):
+                if (_leader is not null && !_standby.Pair.IsPaired
+                    && _alignment.Continue(lowest, _ledEpoch, _state.Tree, _now.Monotonic) is { } raise)
+                {
+                    _leader.Submit(raise);
+                }
+
                 break;
             case ReplicaInput.TreesInUse trees:
                 _host.InUse.Set(trees.Names, trees.CanAddTree);

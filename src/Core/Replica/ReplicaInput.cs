@@ -99,6 +99,10 @@ public abstract record ReplicaInput
     /// <param name="Features">The features.</param>
     public sealed record PeersChanged(PeerFeatures Features) : ReplicaInput;
 
+    /// <summary>This leader needs a later epoch: see <see cref="EpochAlignment"/>.</summary>
+    /// <param name="Lowest">The lowest epoch that is enough.</param>
+    public sealed record AlignEpoch(Epoch Lowest) : ReplicaInput;
+
     /// <summary>
     /// For a tree other than the root tree: the host has learned and stored a committed reconfiguration. It must be on
     /// disk first, because this replica must not return to an older list after a restart.

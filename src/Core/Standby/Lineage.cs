@@ -49,6 +49,9 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// <summary>The lowest epoch for leaders after the end of the pair, also in new trees.</summary>
     public Epoch FirstEpoch => Epoch.Max(CompleteFrom, AcceptorsFrom);
 
+    /// <summary>The first epoch for which <see cref="ParticipantMayHaveLost"/> is false.</summary>
+    internal Epoch ParticipantsFrom => new(CompleteFrom.Value - Spread);
+
     /// <summary>Whether votes of an epoch may be missing in this ensemble's acceptors or participants.</summary>
     public bool MayLackVotes(long epoch) => epoch < FirstEpoch.Value;
 
@@ -59,7 +62,7 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// The same for a participant, whose transaction has the epoch of the coordinator's tree. If it took new
     /// transactions of that tree for old ones, 3PC could not finish them without their coordinator.
     /// </summary>
-    public bool ParticipantMayHaveLost(long epoch) => MayHaveLost(epoch + Spread);
+    public bool ParticipantMayHaveLost(long epoch) => epoch < ParticipantsFrom.Value;
 
     /// <summary>Returns the lowest epoch for a restored tree. It exceeds the epochs of the lost history.</summary>
     /// <param name="last">The last epoch in the restored data.</param>

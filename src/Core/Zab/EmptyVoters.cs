@@ -40,7 +40,7 @@ internal sealed class EmptyVoters
 
     /// <summary>Whether a quorum may have committed transactions that none of the promising servers has.</summary>
     public bool MayHaveLostHistory =>
-        _historyExists
+        (_historyExists || _peer.OwnOrder?.Lost > Epoch.None)
         && _empty.Count + _lossAccepted.Count > 0
         && (_peer.OwnOrder is not { AreEmptyVotersNew: true } || _lossAccepted.Count > 0)
         && !_peer.History.Configurations.MeetsEveryQuorum([.. _choice.Promised.Except(_empty).Except(_lossAccepted)]);

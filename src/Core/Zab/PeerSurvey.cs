@@ -31,6 +31,22 @@ internal sealed class PeerSurvey(ZabPeer peer)
 
     public bool IsConnected(ServerId server) => _connected.ContainsKey(server);
 
+    /// <summary>Explains an election that cannot end, because too many voters are damaged; otherwise null.</summary>
+    public string? FindLackOfCopies()
+    {
+        if (peer.Role != ReplicaRole.Looking)
+        {
+            return null;
+        }
+
+        var list = peer.Configuration;
+        var damaged = Connected
+            .Where(s => s.Condition.NeedsCopy() && s.ProvesHistory(list) && s.Condition != ReplicaCondition.Empty)
+            .Select(s => s.Server).Where(list.IsParticipant).ToList();
+        return damaged.Count == 0 || list.IsQuorum([.. list.Participants.Except(damaged)]) ? null
+            : $"server {string.Join(", ", damaged)} has damaged data, and the others are no majority: run 'gk recover'";
+    }
+
     /// <summary>Whether both servers have the same history, as far as the peer's version can report it.</summary>
     public bool IsSettled(ServerId server) => Serves && !_rivals.ContainsKey(server)
         && _connected.GetValueOrDefault(server) is { Condition: ReplicaCondition.Complete } other

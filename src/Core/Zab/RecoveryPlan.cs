@@ -171,7 +171,9 @@ public sealed class RecoveryPlan
 public sealed class LostEpochTracker
 {
     private readonly HashSet<(ServerId Server, Zxid Source)> _electing = [];
-    private Epoch _highest;
+
+    /// <summary>A tree that is recovered has had a leader, even if no file shows that.</summary>
+    private Epoch _highest = Epoch.None.Next();
 
     /// <summary>Adds a plan before its orders are sent, and returns the epoch for these orders.</summary>
     public Epoch Add(RecoveryPlan plan)

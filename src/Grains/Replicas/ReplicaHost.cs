@@ -6,6 +6,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Server;
 using GrainKeeper.Core.Zab;
@@ -153,6 +154,15 @@ internal sealed class ReplicaHost : IAsyncDisposable
 
     /// <summary>Carries out an order of the operator, unless the replica has changed since its report.</summary>
     public void Recover(RecoveryOrder order) => _loop.Post(new ReplicaEvent.RecoveryOrdered(order));
+
+    /// <summary>See <see cref="EpochAlignment"/>.</summary>
+    public void AlignEpoch(Epoch highest)
+    {
+        if (EpochAlignment.Check(Latest?.Status, highest) is { } input)
+        {
+            _loop.Post(input);
+        }
+    }
 
     /// <summary>Starts a snapshot unless one is in progress.</summary>
     public void BeginSnapshot() => _loop.Post(new ReplicaInput.BeginSnapshot());

@@ -363,6 +363,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             await Task.Delay(interval, CoalescingTimeProvider.Instance, _stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (!_trees.Standby.IsPaired || _stopping.IsCancellationRequested)
             {
+                AlignEpochs();
                 continue;
             }
 
@@ -375,6 +376,17 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             catch (Exception e) when (e is not OutOfMemoryException)
             {
                 _logger.LogDebug(e, "The state of the pair of ensembles cannot be checked now");
+            }
+        }
+    }
+
+    private void AlignEpochs()
+    {
+        if (_trees.All.Max(t => t.Replica?.Latest?.Status.KnowsTransactionsFrom) is { Value: > 0 } highest)
+        {
+            foreach (var tree in _trees.All)
+            {
+                tree.Replica?.AlignEpoch(highest);
             }
         }
     }

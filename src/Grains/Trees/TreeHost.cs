@@ -4,6 +4,7 @@ using GrainKeeper.Core;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Elections;
 using GrainKeeper.Grains.Replicas;
@@ -316,6 +317,8 @@ internal static class ServerStatusBuilder
             IsWitness = replica.IsWitness,
             IsIrreplaceable = replica.Latest?.Report.Leader?.IsIrreplaceable == true,
             LeadershipObstacle = core.LeadershipObstacle,
+            AwaitsPermission = core is { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast, Serving: false }
+                && core.Standby?.Mode == StandbyMode.Active,
         };
     }
 

@@ -69,6 +69,7 @@ public static class ServerCallCodec
         writer.Text(status.Version);
         writer.Long(status.DataSize);
         writer.Long(status.DataCapacity);
+        writer.Bool(status.AwaitsPermission);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -109,5 +110,6 @@ public static class ServerCallCodec
         Version = reader.OptionalText(),
         DataSize = reader.Long(),
         DataCapacity = reader.Long(),
+        AwaitsPermission = reader.Bool(),
     };
 }

@@ -115,6 +115,9 @@ public sealed record ServerStatus
     /// <summary>The <see cref="DataSize"/> at which its memory or disk is full; 0 if it is unknown.</summary>
     public long DataCapacity { get; init; }
 
+    /// <summary>Whether it leads, but refuses clients until the standby permits it to serve.</summary>
+    internal bool AwaitsPermission { get; init; }
+
     /// <summary>The encoded <see cref="Summary"/>. Servers of 0.4.0 or earlier send none.</summary>
     internal byte[]? EncodedSummary { get; init; }
 

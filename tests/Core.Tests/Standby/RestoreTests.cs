@@ -124,6 +124,61 @@ public class RestoreTests
     }
 
     [Fact]
+    public void Recovery_without_any_trace_of_the_history_records_a_loss()
+    {
+        _ensemble.Servers.ForEach(s => s.Empty(EmptyReason.Unknown));
+        var empty = new ReplicaSummary(new ServerId(1), ReplicaCondition.Empty)
+        {
+            Configuration = _ensemble[1].Peer.Configuration,
+        };
+        var lost = new LostEpochTracker().Add(RecoveryPlan.For([empty])!);
+
+        var (lineage, epoch) = Lead(1, order: new(empty.Server) { Lost = lost });
+
+        Assert.True(lineage.MayHaveLost(_last.Epoch.Value + 1_000));
+        Assert.Equal(epoch, lineage.CompleteFrom);
+    }
+
+    [Fact]
+    public void Healthy_tree_follows_the_epochs_of_a_recovered_one_without_a_loss_while_tokens_stay_exact()
+    {
+        var server = new TestEnsemble(1).Leader;
+        new TestClient(server).Connect();
+
+        Assert.Equal([1, 150_000, 300_000], [Align(150_000, 4), Align(150_000, 2), Align(300_000, 6)]);
+        Assert.Equal(300_000, Align(1 << 21, 6));
+        var started = server.TransactionLogEvents.OfType<TransactionLogEvent.LeadershipStarted>();
+        Assert.Equal([default, default, default], started.Select(s => s.Lineage));
+
+        int Align(int highest, int seconds)
+        {
+            while (seconds-- > 0 && EpochAlignment.Check(server.Core.Status, new Epoch(highest)) is { } input)
+            {
+                server.Run(input);
+                server.Ensemble.Advance(1_000);
+            }
+
+            return server.Peer.CurrentEpoch.Value;
+        }
+    }
+
+    [Fact]
+    public void Server_beside_a_damaged_majority_names_the_remedy()
+    {
+        _ensemble[1].Restart();
+
+        Assert.Null(ReportDamage(2));
+        Assert.Equal("server 2, 3 has damaged data, and the others are no majority: run 'gk recover'", ReportDamage(3));
+
+        string? ReportDamage(int id)
+        {
+            var peer = new ReplicaSummary(new ServerId(id), ReplicaCondition.Damaged);
+            _ensemble[1].Step(new ReplicaInput.Zab(new ZabInput.PeerSurveyed(peer.Server, peer)));
+            return _ensemble[1].Core.Status.LeadershipObstacle;
+        }
+    }
+
+    [Fact]
     public void Growing_by_new_servers_skips_no_epoch_and_loses_nothing()
     {
         _ensemble[1].Empty(EmptyReason.Unknown);

@@ -1,5 +1,6 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
 
@@ -16,6 +17,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
     private readonly int _victim = random.Below(2);
 
     private ServerData? _foreign;
+    private long _alignedAt;
     private (long CopiedAt, long At, Zxid[] Last)? _restored;
 
     /// <summary>Whether a fault of several steps is in progress.</summary>
@@ -30,7 +32,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
 
     /// <summary>Whether the restored copy may lack records of a transaction.</summary>
     public bool MayHaveLost(CheckedTransaction transaction) => _restored is { } restored
-        && transaction.BeganAt <= restored.At
+        && transaction.BeganAt <= (transaction.Outcome is null ? Math.Max(restored.At, _alignedAt) : restored.At)
         && (transaction.Outcome != Decision.Commit || transaction.DecidedAt > restored.CopiedAt - (Second / 10));
 
     /// <summary>Copies a disk of the second ensemble, while that has its own history.</summary>
@@ -126,14 +128,14 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
     }
 
     /// <summary>Damages the files of a majority, or of all servers. The operator recovers each tree.</summary>
-    public void DamageMajority()
+    public void DamageMajority(bool sparesRoot)
     {
         var ensemble = world.Ensembles[0];
         ensemble.Servers[random.Below(2)].Hold();
         world.RunUntil(world.Loop.Now + random.Between(0, Second));
         var damaged = StopAll(ensemble)
             .Where((s, i) => i > 0 || s.Id.Value > ensemble.List.Count || random.Chance(0.3));
-        damaged.SelectMany(s => s.Replicas).ToList().ForEach(replica => replica.Damage(random));
+        damaged.SelectMany(s => s.Replicas.Skip(sparesRoot ? 1 : 0)).ToList().ForEach(r => r.Damage(random));
         (HasTornCopy, world.PromotedAt) = (true, long.MaxValue);
         var (lostSince, kept) = (world.Loop.Now, Array.ConvertAll([.. world.Trees], _ => new Zxid(long.MaxValue)));
         _restored = (0, world.Loop.Now + EventLoop.Millisecond, kept);
@@ -156,6 +158,33 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         }
 
         (_restored, world.PromotedAt) = ((lostSince, _restored.Value.At, kept), _restored.Value.At);
+        if (!AreAligned())
+        {
+            // Until then, the recovered tree cannot distinguish new transactions from lost ones.
+            world.Await("epochs are aligned", () => world.Trees.All(t => t[0].IsHealthy) && AreAligned());
+            _alignedAt = world.Loop.Now;
+        }
+
+        bool AreAligned() => world.Trees.Min(t => t[0].Servers.Max(s => s.Status?.CurrentEpoch))
+            >= world.Trees.Max(t => t[0].Servers.Max(s => s.Status?.KnowsTransactionsFrom));
+    }
+
+    /// <summary>Does the hosts' part of <see cref="EpochAlignment"/>, from now on.</summary>
+    public void AlignEpochs()
+    {
+        foreach (var server in world.Ensembles.SelectMany(e => e.Servers).Where(s => s.IsAwake))
+        {
+            var highest = server.Replicas.Max(r => r.Status?.KnowsTransactionsFrom) ?? default;
+            foreach (var replica in server.Replicas)
+            {
+                if (EpochAlignment.Check(replica.Status, highest) is { } input)
+                {
+                    replica.Post(input);
+                }
+            }
+        }
+
+        world.Loop.After(Second / 2, AlignEpochs);
     }
 
     private static void RequireBestCopy(PairEnsemble tree, RecoveryPlan plan)

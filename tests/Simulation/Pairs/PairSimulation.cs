@@ -333,7 +333,7 @@ public sealed class PairSimulation
         else if (Has(Features.Recovery))
         {
             Settle();
-            Disks.DamageMajority();
+            Disks.DamageMajority(sparesRoot: Has(Features.Trees) && _seed % 4 == 0);
         }
         else if (Has(Features.ExplicitFounding) && Has(Features.EmptiedDisk))
         {
@@ -393,6 +393,7 @@ public sealed class PairSimulation
         }
 
         Poll();
+        Disks.AlignEpochs();
         if (Has(Features.ExplicitFounding))
         {
             RunUntil(EventLoop.Second);

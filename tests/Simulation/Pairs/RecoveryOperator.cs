@@ -16,7 +16,7 @@ public sealed class RecoveryOperator(PairSimulation world, SimRandom random)
             throw new PropertyViolatedException("empty servers wait for the operator", $"{early.Name} has an epoch");
         }
 
-        Finish(root, plan => plan is { IsFounding: true, Absent.Count: 0 });
+        Finish(root, lost: null, plan => plan is { IsFounding: true, Absent.Count: 0 });
     }
 
     /// <summary>Recovers a tree, and accepts the loss that the plan states. The checks permit no other loss.</summary>
@@ -25,7 +25,7 @@ public sealed class RecoveryOperator(PairSimulation world, SimRandom random)
     public void Recover(PairEnsemble tree, Action<RecoveryPlan>? consent = null)
     {
         RecoveryPlan? confirmed = null;
-        Finish(tree, plan =>
+        Finish(tree, new LostEpochTracker(), plan =>
         {
             if (confirmed is null || !plan.IsCoveredBy(confirmed))
             {
@@ -55,14 +55,13 @@ public sealed class RecoveryOperator(PairSimulation world, SimRandom random)
     private static RecoveryPlan? Plan(PairEnsemble tree) => RecoveryPlan.For(
         [.. tree.Servers.Where(s => s.Process is { Running: true, IsAwake: true }).Select(s => s.Summary)]);
 
-    private void Finish(PairEnsemble tree, Func<RecoveryPlan, bool> confirms)
+    private void Finish(PairEnsemble tree, LostEpochTracker? lost, Func<RecoveryPlan, bool> confirms)
     {
-        var lost = new LostEpochTracker();
         world.Await("a recovery ends", () =>
         {
             if (Plan(tree) is { NextOrders.Count: > 0 } plan && confirms(plan))
             {
-                Order(tree, plan, lost.Add(plan));
+                Order(tree, plan, lost?.Add(plan) ?? Epoch.None);
             }
 
             return tree.IsHealthy;

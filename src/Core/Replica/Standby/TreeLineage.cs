@@ -114,6 +114,9 @@ internal sealed class TreeLineage(
     {
         var lost = peer.OwnOrder?.Lost ?? Epoch.None;
         var isNew = peer.LastLogged == Zxid.Zero && lost == Epoch.None;
+
+        // Without a trace of the lost history, only the root tree shows where that has begun.
+        lost = peer.LastLogged == Zxid.Zero && lost == Epoch.None.Next() ? Epoch.Max(lost, _root.FirstEpoch) : lost;
         var isExempt = state.Standby is null && (readPair().Record is not null || isNew);
 
         // The lowest epoch grows with the time, so all elections for one loss use the time of the first.

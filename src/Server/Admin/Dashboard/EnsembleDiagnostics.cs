@@ -124,6 +124,16 @@ internal static class EnsembleDiagnostics
     {
         var there = Voters(servers, quorum).Where(s => s.Current is { Damage: null }).Select(s => s.Id).ToArray();
         var missing = Voters(servers, quorum).Where(s => !there.Contains(s.Id)).ToArray();
+        var damaged = missing.Where(s => s.Current is not null).Select(s => s.Id).ToArray();
+        if (!quorum.IsQuorum([.. quorum.Participants.Except(damaged)]))
+        {
+            findings.Add(new Finding(
+                HealthLevel.Down,
+                $"Without the data of server {Names(damaged, "and")} there is no majority. Writes are not possible.",
+                "Start all servers that have their disks, and run 'gk recover'."));
+            return "No leader: too few servers have complete data.";
+        }
+
         if (!quorum.IsQuorum(there))
         {
             var enough = missing.Where(m => quorum.IsQuorum([.. there, m.Id])).Select(s => s.Id).ToArray();

@@ -121,8 +121,8 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
         }
 
         // A server that loads its data reports no pair.
-        bool MustWait() => Own.Servers.Any(s => (awaited.Contains(s.Id) && s.Pair == 0)
-            || (Own.Leader is null && s is { Problem: null, Role: not PairRole.Migrating }));
+        bool MustWait() => Own.Servers.All(s => s.Role != PairRole.Migrating) && Own.Servers.Any(s =>
+            (awaited.Contains(s.Id) && s.Pair == 0) || (Own.Leader is null && s.Problem is null));
     }
 
     /// <summary>The last part of a copy may have arrived after the operator has seen the consequences.</summary>

@@ -1,0 +1,54 @@
+using System.Buffers;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Core.Replica.Standby;
+
+/// <summary>
+/// Raises the <see cref="EpochFloor"/> of a tree after another tree has skipped far more epochs for a loss. A
+/// participant there judges a transaction by the epoch of its coordinator's tree. It would take all new ones for
+/// possibly lost, and 3PC could not finish them without their coordinator.
+/// </summary>
+public sealed class EpochAlignment
+{
+    /// <summary>The wait in ms, so that the election interrupts no transaction from the outage.</summary>
+    private const int Delay = 5_000;
+
+    /// <summary>The first epoch whose tokens exceed 2^53. Only the operator moves a healthy tree that far.</summary>
+    private const int FirstInexact = 1 << 21;
+
+    private (Epoch Led, long Due)? _wait;
+
+    /// <summary>Returns the input that the host gives to a replica about twice a second, or null.</summary>
+    /// <param name="own">The replica.</param>
+    /// <param name="highest">The highest <see cref="ReplicaStatus.KnowsTransactionsFrom"/> on its server.</param>
+    public static ReplicaInput? Check(ReplicaStatus? own, Epoch highest) =>
+        own is { Role: ReplicaRole.Leading, Serving: true, Standby: null } && own.CurrentEpoch < highest
+        && (highest.Value < FirstInexact || own.CurrentEpoch.Value >= FirstInexact)
+            ? new ReplicaInput.AlignEpoch(highest)
+            : null;
+
+    /// <summary>On a leader: returns the request that raises the floor, if it is due.</summary>
+    internal WriteRequest? Continue(Epoch lowest, Epoch led, DataTree tree, long now)
+    {
+        _wait = _wait?.Led == led ? _wait : (led, now + Delay);
+        if (now < _wait.Value.Due || lowest <= Epoch.Max(led, EpochFloor.Read(tree)) || lowest.Value > EpochFloor.Max)
+        {
+            return null;
+        }
+
+        _wait = null;
+        var (body, data) = (new ArrayBufferWriter<byte>(), EpochFloor.Encode(lowest));
+        if (tree.TryFind(EpochFloor.Utf8Path, out var node))
+        {
+            new SetDataRequest(EpochFloor.Utf8Path, data, false, node.Stat.Version).Write(new JuteWriter(body));
+            return new WriteRequest(0, 0, OpCode.SetData, Credentials.Server, body.WrittenMemory);
+        }
+
+        new CreateRequest(EpochFloor.Utf8Path, data, false, AclJuteConverter.ToVector(AclList.ReadOnly), 0)
+            .Write(new JuteWriter(body), OpCode.Create);
+        return new WriteRequest(0, 0, OpCode.Create, Credentials.Server, body.WrittenMemory);
+    }
+}
