@@ -116,7 +116,7 @@ class ServiceBlock(Block):
             # The runtimes compile in several tiers. Without the delays they reach the last one sooner.
             passes = setting.scale(3, 1)
             for load, side in cells * passes:
-                seconds = setting.scale(45 if side == OURS else 18, 1) / passes / sum(s == side for _, s in cells)
+                seconds = setting.scale(45 if side in (OURS, ZOOKEEPER) else 18, 1) / passes / sum(s == side for _, s in cells)
                 deployment.run(load, side, seconds)
             deployment.switch.touch()
             for number in range(rounds):
