@@ -214,7 +214,7 @@ public sealed class StandbyTests
 
         await second.StopAsync();
         await first.StopAsync();
-        await first.StartAsync();
+        await first.StartAsync(isStandby: true);
         options[1] = eu;
         await Eventually.Is(
             async () =>

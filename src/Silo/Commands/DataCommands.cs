@@ -75,8 +75,8 @@ internal static class AcceptLossCommand
                 else if (epoch <= highest.Epoch)
                 {
                     Console.Error.WriteLine(
-                        "error: its tokens stay lower, because it belongs to a pair. Before clients start, end the "
-                        + $"pair, and run 'gk raise-epoch {HighestToken.Option} {above}'");
+                        "error: its tokens stay lower, because it belongs to a pair. Before clients start, "
+                        + $"run 'gk raise-epoch {HighestToken.Option} {above}'");
                     return ExitCodes.CannotStart;
                 }
 

@@ -2,6 +2,8 @@ using System.Net.Sockets;
 using System.Text;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Silo.Membership;
+using Microsoft.Extensions.DependencyInjection;
 using Orleans;
 using Orleans.Runtime;
 
@@ -99,6 +101,8 @@ public sealed class MembershipTests
         await using var cluster = await MiniCluster.StartAsync(3);
         for (var i = 0; i < 5; i++)
         {
+            // A hello in transit on the second connection would make the killed server appear once more.
+            await Eventually.Is(() => HasBothConnections(1) && HasBothConnections(3), "all connections");
             await cluster.KillAsync(2);
             await cluster.StartAsync(2);
             await cluster.WaitForFullMeshAsync();
@@ -113,6 +117,14 @@ public sealed class MembershipTests
             Assert.Equal(6, changes.Where(c => c.Up).Select(c => c.Change.Generation).Distinct().Count());
             Assert.Equal(changes.Where(c => !c.Up).Select(c => c.Change.Period), changes.Where(c => c.Up).Select(c => c.Change.Period).SkipLast(1));
             Assert.All(RowsOf(cluster[id].Members, 2).SkipLast(1), r => Assert.Equal(SiloStatus.Dead, r.Status));
+        }
+
+        bool HasBothConnections(int id)
+        {
+            var peers = cluster[id].Services.GetRequiredService<PeerTracker>();
+            var silo = cluster[2].Services.GetRequiredService<ILocalSiloDetails>().SiloAddress.Endpoint;
+            return peers.FindAt(silo) is { Dialled: false, Active: true }
+                && peers.FindRoute(silo) is { Dialled: true, Active: true, Closed: false };
         }
     }
 

@@ -18,7 +18,13 @@ internal static class TxResolveCommand
         var participant = new Option<string?>("--participant", "-p") { Description = "Decide only for this participant instead of for all in doubt" };
         var yes = Confirmation.Option();
         var output = TxCommand.Output();
-        var command = new Command("resolve", "Manually decide for participants in doubt after the permanent loss of their coordinator; requires the administrator's credentials") { id, decision, participant, yes, output };
+        var command = new Command(
+            "resolve",
+            "Manually decide a transaction whose coordinator or decision is lost permanently. Requires the "
+            + "administrator's credentials; for a program's transaction, the right to write its record")
+        {
+            id, decision, participant, yes, output,
+        };
         command.SetAction((parsed, token) => ResolveAsync(
             context,
             parsed,
