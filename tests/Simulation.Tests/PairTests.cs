@@ -49,6 +49,9 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Promotion_is_refused_at_once_while_only_some_servers_migrate() => Hold(110_114);
 
     [Fact]
+    public void Standby_is_not_promoted_between_a_full_copy_and_the_writes_during_it() => Hold(121_645);
+
+    [Fact]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
         var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();

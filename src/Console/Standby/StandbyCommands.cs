@@ -259,7 +259,7 @@ internal static class StandbyCommands
 
     private static Option<bool> MixedTreesOption() => new("--accept-mixed-trees")
     {
-        Description = "Serve even if only some trees have copied the ensemble that had replaced this one",
+        Description = "Serve even if a copy of the other ensemble is unfinished, so that writes are partially applied",
     };
 
     /// <summary>Prints which writes a promotion may lose.</summary>

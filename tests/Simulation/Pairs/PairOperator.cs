@@ -227,6 +227,13 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             }
             else if (step is PairStep.Send { Command: StandbyCommand.Promote } && ++sent == 1)
             {
+                // As the manual advises, the operator never accepts a fuzzy tree. No promise holds for one.
+                if (procedure.AcceptsMixedHistories && standby.Servers.SelectMany(s => s.Replicas).Any(r =>
+                    r.Status?.Standby?.Inconsistency.Contains(MixedHistories.Fuzzy, StringComparison.Ordinal) == true))
+                {
+                    return;
+                }
+
                 isWarned |= IsWarned();
                 isCalm = world.Trees.All(t => t[world.IndexOf(standby)].IsHealthy)
                     && (_inDisaster || random.Chance(0.5));

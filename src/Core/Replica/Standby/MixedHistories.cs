@@ -1,3 +1,5 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby;
@@ -8,6 +10,9 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// </summary>
 public static class MixedHistories
 {
+    /// <summary>Part of the result of <see cref="DescribeFuzzy"/>.</summary>
+    internal const string Fuzzy = "has a full copy, but not all writes that were made during the copy";
+
     /// <summary>The start of <see cref="StandbyStatus.Inconsistency"/> in this case. Part of the protocol.</summary>
     private const string Prefix = "the trees have different histories: ";
 
@@ -18,6 +23,14 @@ public static class MixedHistories
     /// <summary>Returns the first such inconsistency among one server's replicas, or null.</summary>
     public static string? Find(IEnumerable<StandbyStatus?> trees) =>
         trees.Select(t => t?.Inconsistency).FirstOrDefault(text => !string.IsNullOrEmpty(text));
+
+    /// <summary>
+    /// Describes a tree that has received a fuzzy copy, but not yet the writes during the copy; otherwise null. A tree
+    /// that still receives the copy has its earlier data on disk.
+    /// </summary>
+    internal static string? DescribeFuzzy(string tree, ReplicaState state, Zxid logged) =>
+        state.IsReleased || logged >= state.Tree.FuzzyUntil ? null
+        : $"{Prefix}tree '{tree}' {Fuzzy}. Any of them may be partially applied, and locks may lack their sessions";
 
     /// <summary>Compares the record of a tree with that of the root tree. Empty if they have one history.</summary>
     internal static string Describe(string tree, StandbyRecord? own, StandbyRecord root)

@@ -78,7 +78,8 @@ internal sealed class PairMembership
                 record.NextOwnGeneration(Math.Max(_pair.Generation, record.GenerationOf(_peer.AcceptedEpoch))),
             ServerListProblem = (_pair.IsRoot ? record.FindServerListProblem(_peer.Configuration) : null) ?? "",
             Problem = Permission.Problem,
-            Inconsistency = MixedHistories.Describe(_pair.Tree, _services.State.Standby, record),
+            Inconsistency = MixedHistories.DescribeFuzzy(_pair.Tree, _services.State, _services.Peer.LastLogged)
+                ?? MixedHistories.Describe(_pair.Tree, _services.State.Standby, record),
         };
         return Leadership?.Describe(status) ?? status;
     }

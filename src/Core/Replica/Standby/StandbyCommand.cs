@@ -179,7 +179,7 @@ public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool 
     public string ServerListProblem { get; init; } = string.Empty;
 
     /// <summary>
-    /// In another tree: a description if it and the root tree have <see cref="MixedHistories"/>; otherwise empty.
+    /// A description if this tree is fuzzy, or if it and the root tree have <see cref="MixedHistories"/>; or empty.
     /// </summary>
     public string Inconsistency { get; init; } = string.Empty;
 
