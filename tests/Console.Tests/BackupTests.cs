@@ -42,6 +42,31 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
+    public async Task Restore_of_one_tree_leaves_the_others_unchanged()
+    {
+        var file = _directory.Below("backup");
+        string[] trees = ["root", "a", "b"];
+        await RunAsync("trees", "create", "a");
+        await RunAsync("trees", "create", "b");
+        await Task.WhenAll(trees.Select(tree => RunAsync("--tree", tree, "create", "/n", $"old-{tree}")));
+        await RunAsync("backup", file);
+        await Task.WhenAll(trees.Select(tree => RunAsync("--tree", tree, "set", "/n", "new")));
+
+        Assert.Equal(2, (await GkAsync(_from, "restore", file, "--only", "c", "--yes")).Code);
+        await RunAsync("restore", file, "--only", "b", "--yes");
+
+        var values = await Task.WhenAll(trees.Select(tree => RunAsync("--tree", tree, "get", "/n")));
+        Assert.Equal(["new", "new", "old-b"], values);
+
+        async Task<string> RunAsync(params string[] words)
+        {
+            var (code, output, error) = await GkAsync(_from, ["--auth", TestSilo.Administrator, .. words]);
+            Assert.True(code == 0, error);
+            return output.Trim();
+        }
+    }
+
+    [Fact]
     public async Task Backup_taken_under_load_is_consistent()
     {
         var file = _directory.Below("backup");

@@ -20,6 +20,17 @@ public sealed class LostEpochTests
         int Add(params ReplicaSummary[] reports) => tracker.Add(RecoveryPlan.For(reports)!).Value;
     }
 
+    [Fact]
+    public void Only_a_tree_without_a_trace_is_assumed_to_have_had_the_epoch_of_the_others()
+    {
+        var empty = Copy(2, 0) with { Condition = ReplicaCondition.Empty, LastZxid = Zxid.Zero };
+
+        Assert.Equal((150_000, 4), (Find(empty), Find(Copy(1, 4), empty)));
+
+        static int Find(params ReplicaSummary[] reports) =>
+            new LostEpochTracker(new Epoch(150_000)).Add(RecoveryPlan.For(reports)!).Value;
+    }
+
     private static ReplicaSummary Copy(int server, int epoch) => new(new ServerId(server), ReplicaCondition.Complete)
     {
         Configuration = ServerSetup.ConfigurationOf(new SimulationProfile { Participants = 3 }),

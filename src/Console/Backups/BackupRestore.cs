@@ -18,6 +18,7 @@ internal static class BackupRestore
         CommandContext context,
         ParseResult parsed,
         string file,
+        string? only,
         bool isSure,
         Zxid? above,
         bool json,
@@ -31,7 +32,12 @@ internal static class BackupRestore
         try
         {
             await using var stream = await OpenAsync(context.Terminal, file, token);
-            var backup = await BackupFile.CheckAsync(stream, token);
+            var (backup, skipped) = Select(await BackupFile.CheckAsync(stream, token), only);
+            if (only is null && context.ExplicitTreeOf(parsed) is { } named && backup.Trees.Any(t => t.Tree != named))
+            {
+                await context.Terminal.WarnAsync([$"--tree does not limit a restore: use --only {named} for that"]);
+            }
+
             var options = context.ClientOptions(parsed);
             var what = $"this creates all nodes of {string.Join(", ", backup.Trees.Select(t => $"tree '{t.Tree}'"))}, as they were at {backup.Time}, in the ensemble at {options.Servers with { Chroot = string.Empty }}. Existing nodes get the backup's data; nodes that are not in the backup are kept";
             what += above == Zxid.Zero ? $". {HighestToken.Assumption}" : string.Empty;
@@ -43,9 +49,9 @@ internal static class BackupRestore
             var nodes = 0L;
             await new RestorePipeline
             {
-                Check = () => CheckAsync(context, parsed, backup, stream, token),
+                Check = () => CheckAsync(context, parsed, backup, stream, skipped, token),
                 RaiseTokens = () => PrepareTreesAsync(context, parsed, backup, above, token),
-                WriteNodes = async () => nodes = await WriteAsync(context, parsed, backup, stream, token),
+                WriteNodes = async () => nodes = await WriteAsync(context, parsed, backup, stream, skipped, token),
             }.RunAsync();
             if (json)
             {
@@ -62,6 +68,30 @@ internal static class BackupRestore
         {
             await context.Terminal.Error.WriteLineAsync($"gk: {file}: {e.Message}");
             return ExitCode.Failed;
+        }
+    }
+
+    /// <returns>The header of the selected trees, and the number of trees before them in the file.</returns>
+    private static (BackupHeader Backup, int Skipped) Select(BackupHeader backup, string? only)
+    {
+        var names = backup.Trees.Select(t => t.Tree).ToList();
+        return only is null ? (backup, 0)
+            : names.IndexOf(only) is >= 0 and var index ? (backup with { Trees = [backup.Trees[index]] }, index)
+            : throw new UsageException($"the backup has no tree '{only}': choose among {string.Join(", ", names)}");
+    }
+
+    /// <summary>Reads the header, and some trees.</summary>
+    private static async Task SkipAsync(BoundedLineReader lines, int trees, CancellationToken token)
+    {
+        await lines.ReadAsync(token);
+        for (var i = 0; i < trees; i++)
+        {
+            var reader = new ExportReader(lines);
+            await reader.BeginAsync(token);
+            while (await reader.NextAsync(token) is not null)
+            {
+                token.ThrowIfCancellationRequested();
+            }
         }
     }
 
@@ -119,7 +149,8 @@ internal static class BackupRestore
         context.ConnectAsync(parsed, BackupCommand.WithoutChroot(context.ClientOptions(parsed), tree), token);
 
     private static async Task CheckAsync(
-        CommandContext context, ParseResult parsed, BackupHeader backup, FileStream file, CancellationToken token)
+        CommandContext context, ParseResult parsed, BackupHeader backup, FileStream file, int skipped,
+        CancellationToken token)
     {
         await using var root = await ConnectAsync(context, parsed, TreeName.Root, token);
         if (await PermissionForecast.CreateAsync(root, token) is not { } ofRoot)
@@ -130,7 +161,7 @@ internal static class BackupRestore
         var existing = await new TreeDirectory(root).ListAsync(token);
         file.Seek(0, SeekOrigin.Begin);
         await using var lines = new BoundedLineReader(file, ExportReader.MaxLineLength);
-        await lines.ReadAsync(token);
+        await SkipAsync(lines, skipped, token);
         foreach (var tree in backup.Trees.Select(t => t.Tree))
         {
             await using var client = existing.Contains(tree) ? await ConnectAsync(context, parsed, tree, token) : null;
@@ -155,11 +186,12 @@ internal static class BackupRestore
 
     /// <returns>The number of nodes.</returns>
     private static async Task<long> WriteAsync(
-        CommandContext context, ParseResult parsed, BackupHeader backup, FileStream file, CancellationToken token)
+        CommandContext context, ParseResult parsed, BackupHeader backup, FileStream file, int skipped,
+        CancellationToken token)
     {
         file.Seek(0, SeekOrigin.Begin);
         await using var lines = new BoundedLineReader(file, ExportReader.MaxLineLength);
-        await lines.ReadAsync(token);
+        await SkipAsync(lines, skipped, token);
         var nodes = 0L;
         foreach (var tree in backup.Trees.Select(t => t.Tree))
         {

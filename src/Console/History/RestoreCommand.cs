@@ -32,6 +32,8 @@ internal static class RestoreCommand
         var above = EpochCommand.AboveOption();
         command.Add(keepEpoch);
         command.Add(above);
+        var only = new Option<string?>("--only") { Description = "Restore only this tree of a backup" };
+        command.Add(only);
         command.SetAction((parsed, token) =>
         {
             if (parsed.GetResult(above) is not null && (parsed.GetValue(keepEpoch) || parsed.GetValue(at) is not null))
@@ -47,10 +49,16 @@ internal static class RestoreCommand
                         context,
                         parsed,
                         parsed.GetValue(path)!,
+                        parsed.GetValue(only),
                         parsed.GetValue(yes),
                         parsed.GetValue(keepEpoch) ? null : parsed.GetValue(above),
                         OutputFormat.IsJson(parsed, output),
                         token);
+            }
+
+            if (parsed.GetValue(only) is not null)
+            {
+                throw new UsageException("--only applies to a backup: with --at, use --tree");
             }
 
             var node = NodeCommands.NodeToChange(context, parsed, path);

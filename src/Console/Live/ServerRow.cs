@@ -188,7 +188,8 @@ internal static class StatusText
     /// <summary>Returns a line with the leader of a tree, and how many servers serve it.</summary>
     internal static string Headline(string tree, IReadOnlyList<ServerReport> servers)
     {
-        var serving = servers.Count(s => s.Status is { Phase: ServerPhase.Broadcast, Damage: null });
+        var serving = servers.Any(s => s.Status is { AwaitsPermission: true }) ? 0
+            : servers.Count(s => s.Status is { Phase: ServerPhase.Broadcast, Damage: null });
         var leader = servers.Where(s => s.Status is { Role: ServerRole.Leading, Phase: ServerPhase.Broadcast }).MaxBy(s => s.Status!.CurrentEpoch);
         return leader is null
             ? $"tree [bold]{Markup.Escape(tree)}[/]: [bold red]no leader[/], {serving} of {servers.Count} servers serve"

@@ -35,6 +35,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     private readonly Dictionary<string, LostEpochTracker> _lostEpochs = new(StringComparer.Ordinal);
     private readonly Stopwatch _waited = Stopwatch.StartNew();
     private string? _awaited;
+    private Epoch? _highestAtStart;
 
     /// <summary>Founds the root tree, when all voters have reported that they are empty.</summary>
     internal async Task<int> FoundAsync(CancellationToken token)
@@ -129,7 +130,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
 
             foreach (var tree in due)
             {
-                _lostEpochs.TryAdd(tree.Tree, new LostEpochTracker());
+                _lostEpochs.TryAdd(tree.Tree, new LostEpochTracker(_highestAtStart!.Value));
                 Epoch[] known = [_lostEpochs[tree.Tree].Add(tree.Plan), request.Above.Epoch];
                 await OrderAsync(tree, known.Max(), request.Grows, token);
             }
@@ -150,7 +151,9 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
 
     private async Task<List<TreeRecovery>> ReadAsync(RecoveryRequest request, CancellationToken token)
     {
-        var trees = (await client.ReadAsync(token)).Where(t => t.Tree == (request.Tree ?? t.Tree)).ToList();
+        var all = await client.ReadAsync(token);
+        _highestAtStart ??= all.SelectMany(t => t.Servers).Select(s => s.Summary.CurrentEpoch).DefaultIfEmpty().Max();
+        var trees = all.Where(t => t.Tree == (request.Tree ?? t.Tree)).ToList();
         return trees.Count > 0
             ? trees.ConvertAll(t => Plan(t, request.From, request.Grows))
             : throw new UsageException($"no server has the tree '{request.Tree}': omit --tree");

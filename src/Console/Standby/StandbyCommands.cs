@@ -168,6 +168,9 @@ internal static class StandbyCommands
             : report.ContactAge is < 0 or > 2 * MaxDelay ? $"no contact since {Time(report.LastContact)}; everything acknowledged before {Time(report.CompleteUntil)} is here"
             : report.Delay < 0 ? "the standby begins to copy"
             : string.Create(CultureInfo.InvariantCulture, $"{report.Delay} ms behind, at 0x{report.LastCommitted:x}");
+        state += report is { IsActive: true, Serves: false, IsStandbyConnected: false }
+            ? $". {from} refuses clients: start {to}, or run 'gk standby promote' if it is lost"
+            : string.Empty;
         var problem = report.ServerListProblem.Length > 0 ? report.ServerListProblem : report.Problem;
         return $"{from} → {to}: {state}{(problem.Length > 0 ? $" ({problem})" : string.Empty)}";
     }

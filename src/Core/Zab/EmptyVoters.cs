@@ -121,7 +121,7 @@ internal sealed class EmptyVoters
                 + "check its log, or stop it",
             { Condition: ReplicaCondition.Unknown } other => $"server {other.Server} has not reported its data yet",
             { } other => $"server {other.Server} has data that the voting servers lack: run {Recover}",
-            _ when !_historyExists =>
+            _ when !_historyExists && !_peer.Options.AdoptsConfigurations =>
                 $"server {empty} has no data: run 'gk init' if the ensemble is new; otherwise mount the volumes, and "
                 + "start all servers",
             _ when missing.Length == 0 =>

@@ -168,7 +168,11 @@ public sealed class RecoveryPlan
 /// Finds the highest epoch of the lost history during one recovery of a tree. Later reports no longer show files that
 /// were set aside. They do show the recovery's own failed elections, after which no further epochs must be skipped.
 /// </summary>
-public sealed class LostEpochTracker
+/// <param name="ofAllTrees">
+/// The highest epoch of any tree before the recovery. It counts if no server has a trace of this tree, because an
+/// earlier recovery has left all trees near its epoch.
+/// </param>
+public sealed class LostEpochTracker(Epoch ofAllTrees = default)
 {
     private readonly HashSet<(ServerId Server, Zxid Source)> _electing = [];
 
@@ -181,6 +185,11 @@ public sealed class LostEpochTracker
         foreach (var replica in plan.Replicas.Where(r => !_electing.Contains((r.Server, r.LastZxid))))
         {
             _highest = Epoch.Max(_highest, Epoch.Max(replica.CurrentEpoch, replica.Extent.Epoch));
+        }
+
+        if (plan.Replicas.All(r => r.CurrentEpoch == Epoch.None && r.Extent == Zxid.Zero) && _electing.Count == 0)
+        {
+            _highest = Epoch.Max(_highest, ofAllTrees);
         }
 
         if (plan.NextOrders is [(_, RecoveryStep.Elect), ..])
