@@ -49,6 +49,15 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Promotion_is_refused_at_once_while_only_some_servers_migrate() => Hold(110_114);
 
     [Fact]
+    public void Only_earlier_transactions_need_the_operator_after_one_tree_was_recovered() => Hold(141_168);
+
+    [Fact]
+    public void Unlisted_observer_joins_although_it_has_promised_an_epoch_that_never_began() => Hold(142_704);
+
+    [Fact]
+    public void Recovery_prefers_a_voter_with_all_commits_to_an_observer_with_a_further_proposal() => Hold(141_990);
+
+    [Fact]
     public void Standby_is_not_promoted_between_a_full_copy_and_the_writes_during_it() => Hold(121_645);
 
     [Fact]

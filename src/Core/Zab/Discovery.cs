@@ -50,7 +50,10 @@ internal sealed class Discovery(
             return null;
         }
 
-        if (choice.Chosen is { } own && info.AcceptedEpoch > own && !History.Configurations.Contains(learner))
+        // An observer of this history has its epoch from one of the voters, so it causes at most one election.
+        var isOwn = History.Configurations.Contains(learner)
+            || (info.Observer && History.Id != HistoryId.None && info.Origin?.Id == History.Id);
+        if (choice.Chosen is { } own && info.AcceptedEpoch > own && !isOwn)
         {
             // A server outside the ensemble must not end this leadership. It can follow once a later epoch is chosen.
             peer.NoteAcceptedEpoch(info.AcceptedEpoch);

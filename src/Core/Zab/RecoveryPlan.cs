@@ -146,6 +146,16 @@ public sealed class RecoveryPlan
             r.Condition is ReplicaCondition.Damaged or ReplicaCondition.Diverged ? default : Position(r),
             list.CanLead(r.Server),
             r.Server))!;
+
+        // An observer may be ahead only by proposals that were never committed.
+        if (!list.CanLead(best.Server)
+            && replicas.Where(r => list.CanLead(r.Server) && IsIntact(r) && r.History == best.History)
+                .MaxBy(r => (Position(r), r.Server)) is { } voter
+            && new RecoveryPlan(replicas, voter, list) is { NeedsConsent: true, MayLoseWrites: false })
+        {
+            return voter;
+        }
+
         var longer = replicas
             .Where(r => list.CanLead(r.Server) && r.LastZxid > best.LastZxid)
             .Where(r => r.History == best.History || best.History == HistoryId.None)

@@ -587,7 +587,9 @@ public sealed class ZabPeer
     /// <summary>Refuses a learner that mistakes this server for the leader, so that the learner need not wait for a timeout.</summary>
     internal void Refuse(ServerId learner, ZabEnvelope first, List<Effect> effects)
     {
-        var reason = Leader is { } leader ? $"server {Self} follows server {leader}" : $"server {Self} does not lead";
+        var reason = Leader == Self ? $"server {learner} has promised a later epoch, and must wait for an election"
+            : Leader is { } leader ? $"server {Self} follows server {leader}"
+            : $"server {Self} does not lead";
         new ZabChannel(learner, first.Channel).Send(new ZabMessage.Leaving(reason), effects);
     }
 

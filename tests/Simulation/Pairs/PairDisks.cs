@@ -17,8 +17,10 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
     private readonly int _victim = random.Below(2);
 
     private ServerData? _foreign;
-    private long _alignedAt;
     private (long CopiedAt, long At, Zxid[] Last)? _restored;
+
+    /// <summary>When the root tree has reached the epochs of a tree that was recovered alone; otherwise 0.</summary>
+    public long AlignedAt { get; private set; }
 
     /// <summary>Whether a fault of several steps is in progress.</summary>
     public bool IsBusy { get; private set; }
@@ -32,7 +34,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
 
     /// <summary>Whether the restored copy may lack records of a transaction.</summary>
     public bool MayHaveLost(CheckedTransaction transaction) => _restored is { } restored
-        && transaction.BeganAt <= (transaction.Outcome is null ? Math.Max(restored.At, _alignedAt) : restored.At)
+        && transaction.BeganAt <= (transaction.Outcome is null ? Math.Max(restored.At, AlignedAt) : restored.At)
         && (transaction.Outcome != Decision.Commit || transaction.DecidedAt > restored.CopiedAt - (Second / 10));
 
     /// <summary>Copies a disk of the second ensemble, while that has its own history.</summary>
@@ -162,7 +164,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         {
             // Until then, the recovered tree cannot distinguish new transactions from lost ones.
             world.Await("epochs are aligned", () => world.Trees.All(t => t[0].IsHealthy) && AreAligned());
-            _alignedAt = world.Loop.Now;
+            AlignedAt = world.Loop.Now;
         }
 
         bool AreAligned() => world.Trees.Min(t => t[0].Servers.Max(s => s.Status?.CurrentEpoch))

@@ -312,9 +312,9 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
                 var home = world.Trees[_transfers[id].Home][world.IndexOf(leader.Process.Home)].AcknowledgingLeader;
                 home?.Deliver(() =>
                 {
-                    if (home.Roles.Current?.Find(new(id, TransactionRole.Coordinator))?.Outcome
-                        is SubmissionOutcome.InDoubt { Reason: TwoPhaseCoordinator.LostDecision }
-                        && !EndsByItself(listed.Terms!))
+                    var isLost = home.Roles.Current?.Find(new(id, TransactionRole.Coordinator))?.Outcome
+                        is SubmissionOutcome.InDoubt { Reason: TwoPhaseCoordinator.LostDecision };
+                    if ((isLost || LacksState(listed.Terms!, transaction)) && !EndsByItself(listed.Terms!))
                     {
                         transaction.CheckedUntil = 0;
                         world.Used |= Features.LostDecision;
@@ -324,6 +324,12 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
                 });
             }
         }
+
+        // 3PC also needs the states of the participants in a tree that was recovered alone.
+        bool LacksState(TransactionDescriptor descriptor, CheckedTransaction transaction) =>
+            descriptor.Protocol == CommitProtocol.ThreePhase && descriptor.Participants.Any(p => LogTreeOf(p) == "t")
+            && transaction.BeganAt < world.Disks.AlignedAt
+            && world.Loop.Now > world.Disks.AlignedAt + (30 * EventLoop.Second);
 
         static bool EndsByItself(TransactionDescriptor descriptor) =>
             descriptor.Protocol == CommitProtocol.TwoPhase && descriptor.Participants.All(_trees.Contains);
