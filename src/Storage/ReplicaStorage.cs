@@ -21,7 +21,6 @@ public sealed class ReplicaStorage : IAsyncDisposable
     private const int ExtentInterval = 250;
 
     private static readonly TimeSpan CloseLimit = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan FastFlushLimit = TimeSpan.FromMilliseconds(1);
 
     private readonly StorageOptions _options;
     private readonly IFileSystem _files;
@@ -86,13 +85,16 @@ public sealed class ReplicaStorage : IAsyncDisposable
     public bool HasPendingWritesOnCallingThread => Thread.CurrentThread == _writer ? _queue.Bytes > 0 : _queue.IsTakenByCallingThread;
 
     /// <summary>Whether the last flush was so fast that waking the writer thread would add considerably to the duration of the next flush.</summary>
-    public bool IsFlushFast => _engine.Log.Statistics.Last < FastFlushLimit;
+    public bool IsFlushFast => _engine.Log.Statistics.IsFast;
 
     /// <summary>Whether so much data is queued that <see cref="Execute"/> may block.</summary>
     public bool IsBusy => _queue.Bytes > _options.MaxQueuedBytes / 8;
 
     /// <summary>The bytes that were passed to the log since it was opened, and are durable or queued.</summary>
     internal long LoggedBytes => _engine.Log.Statistics.Bytes + _queue.Bytes;
+
+    /// <summary>The number of flushes of the log since it was opened. Thread-safe.</summary>
+    internal long Flushes => _engine.Log.Statistics.Flushes;
 
     /// <summary>Finds and repairs damage.</summary>
     internal ReplicaVerifier Verifier { get; }

@@ -42,6 +42,12 @@ internal sealed class FileVerification(
     /// <summary>The shortest wait between reads, in ms.</summary>
     private const int MinWait = 50;
 
+    /// <summary>Above this many flushes of the logs per second, reads would delay clients noticeably.</summary>
+    private const int BusyFlushes = 200;
+
+    /// <summary>The rate is then divided by this number.</summary>
+    private const int BusyFactor = 8;
+
     private readonly TaskCompletionSource _stopping = new();
     private readonly long _rate = options.Storage?.VerifyBytesPerSecond ?? StorageOptions.UsualVerifyBytesPerSecond;
     private readonly ConditionalWeakTable<ReplicaStorage, Progress> _progress = [];
@@ -120,10 +126,19 @@ internal sealed class FileVerification(
         if (_unpaced * 1_000 / _rate is >= MinWait and var time)
         {
             _unpaced = 0;
-            for (; time > 0; time -= RepairInterval)
-            {
-                Wait((int)Math.Min(time, RepairInterval));
-            }
+            var before = CountFlushes();
+            Pause(time);
+            Pause((CountFlushes() - before) * 1_000 / time > BusyFlushes ? (BusyFactor - 1) * time : 0);
+        }
+    }
+
+    private long CountFlushes() => trees.All.Sum(tree => tree.Replica?.Storage?.Flushes ?? 0);
+
+    private void Pause(long time)
+    {
+        for (; time > 0; time -= RepairInterval)
+        {
+            Wait((int)Math.Min(time, RepairInterval));
         }
     }
 

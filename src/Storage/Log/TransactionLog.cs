@@ -364,6 +364,11 @@ internal sealed class TransactionLog : IDisposable
 /// <summary>Counters of log flushes. The writer thread updates them, any thread can read them.</summary>
 internal sealed class FlushStatistics
 {
+    private const int MaxSlowInARow = 16;
+
+    private static readonly TimeSpan FastFlushLimit = TimeSpan.FromMilliseconds(1);
+
+    private int _slowInARow;
     private long _flushes;
     private long _last;
     private long _longest;
@@ -375,6 +380,9 @@ internal sealed class FlushStatistics
     public long Flushes => Volatile.Read(ref _flushes);
 
     public TimeSpan Last => new(Volatile.Read(ref _last));
+
+    /// <summary>Whether the disk is fast. A busy one exceeds the limit slightly at times, a slow one always.</summary>
+    public bool IsFast => Last < 2 * FastFlushLimit && Volatile.Read(ref _slowInARow) < MaxSlowInARow;
 
     public TimeSpan Longest => new(Volatile.Read(ref _longest));
 
@@ -393,6 +401,7 @@ internal sealed class FlushStatistics
         // _longest is written before _last. So a thread that reads Last and then Longest never sees Last exceed Longest.
         Volatile.Write(ref _longest, Math.Max(_longest, took.Ticks));
         Volatile.Write(ref _last, took.Ticks);
+        Volatile.Write(ref _slowInARow, took < FastFlushLimit ? 0 : Math.Min(_slowInARow + 1, MaxSlowInARow));
         Volatile.Write(ref _total, _total + took.Ticks);
         Volatile.Write(ref _txns, _txns + txns);
         Volatile.Write(ref _bytes, _bytes + bytes);
