@@ -116,8 +116,8 @@ class ServiceBlock(Block):
             # The runtimes compile in several tiers. Without the delays they reach the last one sooner.
             passes = setting.scale(3, 1)
             for load, side in cells * passes:
-                seconds = setting.scale(45 if side in (OURS, ZOOKEEPER) else 18, 1) / passes / sum(s == side for _, s in cells)
-                deployment.run(load, side, seconds)
+                seconds = setting.scale(45 if side in (OURS, ZOOKEEPER) else 18, 1) / passes
+                deployment.run(load, side, seconds / sum(s == side for _, s in cells))
             deployment.switch.touch()
             for number in range(rounds):
                 for load, side in in_turn(cells, number):
