@@ -11,8 +11,6 @@ namespace GrainKeeper.Client.Recipes;
 /// <param name="path">The directory's node; created if it is missing.</param>
 public sealed class ServiceDirectory(GrainKeeperClient client, string path)
 {
-    private const int MaxReadsAtOnce = 100;
-
     private readonly string _path = Chroot.Node(path);
 
     /// <summary>Uses the session of an injected client.</summary>
@@ -47,26 +45,7 @@ public sealed class ServiceDirectory(GrainKeeperClient client, string path)
     public async Task<IReadOnlyList<ServiceInstance>> FindAsync(
         string service, CancellationToken cancellationToken = default)
     {
-        var (node, order) = (PathOf(service), ReadConsistency.Sequential);
-        try
-        {
-            var listed = await client.GetChildrenAsync(node, null, order, cancellationToken)
-                .ConfigureAwait(client.KeepsContext);
-            if (listed.Names.Count <= MaxReadsAtOnce)
-            {
-                string[] names = [.. listed.Names.Order(StringComparer.Ordinal)];
-                var reads = names.Select(n =>
-                    client.GetDataAsync(Chroot.Child(node, n), null, order, cancellationToken));
-                var found = await Task.WhenAll(reads).ConfigureAwait(client.KeepsContext);
-                return [.. names.Zip(found, (name, read) => new ServiceInstance(name, read.Data))];
-            }
-        }
-        catch (NoNodeException)
-        {
-            // Another instance may have replaced the missing one. A cache is slower, but reads one moment.
-        }
-
-        var cache = new SubtreeCache(client, node, SubtreeCacheOptions.Largest);
+        var cache = new SubtreeCache(client, PathOf(service), SubtreeCacheOptions.Largest);
         await using var cacheEnd = cache.ConfigureAwait(client.KeepsContext);
         return InstancesOf(service, await cache.GetAsync(cancellationToken).ConfigureAwait(client.KeepsContext));
     }
