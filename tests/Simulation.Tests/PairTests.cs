@@ -49,6 +49,9 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Promotion_is_refused_at_once_while_only_some_servers_migrate() => Hold(110_114);
 
     [Fact]
+    public void Replaced_leader_that_knows_of_no_pair_begins_no_migration() => Hold(151_784);
+
+    [Fact]
     public void Only_earlier_transactions_need_the_operator_after_one_tree_was_recovered() => Hold(141_168);
 
     [Fact]

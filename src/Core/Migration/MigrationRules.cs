@@ -19,6 +19,14 @@ public static class MigrationRules
             ? "a witness cannot follow ZooKeeper: remove it from the server list until the migration is over"
         : null;
 
+    /// <summary>Whether a server knows all commits. A replaced leader may serve without knowing of a pair.</summary>
+    /// <param name="applied">The last transaction that it has applied.</param>
+    /// <param name="answers">The ends of the logs of the voters that have answered it.</param>
+    /// <param name="ensemble">The servers.</param>
+    public static bool IsCurrent(
+        Zxid applied, IEnumerable<(ServerId Server, long Last)> answers, QuorumConfiguration ensemble) =>
+        ensemble.IsQuorum([.. answers.Where(a => a.Last <= applied.Value).Select(a => a.Server)]);
+
     /// <summary>Completes the first record of a migration: its number, the servers' ids and the epochs.</summary>
     /// <param name="draft">A record with the copy, the addresses, the credentials and ZooKeeper's epoch.</param>
     /// <param name="before">This server's present record, if any.</param>

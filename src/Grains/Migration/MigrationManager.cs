@@ -238,6 +238,7 @@ internal sealed class MigrationManager(
             await Task.Delay(100, _stopping.Token);
         }
 
+        var isCurrent = await CatchUpAsync();
         if (trees.Find(TreeName.Root)?.Replica is not { } root || await root.InspectAsync(core => Tuple.Create(core.Status, core.UnfinishedTransactionCount)) is not var (status, unfinished))
         {
             return "the root tree is not loaded on this server: try again later";
@@ -245,10 +246,35 @@ internal sealed class MigrationManager(
 
         // The tree of a server that does not serve may be empty or out of date.
         return !status.Serving ? $"this ensemble does not serve at server {local.Id}, so it is unknown what would be replaced: start all servers, and repeat the command"
+            : !isCurrent ? $"server {local.Id} is behind a majority, or cannot reach one: repeat the command"
             : unfinished > 0 ? "transactions are unfinished in this ensemble: 'gk tx list' shows them"
             : !replaces && (status.Nodes > SystemNodes || status.Sessions > 0)
                 ? $"this ensemble has {status.Nodes - SystemNodes} nodes and {status.Sessions} sessions of its own: add --replace to replace them"
             : null;
+    }
+
+    /// <returns>Whether this server has applied all that was committed before the call.</returns>
+    private async Task<bool> CatchUpAsync()
+    {
+        var statuses = await Task.WhenAll(ensemble.Quorum.Participants.Select(GetStatusOfAsync));
+        var ends = statuses.OfType<(ServerId Server, long Last, int Epoch)>().Select(s => (s.Server, s.Last));
+        for (var end = Environment.TickCount64 + ElectionTime; Environment.TickCount64 < end;)
+        {
+            if (trees.Find(TreeName.Root)?.Replica is not { } root
+                || await root.InspectAsync(core => core.Status) is not { Serving: true } status)
+            {
+                return false;
+            }
+
+            if (MigrationRules.IsCurrent(status.LastApplied, ends, ensemble.Quorum))
+            {
+                return true;
+            }
+
+            await Task.Delay(100, _stopping.Token);
+        }
+
+        return false;
     }
 
     private async Task<string> JoinAsync()

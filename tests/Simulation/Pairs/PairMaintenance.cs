@@ -71,7 +71,10 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
 
     private static void RefuseMigration(PairEnsemble ensemble)
     {
-        if (MigrationRules.FindFollowObstacle(RoleOf(ensemble), ensemble.Servers[0].Quorum) is null)
+        var ends = ensemble.Servers.Select(s => (s.Id, s.Image.Last.Value));
+        if (MigrationRules.FindFollowObstacle(RoleOf(ensemble), ensemble.Servers[0].Quorum) is null
+            && (ensemble.Leader is not { } asked
+                || MigrationRules.IsCurrent(asked.Status!.LastApplied, ends, asked.Quorum)))
         {
             throw new PropertyViolatedException("a pair or a witness excludes a migration", ensemble.Name);
         }
