@@ -49,6 +49,9 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Promotion_is_refused_at_once_while_only_some_servers_migrate() => Hold(110_114);
 
     [Fact]
+    public void New_voter_leads_although_it_has_logged_its_list_after_the_report_of_the_commit() => Hold(150_596);
+
+    [Fact]
     public void Replaced_leader_that_knows_of_no_pair_begins_no_migration() => Hold(151_784);
 
     [Fact]

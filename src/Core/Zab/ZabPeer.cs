@@ -722,6 +722,12 @@ public sealed class ZabPeer
             return;
         }
 
+        if (leader == Self)
+        {
+            // The reconfiguration may have been logged only after the report of its commit.
+            HandleConfigurationCommitted(_reportedVersion);
+        }
+
         if (leader != Self)
         {
             var wasLost = _lostAt.TryGetValue(leader, out var at) && now.Monotonic - at < Options.HeartbeatInterval;
