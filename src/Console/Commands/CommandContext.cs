@@ -49,7 +49,8 @@ internal sealed class CommandContext
         };
         _timeout = new("--timeout") 
         {
-            Description = "Timeout for connecting and for each answer, in seconds or with a unit such as 5m",
+            Description = "Timeout for connecting and for each answer, in seconds or with a unit such as 5m. "
+                + "Without it, init and recover wait 2m, and migrate switch 30s",
             DefaultValueFactory = _ => 15,
             CustomParser = NumberParser.Between(1, 3_600, NumberUnit.Seconds),
             Recursive = true,

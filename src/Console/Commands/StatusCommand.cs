@@ -15,7 +15,10 @@ internal static class StatusCommand
         var all = new Option<bool>("--all-trees", "-a") { Description = "Show all trees instead of the one selected by --tree" };
         var json = new Option<bool>("--json") { Description = "The same as --output json" };
         var output = OutputFormat.Make();
-        var command = new Command("status", "Show every server: role, epoch, zxid, lag, leader, sessions, trees. Exits with 1 unless every tree shown has a leader that serves") { all, json, output };
+        var command = new Command(
+            "status",
+            "Show every server: role, epoch, zxid, lag, leader, sessions, trees. "
+            + "Exits with 1 if a tree shown accepts no writes, or has two histories") { all, json, output };
         command.SetAction(async (parsed, token) =>
         {
             var standby = await context.SelectActiveAsync(parsed, token, asksSingleServer: true);

@@ -33,9 +33,9 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
 
     private readonly Dictionary<string, RecoveryPlan> _confirmed = new(StringComparer.Ordinal);
     private readonly Dictionary<string, LostEpochTracker> _lostEpochs = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, (Epoch Highest, bool IsFinal)> _epochsAtStart = new(StringComparer.Ordinal);
     private readonly Stopwatch _waited = Stopwatch.StartNew();
     private string? _awaited;
-    private Epoch? _highestAtStart;
 
     /// <summary>Founds the root tree, when all voters have reported that they are empty.</summary>
     internal async Task<int> FoundAsync(CancellationToken token)
@@ -130,7 +130,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
 
             foreach (var tree in due)
             {
-                _lostEpochs.TryAdd(tree.Tree, new LostEpochTracker(_highestAtStart!.Value));
+                _lostEpochs.TryAdd(tree.Tree, new LostEpochTracker(_epochsAtStart.Values.Max(e => e.Highest)));
                 Epoch[] known = [_lostEpochs[tree.Tree].Add(tree.Plan), request.Above.Epoch];
                 await OrderAsync(tree, known.Max(), request.Grows, token);
             }
@@ -152,7 +152,15 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     private async Task<List<TreeRecovery>> ReadAsync(RecoveryRequest request, CancellationToken token)
     {
         var all = await client.ReadAsync(token);
-        _highestAtStart ??= all.SelectMany(t => t.Servers).Select(s => s.Summary.CurrentEpoch).DefaultIfEmpty().Max();
+
+        // A server reports the epoch of a tree only after loading it. Later epochs may be those of this recovery.
+        foreach (var (tree, servers) in all.Where(t => !_epochsAtStart.GetValueOrDefault(t.Tree).IsFinal))
+        {
+            _epochsAtStart[tree] = (
+                servers.Select(s => s.Summary.CurrentEpoch).DefaultIfEmpty().Max(),
+                servers.Length > 0 && Array.TrueForAll(servers, s => s.Summary.Condition != ReplicaCondition.Unknown));
+        }
+
         var trees = all.Where(t => t.Tree == (request.Tree ?? t.Tree)).ToList();
         return trees.Count > 0
             ? trees.ConvertAll(t => Plan(t, request.From, request.Grows))
@@ -175,6 +183,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
         {
             var found = unclear.Plan.HasSeveralHistories ? "two histories"
                 : unclear.Plan.StandbyMayHaveMore ? "a standby, which may have a better copy"
+                : unclear.Plan.KeepsPartialWrites ? "an unfinished copy"
                 : "no copy with data";
             await FailAsync(
                 $"tree {unclear.Tree} has {found}: "

@@ -52,6 +52,7 @@ internal static class RecoveryText
             + (replica.Serves ? ", serves" : string.Empty);
         return replica.Condition switch
         {
+            ReplicaCondition.Complete when replica.IsFuzzy => $"an unfinished copy {data}",
             ReplicaCondition.Complete or ReplicaCondition.Foreign => $"complete {data}",
             ReplicaCondition.Empty or ReplicaCondition.HistoryLost => "needs a copy (empty)",
             ReplicaCondition.Diverged => $"needs a copy (differs from the majority; up to {replica.LastZxid})",
@@ -90,6 +91,12 @@ internal static class RecoveryText
         else if (others.Count == 0)
         {
             yield return "No acknowledged write is lost.";
+        }
+
+        if (plan.KeepsPartialWrites)
+        {
+            yield return $"Server {source.Server} was interrupted while it copied a leader's data. Lost writes may be "
+                + "PARTIALLY APPLIED, and locks may lack their sessions: prefer another copy, or a backup.";
         }
 
         foreach (var replica in plan.SetAside.Where(r => r.Condition != ReplicaCondition.HistoryLost))

@@ -193,6 +193,7 @@ public sealed class ReplicaCore : IZabApplication
     public ReplicaSummary Summary => _peer.Summary with
     {
         EpochEnds = [.. _state.EpochEnds.Where(end => end.Next <= _peer.LastCommitted.Epoch)],
+        IsFuzzy = _state.IsFuzzyAt(_peer.LastLogged),
     };
 
     /// <summary>Where epochs of this history have ended, as far as its servers know. Between steps only.</summary>

@@ -63,9 +63,12 @@ public sealed class RecoveryPlan
     /// <summary>Whether a promotion of the standby may keep writes that this plan would lose.</summary>
     public bool StandbyMayHaveMore => MayLoseWrites && Replicas.Any(r => r.HasStandby);
 
-    /// <summary>Whether the operator must name the source: the plan discards a history, or ignores a standby.</summary>
-    public bool NeedsChoice =>
-        HasSeveralHistories || StandbyMayHaveMore || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
+    /// <summary>Whether the tree would keep parts of lost transactions.</summary>
+    public bool KeepsPartialWrites => MayLoseWrites && Source.IsFuzzy;
+
+    /// <summary>Whether the operator must name the source, because another copy or a backup may be better.</summary>
+    public bool NeedsChoice => HasSeveralHistories || StandbyMayHaveMore || KeepsPartialWrites
+        || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
 
     /// <summary>Whether a server has not loaded the tree yet. It may have the best copy.</summary>
     public bool AwaitsReports => Replicas.Any(r => r.Condition == ReplicaCondition.Unknown);
@@ -130,6 +133,7 @@ public sealed class RecoveryPlan
         Source.LastZxid >= confirmed.Source.LastZxid
         && (Source.Server == confirmed.Source.Server || !confirmed.IsOfOtherHistory(Source))
         && (!MayLoseWrites || confirmed.MayLoseWrites)
+        && (!KeepsPartialWrites || confirmed.KeepsPartialWrites)
         && SetAside.All(r => !r.ProvesHistory(_list) || confirmed.SetAside.Any(c => c.Server == r.Server));
 
     private static bool IsIntact(ReplicaSummary replica) =>

@@ -85,6 +85,9 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     /// <summary>Whether its ensemble is active, and has a standby with a complete copy.</summary>
     public bool HasStandby { get; init; }
 
+    /// <summary>Whether it has a leader's snapshot, but not all writes that were made while that was sent.</summary>
+    public bool IsFuzzy { get; init; }
+
     /// <summary>Decodes a summary. Later versions may append fields.</summary>
     /// <exception cref="FormatException">The bytes are malformed.</exception>
     public static ReplicaSummary Decode(ReadOnlyMemory<byte> bytes)
@@ -108,6 +111,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
                 : null,
             EpochEnds = ReadEpochEnds(ref reader),
             HasStandby = reader.Bool("has a standby"),
+            IsFuzzy = reader.Bool("is fuzzy"),
         };
     }
 
@@ -143,6 +147,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
         }
 
         writer.Bool(HasStandby);
+        writer.Bool(IsFuzzy);
         writer.Flush();
         return output.WrittenSpan.ToArray();
     }

@@ -167,6 +167,7 @@ public class ReplicaMaintenanceTests
         server.Chunks.ForEach(c => writer.Write(c.Data.Span));
         writer.Complete(zxid);
         Assert.Equal(zxid, restored.LastApplied);
+        Assert.Equal((true, false), (restored.IsFuzzyAt(zxid), restored.IsFuzzyAt(server.State.LastApplied)));
         foreach (var txn in server.Log)
         {
             restored.Replay(txn);

@@ -9,6 +9,7 @@ public sealed class RecoveryPlanTests
     /// <summary>
     /// Each word is a server. C: complete; S: serves; F: serves another history; D: damaged; V: diverged; E: empty;
     /// L: has set its files aside; U: not loaded; -: down; W: a witness; B: behind it. A digit is the last transaction.
+    /// P: has parts of later transactions.
     /// </summary>
     [Theory]
     [InlineData("C5 C4 -", 0, "from 1:")]
@@ -26,6 +27,8 @@ public sealed class RecoveryPlanTests
     [InlineData("C5 F1 F1", 0, "from 3, choice: SetAside 1")]
     [InlineData("C5 F1 F1", 1, "from 1, loss, choice: SetAside 2, SetAside 3")]
     [InlineData("L L -", 0, "from 2, loss, choice: Elect 1, Elect 2")]
+    [InlineData("P5 E E", 0, "from 1, loss, choice: Elect 1, Elect 2, Elect 3")]
+    [InlineData("P5 C7 -", 0, "from 2:")]
     [InlineData("C5 - W9", 0, "from 1:")]
     [InlineData("B5 - W9", 0, "from 1, loss: SetAside 3")]
     [InlineData("E - W9", 3, "from 3, loss, obstacle:")]
@@ -42,6 +45,7 @@ public sealed class RecoveryPlanTests
     [Theory]
     [InlineData("C5 L E - -", true)]
     [InlineData("C5 L E C6 -", true)]
+    [InlineData("C5 L E P6 -", false)]
     [InlineData("- L E C4 -", false)]
     [InlineData("C5 L E D2 -", false)]
     public void Consent_covers_only_plans_that_give_up_nothing_more(string later, bool isCovered) =>
@@ -82,6 +86,7 @@ public sealed class RecoveryPlanTests
             IsLoaded = word[0] is not ('D' or 'V' or 'U'),
             Serves = word[0] is 'S' or 'F',
             IsBehindWitness = word[0] == 'B',
+            IsFuzzy = word[0] == 'P',
             Configuration = list,
         });
         return RecoveryPlan.For(

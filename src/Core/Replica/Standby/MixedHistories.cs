@@ -29,7 +29,7 @@ public static class MixedHistories
     /// that still receives the copy has its earlier data on disk.
     /// </summary>
     internal static string? DescribeFuzzy(string tree, ReplicaState state, Zxid logged) =>
-        state.IsReleased || logged >= state.Tree.FuzzyUntil ? null
+        !state.IsFuzzyAt(logged) ? null
         : $"{Prefix}tree '{tree}' {Fuzzy}. Any of them may be partially applied, and locks may lack their sessions";
 
     /// <summary>Compares the record of a tree with that of the root tree. Empty if they have one history.</summary>

@@ -132,6 +132,9 @@ public sealed class ReplicaState
         }
     }
 
+    /// <summary>Whether the state has parts of transactions that a log with this end lacks.</summary>
+    internal bool IsFuzzyAt(Zxid logged) => !IsReleased && logged < Tree.FuzzyUntil;
+
     /// <summary>Begins a fuzzy copy of the state. It is read in slices between transactions. A transaction that is applied during the copy may or may not be included.</summary>
     public IStateReader OpenState() => new ReplicaStateReader(
         Tree.OpenState(), Sessions.ToCopy(), TransactionRecordTable.Snapshot(), CommittedMembership,
