@@ -52,6 +52,12 @@ public sealed class PairTests(ITestOutputHelper output)
     public void New_voter_leads_although_it_has_logged_its_list_after_the_report_of_the_commit() => Hold(150_596);
 
     [Fact]
+    public void Recovery_ends_the_wait_for_a_damaged_voter_of_a_proposed_list() => Hold(161_017);
+
+    [Fact]
+    public void Server_with_the_longest_history_does_not_abstain_again_after_following() => Hold(162_691);
+
+    [Fact]
     public void Replaced_leader_that_knows_of_no_pair_begins_no_migration() => Hold(151_784);
 
     [Fact]

@@ -42,6 +42,9 @@ public sealed class QuorumPeer
                 break;
             case QuorumPeerInput.RoleChanged(var change, var isHistoryLost):
                 NoteLeadership(change);
+
+                // After following in vain it competes again, because the others may need its history.
+                var hasFailedOften = _role == ReplicaRole.Leading && _failedLeaderships >= MaxFailedLeaderships;
                 (_role, _phase) = (change.Role, change.Phase);
                 if (change.IsExcluded || change.DiskHangs)
                 {
@@ -50,8 +53,7 @@ public sealed class QuorumPeer
                 else if (_role == ReplicaRole.Looking)
                 {
                     // A leader that waited for voters stays a candidate, or empty servers could elect each other.
-                    var failedToLead = !change.AwaitedVoters
-                        && (change.FailedToLead || _failedLeaderships >= MaxFailedLeaderships);
+                    var failedToLead = !change.AwaitedVoters && (change.FailedToLead || hasFailedOften);
 
                     // The election knows only one list. Servers that another one needs could abstain in turn forever.
                     failedToLead &= !(change.IsNeeded && _hasAbstained);

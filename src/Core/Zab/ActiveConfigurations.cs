@@ -21,6 +21,8 @@ internal sealed class ActiveConfigurations
 
     public bool IsAnyPending => _pending.Count > 0;
 
+    public QuorumConfiguration? LastPending => IsAnyPending ? _pending[^1].Configuration : null;
+
     /// <summary>Decodes the configuration of a reconfiguration. Its version is the zxid of the transaction.</summary>
     /// <exception cref="FormatException">The payload contains no valid configuration.</exception>
     public static QuorumConfiguration Read(Txn txn) =>

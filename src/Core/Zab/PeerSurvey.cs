@@ -34,16 +34,17 @@ internal sealed class PeerSurvey(ZabPeer peer)
     /// <summary>Explains an election that cannot end, because too many voters are damaged; otherwise null.</summary>
     public string? FindLackOfCopies()
     {
-        if (peer.Role != ReplicaRole.Looking)
+        // An election needs no quorum of a proposed list, so such a lack shows only in discovery.
+        var (list, lists) = (peer.Configuration, peer.History.Configurations);
+        if (peer.Role != ReplicaRole.Looking && !(lists.IsAnyPending && peer.Phase == ZabPhase.Discovery))
         {
             return null;
         }
 
-        var list = peer.Configuration;
         var damaged = Connected
             .Where(s => s.Condition.NeedsCopy() && s.ProvesHistory(list) && s.Condition != ReplicaCondition.Empty)
-            .Select(s => s.Server).Where(list.IsParticipant).ToList();
-        return damaged.Count == 0 || list.IsQuorum([.. list.Participants.Except(damaged)]) ? null
+            .Select(s => s.Server).Where(lists.IsParticipant).ToList();
+        return damaged.Count == 0 || lists.IsQuorumWithout(damaged) ? null
             : $"server {string.Join(", ", damaged)} has damaged data, and the others are no majority: run 'gk recover'";
     }
 

@@ -10,6 +10,7 @@ namespace GrainKeeper.Core.Zab;
 public sealed class RecoveryPlan
 {
     private readonly QuorumConfiguration _list;
+    private readonly QuorumConfiguration _proposed;
     private readonly bool _grows;
 
     private RecoveryPlan(
@@ -18,12 +19,13 @@ public sealed class RecoveryPlan
         _grows = grows;
         (Replicas, Source, _list) = (replicas, source, list);
         IsServed = replicas.Any(r => r.Serves && !IsOfOtherHistory(r));
+        _proposed = source.Proposed ?? list;
         ServerId[] complete = [.. replicas.Where(r => IsIntact(r) && !MustGiveWay(r)).Select(r => r.Server)];
-        NeedsConsent = !IsServed && !(source.Condition == ReplicaCondition.Complete && list.IsQuorum(complete));
+        NeedsConsent = !IsServed && !(source.Condition == ReplicaCondition.Complete && IsQuorum(complete));
         SetAside = [.. replicas.Where(r => r != source
             && (MustGiveWay(r) || (NeedsConsent && r.Condition.NeedsCopy() && !r.IsLoaded)))];
-        Lacking = [.. list.Participants.Except(complete)];
-        Absent = [.. list.Participants.Except(replicas.Select(r => r.Server))];
+        Lacking = [.. Voters.Except(complete)];
+        Absent = [.. Voters.Except(replicas.Select(r => r.Server))];
     }
 
     /// <summary>The reports of the running servers.</summary>
@@ -77,7 +79,8 @@ public sealed class RecoveryPlan
     public bool IsFinished => !IsNeeded && Replicas.All(r => r is { Serves: true, StartsTrees: false });
 
     /// <summary>Whether a quorum may have acknowledged transactions after those of <see cref="Source"/>.</summary>
-    public bool MayLoseWrites => !IsServed && _list.IsQuorum([.. Lacking]) && !(_grows && MayBeGrowing);
+    public bool MayLoseWrites =>
+        !IsServed && (_list.IsQuorum([.. Lacking]) || _proposed.IsQuorum([.. Lacking])) && !(_grows && MayBeGrowing);
 
     /// <summary>Whether all voters run, and those without a complete copy may be new. A restore looks alike.</summary>
     public bool MayBeGrowing => Source.Condition == ReplicaCondition.Complete && Absent.Count == 0
@@ -87,7 +90,7 @@ public sealed class RecoveryPlan
     public string? Obstacle =>
         !IsServed && !_list.CanLead(Source.Server)
             ? $"server {Source.Server} cannot lead: make it a participant in the server list, or choose another copy"
-        : !IsServed && !_list.IsQuorum([.. Replicas.Select(r => r.Server)])
+        : !IsServed && !IsQuorum([.. Replicas.Select(r => r.Server)])
             ? $"no majority runs: start server {string.Join(", ", Absent)}, with an empty dataDir if its disk is lost"
         : _grows && MayLoseWrites
             ? "a voter does not answer, or has had data: start all servers, or omit --new-servers"
@@ -103,7 +106,9 @@ public sealed class RecoveryPlan
         !IsNeeded || Obstacle is not null || AwaitsReports ? []
         : !Source.IsLoaded ? [(Source, Source.LastZxid == Zxid.Zero ? RecoveryStep.SetAside : RecoveryStep.Salvage)]
         : SetAside.Count > 0 ? [.. SetAside.Select(r => (r, RecoveryStep.SetAside))]
-        : [.. Replicas.Where(r => _list.IsParticipant(r.Server)).Select(r => (r, RecoveryStep.Elect))];
+        : [.. Replicas.Where(r => Voters.Contains(r.Server)).Select(r => (r, RecoveryStep.Elect))];
+
+    private IEnumerable<ServerId> Voters => _list.Participants.Union(_proposed.Participants);
 
     /// <summary>Plans the recovery of a tree.</summary>
     /// <param name="replicas">The reports of the running servers.</param>
@@ -167,6 +172,8 @@ public sealed class RecoveryPlan
             .MaxBy(r => (r.LastZxid, r.Server));
         return longer is not null && new RecoveryPlan(replicas, best, list).MayLoseWrites ? longer : best;
     }
+
+    private bool IsQuorum(ServerId[] servers) => _list.IsQuorum(servers) && _proposed.IsQuorum(servers);
 
     /// <summary>Whether a loaded replica cannot follow the source, or would win the election against it.</summary>
     private bool MustGiveWay(ReplicaSummary replica) => replica.IsLoaded && (IsOfOtherHistory(replica)

@@ -79,6 +79,9 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     /// <summary>Its server list; null if it runs 0.4.0 or earlier.</summary>
     public QuorumConfiguration? Configuration { get; init; }
 
+    /// <summary>A later list in its log that is not known to be committed. A leader needs quorums of both.</summary>
+    public QuorumConfiguration? Proposed { get; init; }
+
     /// <summary>Where its last committed epochs have ended; at most 255.</summary>
     public IReadOnlyList<EpochEnd> EpochEnds { get; init; } = [];
 
@@ -106,24 +109,18 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             Serves = reader.Bool("serves"),
             IsBehindWitness = reader.Bool("is behind the witness"),
             StartsTrees = reader.Bool("starts trees"),
-            Configuration = reader.Bytes("server list") is { IsEmpty: false } list
-                ? QuorumConfigurationCodec.Decode(list.Span, out _)
-                : null,
+            Configuration = DecodeList(reader.Bytes("server list")),
             EpochEnds = ReadEpochEnds(ref reader),
             HasStandby = reader.Bool("has a standby"),
             IsFuzzy = reader.Bool("is fuzzy"),
+            Proposed = DecodeList(reader.Bytes("proposed server list")),
         };
     }
 
     /// <summary>Encodes the summary.</summary>
     public byte[] Encode()
     {
-        var (output, list) = (new ArrayBufferWriter<byte>(), new ArrayBufferWriter<byte>());
-        if (Configuration is not null)
-        {
-            QuorumConfigurationCodec.Encode(list, Configuration);
-        }
-
+        var output = new ArrayBufferWriter<byte>();
         var writer = new FixedWidthWriter(output);
         writer.Short(Server.Value);
         writer.Byte((int)Condition);
@@ -138,7 +135,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
         writer.Bool(Serves);
         writer.Bool(IsBehindWitness);
         writer.Bool(StartsTrees);
-        writer.Bytes(list.WrittenSpan);
+        writer.Bytes(EncodeList(Configuration));
         writer.Byte(EpochEnds.Count);
         foreach (var (last, next) in EpochEnds)
         {
@@ -148,6 +145,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
 
         writer.Bool(HasStandby);
         writer.Bool(IsFuzzy);
+        writer.Bytes(EncodeList(Proposed));
         writer.Flush();
         return output.WrittenSpan.ToArray();
     }
@@ -157,6 +155,20 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     public bool ProvesHistory(QuorumConfiguration configuration) => LastZxid != Zxid.Zero
         || Condition is ReplicaCondition.Damaged or ReplicaCondition.Diverged
         || (Condition == ReplicaCondition.HistoryLost && !configuration.IsWitness(Server));
+
+    private static QuorumConfiguration? DecodeList(ReadOnlyMemory<byte> bytes) =>
+        bytes.IsEmpty ? null : QuorumConfigurationCodec.Decode(bytes.Span, out _);
+
+    private static ReadOnlySpan<byte> EncodeList(QuorumConfiguration? list)
+    {
+        var output = new ArrayBufferWriter<byte>();
+        if (list is not null)
+        {
+            QuorumConfigurationCodec.Encode(output, list);
+        }
+
+        return output.WrittenSpan;
+    }
 
     private static EpochEnd[] ReadEpochEnds(ref FixedWidthReader reader)
     {

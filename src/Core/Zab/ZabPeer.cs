@@ -126,6 +126,7 @@ public sealed class ZabPeer
         Serves = Phase == ZabPhase.Broadcast,
         IsBehindWitness = IsBehindWitness,
         Configuration = Configuration,
+        Proposed = History.Configurations.LastPending,
     };
 
     /// <summary>

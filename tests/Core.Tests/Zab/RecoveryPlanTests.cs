@@ -73,6 +73,18 @@ public sealed class RecoveryPlanTests
         Assert.Equal(needsChoice, RecoveryPlan.For([.. replicas.Select(r => ReplicaSummary.Decode(r))])!.NeedsChoice);
     }
 
+    [Theory]
+    [InlineData("C4 C4 C5", false, false, false)]
+    [InlineData("D4 C4 C5", true, false, false)]
+    [InlineData("- C4 C5", true, false, true)]
+    public void Plan_also_needs_a_quorum_of_a_proposed_list(string servers, bool isNeeded, bool loses, bool isBlocked)
+    {
+        var proposed = new QuorumConfiguration(Zxid.Zero, ZabNetwork.Majority(3).Members.Where(m => m.Id.Value != 2));
+        var replicas = Plan(servers, 0).Replicas.Select(r => (r with { Proposed = proposed }).Encode());
+        var plan = RecoveryPlan.For([.. replicas.Select(r => ReplicaSummary.Decode(r))])!;
+        Assert.Equal((isNeeded, loses, isBlocked), (plan.IsNeeded, plan.MayLoseWrites, plan.Obstacle is not null));
+    }
+
     private static RecoveryPlan Plan(string servers, int from, bool grows = false)
     {
         var words = servers.Split(' ');
