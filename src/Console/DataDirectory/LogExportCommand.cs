@@ -45,7 +45,7 @@ internal static class LogExportCommand
             {
                 var export = new SetAsideExport(files, records, set);
                 var count = OperationLines.Write(target.Stream, export.Read());
-                await error.WriteLineAsync($"gk: {count} operations from {set.Prefix}*");
+                await error.WriteLineAsync($"gk: {count} operations from {Path.Join(replica, set.Prefix + "*")}");
                 foreach (var damaged in export.Damaged)
                 {
                     await error.WriteLineAsync($"gk: warning: a damaged part of {damaged} is omitted");

@@ -151,7 +151,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
 
     private async Task<List<TreeRecovery>> ReadAsync(RecoveryRequest request, CancellationToken token)
     {
-        var all = await client.ReadAsync(token);
+        var all = await (request.IsDryRun ? client.ReadAsync(token) : WaitForAnswersAsync(token));
 
         // A server reports the epoch of a tree only after loading it. Later epochs may be those of this recovery.
         foreach (var (tree, servers) in all.Where(t => !_epochsAtStart.GetValueOrDefault(t.Tree).IsFinal))
@@ -165,6 +165,22 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
         return trees.Count > 0
             ? trees.ConvertAll(t => Plan(t, request.From, request.Grows))
             : throw new UsageException($"no server has the tree '{request.Tree}': omit --tree");
+    }
+
+    private async Task<IReadOnlyList<(string Tree, ServerStatus[] Servers)>> WaitForAnswersAsync(
+        CancellationToken token)
+    {
+        while (true)
+        {
+            try
+            {
+                return await client.ReadAsync(token);
+            }
+            catch (ConnectionLossException e)
+            {
+                await WaitAsync(e.Message, token);
+            }
+        }
     }
 
     private async Task<bool> ConfirmAsync(List<TreeRecovery> trees, RecoveryRequest request, CancellationToken token)

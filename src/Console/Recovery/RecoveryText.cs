@@ -93,6 +93,11 @@ internal static class RecoveryText
             yield return "No acknowledged write is lost.";
         }
 
+        if (isRoot && source.LastZxid == Zxid.Zero)
+        {
+            yield return "ALL OTHER TREES are set aside, even intact ones, because only the root tree lists them.";
+        }
+
         if (plan.KeepsPartialWrites)
         {
             yield return $"Server {source.Server} was interrupted while it copied a leader's data. Lost writes may be "

@@ -431,8 +431,8 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
 
     /// <summary>Whether the root tree's history may lack the creation of an unlisted tree.</summary>
     private async Task<bool> IsLostAsync(Zxid created) => _trees.Find(TreeName.Root)?.Replica is not { } root
-        || await root.InspectAsync(core => new { core.Gaps, core.Status.LastLogged }) is not { } history
-        || created > history.LastLogged || history.Gaps.Any(gap => gap.Contains(created));
+        || await root.InspectAsync(core => new { core.Gaps, core.Status.LastCommitted }) is not { } history
+        || created > history.LastCommitted || history.Gaps.Any(gap => gap.Contains(created));
 
     private void Refuse(string name, string remedy)
     {

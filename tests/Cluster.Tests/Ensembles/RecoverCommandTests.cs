@@ -42,6 +42,7 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 1, "the ensemble is not new", ["init", .. Administrator]);
         await ExpectAsync(cluster, 2, "that only server 2, 3 had", ["recover", .. Administrator]);
         await ExpectAsync(cluster, 1, "only the administrator", "recover", "--yes");
+        await ExpectAsync(cluster, 2, "ALL OTHER TREES are set aside", "recover", "--from", "2");
         await ExpectAsync(cluster, 2, "add --above with its highest token", "recover");
         await ExpectAsync(cluster, 2, "needs a whole token", "recover", "--above", "1000000");
         await ExpectAsync(cluster, 1, "server 3 does not answer", "recover", "-y", "--new-servers", "--timeout", "1");
@@ -123,6 +124,13 @@ public sealed class RecoverCommandTests
             () => Task.FromResult($"{trees.SetAsideWarning}".Contains("orders", StringComparison.Ordinal) == isRaised),
             () => $"the warning is '{trees.SetAsideWarning}'",
             Ensemble.TimeoutMilliseconds);
+    }
+
+    [Fact]
+    public async Task Recovery_waits_for_servers_that_have_not_started()
+    {
+        await using var cluster = new MiniCluster(1);
+        await ExpectAsync(cluster, 1, "not finished within 1 s", "recover", "--timeout", "1");
     }
 
     [Fact]
