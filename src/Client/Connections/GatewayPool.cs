@@ -1,3 +1,5 @@
+using GrainKeeper.Client.Scheduling;
+
 namespace GrainKeeper.Client.Connections;
 
 /// <summary>This process's connections to gateways: one per gateway, shared by all sessions that use it, closed when the last session returns it.</summary>
@@ -17,7 +19,7 @@ internal sealed class GatewayPool(Func<string, ServerEndpoint, Task<GatewayClien
         var entry = Acquire(cluster, endpoint);
         try
         {
-            var gatewayClient = await entry.Gateway.WaitAsync(cancellationToken).ConfigureAwait(false);
+            var gatewayClient = await entry.Gateway.WaitSharedAsync(cancellationToken).ConfigureAwait(false);
             lock (_lock)
             {
                 _open[gatewayClient] = entry;

@@ -119,6 +119,36 @@ public sealed class UncertainTransactionTests : RecipeTest
         await Assert.ThrowsAsync<TransactionAbortedException>(() => committing);
     }
 
+    [Theory]
+    [InlineData(null)]
+    [InlineData("root:7:1")]
+    public async Task Program_may_block_on_the_commit_right_after_a_cancellable_enlistment(string? ticket)
+    {
+        var client = await ConnectAsync();
+        var limit = TimeSpan.FromSeconds(30);
+        using var cancellation = new CancellationTokenSource();
+        using var scope = new CommittableTransaction();
+        await using var coordinator = new EnlistedTransactionCoordinator(client, ticket, limit);
+        Task<TransactionOutcome?> program = null!;
+
+        // No answer arrives in here, so the program waits for the record before the write of the second database does.
+        client.Session.Scheduler.Run(() =>
+        {
+            coordinator.Enlist(new FakeResource());
+            var enlisting = ticket is null
+                ? new ScopeCommitter(scope, coordinator).PromoteAsync(cancellation.Token)
+                : coordinator.GetLastBranchAsync(cancellation.Token);
+            program = enlisting.ContinueWith(
+                _ => Commit(), default, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
+            coordinator.AddDatabase(new("db2:5432/stock", "3/4"));
+        });
+        var outcome = await program;
+        Assert.Equal(new TransactionOutcome.Committed(ticket ?? await coordinator.GetIdAsync()), outcome);
+
+        TransactionOutcome? Commit() =>
+            coordinator.CommitAsync([], null, default) is var commit && commit.Wait(limit) ? commit.Result : null;
+    }
+
     [Fact]
     public async Task Second_session_ends_if_it_cannot_authenticate()
     {

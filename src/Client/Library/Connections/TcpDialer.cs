@@ -36,7 +36,9 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
     /// <exception cref="ServerConnectionException">No server answers, or the server does not serve the tree; the message states the reason.</exception>
     internal async Task<IServerConnection?> TryDialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken, bool isForCalls = false)
     {
-        var addresses = await EndpointResolver.FindAsync(endpoint, cancellationToken).ConfigureAwait(false);
+        // Only a call continues in the program. A session must not depend on the thread pool.
+        var finding = EndpointResolver.FindAsync(endpoint, cancellationToken);
+        var addresses = await (isForCalls ? finding.WaitSharedAsync(cancellationToken) : finding).ConfigureAwait(false);
         return await (isForCalls ? Open() : SessionThread.Handshakes.StartAsync(Open)).ConfigureAwait(false);
 
         Task<IServerConnection?> Open() => TryOpenAsync(endpoint, addresses, isForCalls, cancellationToken);

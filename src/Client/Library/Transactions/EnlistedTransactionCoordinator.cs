@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
@@ -128,7 +129,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             _groups?.Flush();
         }
 
-        return BranchOf(await GetIdAsync().WaitAsync(cancellationToken).ConfigureAwait(false), index);
+        return BranchOf(await GetIdAsync().WaitSharedAsync(cancellationToken).ConfigureAwait(false), index);
     }
 
     /// <summary>Commits, or continues a commit whose outcome is in doubt.</summary>

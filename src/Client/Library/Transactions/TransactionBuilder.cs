@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.AtomicCommit;
@@ -183,7 +184,11 @@ public sealed class TransactionBuilder : IAsyncDisposable
         }
 
         // If the session's tree is the only other participant, no server-coordinated transaction is needed: a single multi is faster.
-        return _enlisted.CommitAsync(_ownOperations, HasOtherParticipants ? SubmitAsync : null, cancellationToken);
+        var commit = _enlisted.CommitAsync(
+            _ownOperations, HasOtherParticipants ? SubmitAsync : null, cancellationToken);
+
+        // It may end on the thread of another transaction, which has released their group of writes.
+        return commit.WaitSharedAsync(CancellationToken.None);
 
         Task<TransactionOutcome> SubmitAsync(IReadOnlyList<TreeOperation> operations)
         {

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Transactions;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Scheduling;
 using Microsoft.Extensions.Logging;
 using Npgsql;
 
@@ -236,7 +237,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     /// <summary>Takes control of the transaction's commit.</summary>
     public async Task PromoteAsync(CancellationToken cancellationToken)
     {
-        _id = Guid.Parse(await _coordinator.GetIdAsync().WaitAsync(cancellationToken).ConfigureAwait(false));
+        _id = Guid.Parse(await _coordinator.GetIdAsync().WaitSharedAsync(cancellationToken).ConfigureAwait(false));
         if (!_transaction.EnlistPromotableSinglePhase(this, PromoterType))
         {
             throw new InvalidOperationException(

@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Logging;
@@ -16,7 +17,7 @@ internal sealed partial class InstanceEndpointProvider : IServiceEndpointProvide
     private readonly string _path;
     private readonly ILogger _logger;
     private readonly SubtreeCache _cache;
-    private readonly Task _firstLoad;
+    private readonly Task<Task> _firstLoad;
     private ConfigurationReloadToken _change = new();
 
     public InstanceEndpointProvider(IGrainKeeperClient client, string path, ServiceEndpointQuery query, ILogger logger)
@@ -34,7 +35,7 @@ internal sealed partial class InstanceEndpointProvider : IServiceEndpointProvide
             return;
         }
 
-        await _firstLoad.WaitAsync(cancellationToken).ConfigureAwait(false);
+        await _firstLoad.WaitSharedAsync(cancellationToken).ConfigureAwait(false);
 
         // The token is taken before the snapshot, so that no change is missed.
         endpoints.AddChangeToken(Volatile.Read(ref _change));
