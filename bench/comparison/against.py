@@ -1,6 +1,7 @@
 """Compares this checkout with another commit. Both run the same blocks, and take turns after each figure."""
 import dataclasses
 import os
+import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -73,9 +74,13 @@ def check_out(setting, commit):
 def compare(setting, commit, blocks, wanted):
     """Returns a table. Bold rows have lost more than the tolerance."""
     own = dataclasses.replace(setting, missing=[side for side in SIDE_NAMES if side != OURS])
-    other = dataclasses.replace(own, other=check_out(own, commit), base=own.base + 300, directory=own.directory + '/b')
-    os.mkdir(other.directory)
-    build(other)
+    with tempfile.TemporaryDirectory(prefix='gk-bench-', dir=os.path.dirname(own.directory)) as directory:
+        other = dataclasses.replace(own, other=check_out(own, commit), base=own.base + 300, directory=directory)
+        build(other)
+        return _alternate(own, other, commit, blocks, wanted)
+
+
+def _alternate(own, other, commit, blocks, wanted):
     lines = [], []
     for block in blocks:
         turns = Turns()
