@@ -1,4 +1,6 @@
+using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Core.Jute;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client;
@@ -27,4 +29,15 @@ public sealed partial class GrainKeeperClient : IProgramSession
 
     async Task<IProgramSession> IProgramSession.ReopenAsync(CancellationToken cancellationToken) =>
         await ReopenAsync(cancellationToken).ConfigureAwait(false);
+
+    /// <summary>Reads a stat that may show later writes of the session, which therefore do not wait for it.</summary>
+    internal async Task<Stat?> StatWithoutBlockingAsync(string path)
+    {
+        var body = RequestBodies.PathWatch(_session.Chroot.ToServer(path), false);
+        var request = new PendingRequest<NodeStat?>(OpCode.Exists, body, path, ReplyBodies.StatIfAny)
+        {
+            IsInternal = true,
+        };
+        return (await _session.Enqueue(request).ConfigureAwait(KeepsContext))?.Stat;
+    }
 }

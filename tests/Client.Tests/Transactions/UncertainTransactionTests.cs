@@ -150,6 +150,24 @@ public sealed class UncertainTransactionTests : RecipeTest
     }
 
     [Fact]
+    public async Task Records_of_concurrent_transactions_are_created_in_one_round_trip()
+    {
+        var client = await ConnectAsync();
+        var store = client.EnlistedTransactions;
+        await store.CreateAsync(new());
+        var sends = 0;
+        Replica.OnFrames = batch =>
+        {
+            sends += batch.AsSpan().IndexOf("/owner"u8) >= 0 ? 1 : 0;
+            return true;
+        };
+        Task<string>[] creations = [];
+        client.Session.Scheduler.Run(() => creations = [store.CreateAsync(new()), store.CreateAsync(new())]);
+        await Task.WhenAll(creations);
+        Assert.Equal((1, 3), (sends, await store.ListAsync().CountAsync()));
+    }
+
+    [Fact]
     public async Task Second_session_ends_if_it_cannot_authenticate()
     {
         var client = await ConnectAsync();

@@ -62,7 +62,9 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
                 [new TreeOperation.Create(PathOf(id), record.Encode(), CreateMode.Persistent, root.Acl), new TreeOperation.Create($"{PathOf(id)}/{Owner}", default, CreateMode.Ephemeral, root.Acl)]);
 
             // This request runs after the multi. Its reply shows whether the parent still has the ACL and the prefix that the multi used.
-            var checking = client.ExistsAsync(Root, null, ReadConsistency.Sequential);
+            var checking = client is GrainKeeperClient own
+                ? own.StatWithoutBlockingAsync(Root)
+                : client.ExistsAsync(Root, null, ReadConsistency.Sequential);
             sent?.Invoke(id);
             MultiResult created;
             Stat? stat;
