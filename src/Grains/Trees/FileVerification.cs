@@ -45,6 +45,9 @@ internal sealed class FileVerification(
     /// <summary>Above this many flushes of the logs per second, reads would delay clients noticeably.</summary>
     private const int BusyFlushes = 200;
 
+    /// <summary>The same holds above this share of one processor, in percent. Clients' reads cause no flush.</summary>
+    private const int BusyPercent = 20;
+
     /// <summary>The rate is then divided by this number.</summary>
     private const int BusyFactor = 8;
 
@@ -126,9 +129,11 @@ internal sealed class FileVerification(
         if (_unpaced * 1_000 / _rate is >= MinWait and var time)
         {
             _unpaced = 0;
-            var before = CountFlushes();
+            var (flushes, used) = (CountFlushes(), Environment.CpuUsage.TotalTime);
             Pause(time);
-            Pause((CountFlushes() - before) * 1_000 / time > BusyFlushes ? (BusyFactor - 1) * time : 0);
+            var isBusy = (CountFlushes() - flushes) * 1_000 / time > BusyFlushes
+                || (Environment.CpuUsage.TotalTime - used).TotalMilliseconds * 100 / time > BusyPercent;
+            Pause(isBusy ? (BusyFactor - 1) * time : 0);
         }
     }
 
