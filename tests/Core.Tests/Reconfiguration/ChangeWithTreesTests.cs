@@ -271,12 +271,29 @@ public class ChangeWithTreesTests
 
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 4));
 
-        Assert.StartsWith("Refused: the servers are being", VoteAt(_tree[2], 2, 3), StringComparison.Ordinal);
-        Assert.StartsWith("Refused: the servers are being", VoteAt(_tree[2], 3, 3, 4, 9), StringComparison.Ordinal);
+        Assert.StartsWith("Refused: the servers may be", VoteAt(_tree[2], 2, 3), StringComparison.Ordinal);
+        Assert.StartsWith("Refused: the servers may be", VoteAt(_tree[2], 3, 3, 4, 9), StringComparison.Ordinal);
         Assert.Equal("Done", VoteAt(_tree[2], 4, 2, 3, 4));
         Adopt(1, 2, 4);
         Assert.True(_tree.TryElect(2, 1, 4));
         Assert.Equal("Done", VoteAt(_tree[2], 5, 4));
+    }
+
+    [Fact]
+    public void Next_leader_of_another_tree_admits_no_endangered_vote_until_a_report_has_expired()
+    {
+        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
+        Adopt(1, 2, 3, 4);
+        Assert.True(_tree.TryElect(2, 1, 3, 4));
+        Assert.NotNull(_tree[2].Core.DescribeLeadership(Zxid.Zero));
+
+        _tree.Kill(_tree[2]);
+        Assert.True(_tree.TryElect(4, 1, 3));
+
+        Assert.StartsWith("Refused: the servers may be", VoteAt(_tree[4], 1, 3), StringComparison.Ordinal);
+        Assert.Equal("Done", VoteAt(_tree[4], 2, 1, 3, 4));
+        _tree.Advance(10_000);
+        Assert.Equal("Done", VoteAt(_tree[4], 3, 3));
     }
 
     private static string? VoteAt(TestServer leader, int number, params int[] sites)

@@ -90,6 +90,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _membership = new ReconfigurationRules(
             self, options, state, peer, _changes, ForwardedRequests, host, serverChanges, _votes,
             () => _proposals.Now.Monotonic);
+        _membership.BeginLeadership();
         _preparer = new RequestPreparer(
             _changes, new RequestPreparerOptions(options.TtlNodes, options.SkipAcl, options.Tree == SystemPaths.RootTree, options.EnforceQuota, options.Reconfiguration, options.MaxTxnBytes), _membership, host.DataCapacity, seed);
         _preparer.HasAdministrator = options is not
@@ -132,6 +133,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 
     /// <summary>Whether a request becomes a proposal at once, because none waits before it.</summary>
     public bool HasCapacity => _queue.Count == 0 && _proposals.CanPrepare;
+
+    /// <inheritdoc cref="ReconfigurationRules.MayReport"/>
+    public bool MayReport => _membership.MayReport;
 
     /// <inheritdoc cref="PaxosVoteGate.Report"/>
     public IReadOnlyList<IReadOnlyList<ServerId>> ReportAcceptors() => _votes.Report(_proposals.Now.Monotonic);

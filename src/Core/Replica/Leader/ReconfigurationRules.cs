@@ -22,6 +22,10 @@ internal sealed class ReconfigurationRules(
     Func<long> clock) : IReconfigurationContext
 {
     private Zxid _lastListChange;
+    private bool _isFirstUnderList;
+
+    /// <summary>Whether a successor would know that this leader can have reported under the present list.</summary>
+    public bool MayReport => !_isFirstUnderList || (_lastListChange != Zxid.Zero && !IsReconfigurationPending);
 
     public bool IsReconfigurationPending => peer.IsReconfiguring || _lastListChange > state.LastApplied;
 
@@ -64,6 +68,21 @@ internal sealed class ReconfigurationRules(
 
     private bool AreTreesChanging =>
         changes.TryGet(SystemPaths.Trees, out var trees) && trees.Pzxid > state.LastApplied.Value;
+
+    /// <summary>
+    /// Reports are not logged. So unless the list is still to be published, the previous leader may just have sent one.
+    /// </summary>
+    public void BeginLeadership()
+    {
+        if (options.Reconfiguration && options.Tree != SystemPaths.RootTree)
+        {
+            _isFirstUnderList = FindListToPublish() is not null;
+            if (!_isFirstUnderList)
+            {
+                votes.AssumeReport(clock());
+            }
+        }
+    }
 
     /// <summary>Whether a client's reconfiguration must wait for the answers of other trees or the standby.</summary>
     public bool MustWait(long now) => options.Reconfiguration && IsListShared && guard.MustWait(now);

@@ -19,9 +19,9 @@ public sealed record LedTree(
     IReadOnlyList<ServerId> Synchronized,
     IReadOnlyList<IReadOnlyList<ServerId>> Acceptors)
 {
-    /// <summary>Describes a replica; null unless it is an established leader.</summary>
+    /// <summary>Describes a replica; null unless it is an established leader, and has published its list.</summary>
     internal static LedTree? Of(Zxid created, ZabPeer peer, ReplicaState state, LeaderRequestProcessor? leader) =>
-        peer is not { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast } ? null : new(
+        peer is not { Role: ReplicaRole.Leading, Phase: ZabPhase.Broadcast } || leader?.MayReport == false ? null : new(
             created,
             peer.Configuration.Version,
             [peer.Self, .. peer.Learners.Where(l => l.IsSynchronized).Select(l => l.Server)],

@@ -41,9 +41,12 @@ internal sealed class PaxosVoteGate(ReplicaState state, ZabPeer peer)
     /// </summary>
     public IReadOnlyList<IReadOnlyList<ServerId>> Report(long now)
     {
-        _reportedUntil = now + ReportLifetime;
+        AssumeReport(now);
         return [.. Acceptors.DistinctBy(sites => string.Join(',', sites))];
     }
+
+    /// <summary>Refuses the same votes as after <see cref="Report"/>.</summary>
+    public void AssumeReport(long now) => _reportedUntil = now + ReportLifetime;
 
     /// <summary>Notes a requested list. Returns whether the request should wait for transactions.</summary>
     /// <param name="next">The list.</param>
@@ -101,7 +104,7 @@ internal sealed class PaxosVoteGate(ReplicaState state, ZabPeer peer)
 
         if (now < _reportedUntil && IsFragile(sites) && !HasVoted(entry.Id))
         {
-            return $"the servers are being changed, which could remove most of the acceptors {string.Join(", ", sites)}"
+            return $"the servers may be changing, which could remove most of the acceptors {string.Join(", ", sites)}"
                 + ": begin another transaction in some seconds, or use more acceptors";
         }
 
