@@ -203,6 +203,23 @@ public class SessionTests
         Assert.Null(client.CloseReason);
     }
 
+    [Theory]
+    [InlineData(1, 2)]
+    [InlineData(2, 1)]
+    public void Late_write_of_an_abandoned_connection_is_dropped_while_its_client_returns(int home, int away)
+    {
+        var old = new TestClient(_ensemble[home]).Connect();
+        var moved = new TestClient(_ensemble[away]).Connect(session: old.SessionId, password: old.Password);
+        moved.Create("/a", "newer");
+
+        var back = new TestClient(_ensemble[home]);
+        back.BeginConnect(session: old.SessionId, password: old.Password);
+        old.Send(OpCode.SetData, Frames.SetData("/a", "older"));
+        _ensemble.Advance(100);
+
+        Assert.Equal(("newer", "its client has connected again"), (back.Get("/a").Data, old.CloseReason));
+    }
+
     [Fact]
     public void Reconnect_to_the_same_server_replaces_the_old_connection()
     {

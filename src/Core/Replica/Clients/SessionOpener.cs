@@ -90,6 +90,13 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
         client.Timeout = Clamp(request.Timeout);
         if (leader is not null)
         {
+            // The leader only checks which server has the session. After the attach it would accept late requests of
+            // an abandoned connection again, although the client may have written elsewhere since.
+            if (!LacksNumbering(client))
+            {
+                CloseEarlierConnection(client);
+            }
+
             leader.Attach(client.Id, client.SessionId);
             return client.Phase == ClientPhase.Open;
         }
@@ -123,7 +130,7 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
             return null;
         }
 
-        if (client.ReplyCacheSize == 0 && state.ReplyCache.Contains(sessionId))
+        if (LacksNumbering(client))
         {
             // The session numbers its writes, but this client does not. Its request numbers would collide with the session's write numbers, and the client
             // would get the cached replies to other writes.
@@ -149,11 +156,7 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
     /// </summary>
     public void Open(ConnectedClient client)
     {
-        if (connections.FindSession(client.SessionId) is { } old)
-        {
-            connections.Close(old, "its client has connected again", CloseCause.Routine);
-        }
-
+        CloseEarlierConnection(client);
         client.Phase = ClientPhase.Open;
         client.ConnectRequest = default;
         connections.Bind(client);
@@ -161,6 +164,17 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
         Span<byte> password = stackalloc byte[SessionPassword.Length];
         _passwords.Derive(client.SessionId, password);
         Respond(client, client.Timeout, client.SessionId, password);
+    }
+
+    private bool LacksNumbering(ConnectedClient client) =>
+        client.ReplyCacheSize == 0 && state.ReplyCache.Contains(client.SessionId);
+
+    private void CloseEarlierConnection(ConnectedClient client)
+    {
+        if (connections.FindSession(client.SessionId) is { } old)
+        {
+            connections.Close(old, "its client has connected again", CloseCause.Routine);
+        }
     }
 
     private bool BeginNew(ConnectedClient client, int timeout, LeaderLink? leader)
