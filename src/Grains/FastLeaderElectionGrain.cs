@@ -59,7 +59,7 @@ internal sealed class FastLeaderElectionGrain(LocalServer local, TreeHosts trees
 
     /// <summary>Creates the election, and connects its result to the replica, which then leads or follows.</summary>
     private static ElectionHost CreateElection(TreeHost tree) =>
-        new(tree.Context, elected: (leader, ticket) => tree.Replica?.Elected(leader, ticket));
+        new(tree.Context, result => tree.Replica?.ReportElection(result));
 
     /// <summary>
     /// Starts the election unless it runs; null if it must not run. Every call checks this, because the activation

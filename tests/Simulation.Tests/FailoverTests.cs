@@ -29,11 +29,22 @@ public sealed class FailoverTests
     public void Held_connections_are_safe_while_clients_move_and_servers_are_cut_off() =>
         ForEachSeed(seed => FailoverSimulation.RunRough(seed));
 
+    [Theory]
+    [InlineData(50)]
+    [InlineData(430)]
+    public void Writes_keep_their_order_when_a_client_returns_to_a_server(long seed) =>
+        FailoverSimulation.RunRough(seed);
+
+    [Theory]
+    [InlineData(80)]
+    [InlineData(456)]
+    public void Leader_without_followers_joins_the_established_one(long seed) => FailoverSimulation.RunTwice(seed);
+
     private static void ForEachSeed(Action<long> run)
     {
         var failures = Enumerable.Range(1, _seeds).Select(seed => (seed, error: Record.Exception(() => run(seed))))
             .Where(result => result.error is not null).Select(result => $"seed {result.seed}: {result.error!.Message}")
-            .ToList();
+            .Take(10).ToList();
         Assert.True(failures.Count == 0, string.Join("\n", failures));
     }
 }

@@ -75,6 +75,10 @@ public abstract record ElectionEffect : Effect
     /// <param name="Leader">The elected server, which may be this server.</param>
     /// <param name="Round">The round (logical clock) in which it was elected.</param>
     public sealed record Elected(ServerId Leader, long Round) : ElectionEffect;
+
+    /// <summary>This server was elected, but has not established its epoch, and a leader has a later one.</summary>
+    /// <param name="Leader">That leader.</param>
+    public sealed record Superseded(ServerId Leader) : ElectionEffect;
 }
 
 /// <summary>Creates the election that a configuration requests.</summary>

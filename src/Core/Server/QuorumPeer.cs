@@ -80,6 +80,10 @@ public sealed class QuorumPeer
                 _successor = successor;
                 effects.Add(new QuorumPeerEffect.ToReplica(new ZabInput.StepDown($"it transfers the leadership to server {successor}")));
                 break;
+            case QuorumPeerInput.Superseded(var rival, var asked) when asked == _ticket && _phase != ZabPhase.Broadcast:
+                effects.Add(new QuorumPeerEffect.ToReplica(new ZabInput.StepDown($"server {rival} has a later epoch")));
+                break;
+            case QuorumPeerInput.Superseded:
             case QuorumPeerInput.Elected or QuorumPeerInput.LeaderFound or QuorumPeerInput.LeaderVoteReceived or QuorumPeerInput.TransferLeadership:
                 // The answer is too late: the replica has continued without it.
                 break;
@@ -206,6 +210,11 @@ public abstract record QuorumPeerInput
     /// <param name="Leader">The leader; this server itself when it leads.</param>
     /// <param name="Ticket">The ticket of the request, which was the last one to the election.</param>
     public sealed record Elected(ServerId Leader, long Ticket) : QuorumPeerInput;
+
+    /// <summary>The election reports <see cref="ElectionEffect.Superseded"/>.</summary>
+    /// <param name="Leader">The other leader.</param>
+    /// <param name="Ticket">The ticket of the last request to the election.</param>
+    public sealed record Superseded(ServerId Leader, long Ticket) : QuorumPeerInput;
 
     /// <summary>The answer to <see cref="QuorumPeerEffect.FindLeader"/>.</summary>
     /// <param name="Leader">The server that serves as leader.</param>

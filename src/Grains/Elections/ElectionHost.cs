@@ -2,6 +2,7 @@ using System.Security.Cryptography;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Peers;
+using GrainKeeper.Core.Server;
 using GrainKeeper.Core;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
@@ -25,7 +26,7 @@ internal sealed class ElectionHost : IPeerLinkListener, IAsyncDisposable
     private readonly List<Effect> _effects = [];
     private readonly SerialExecutor _executor;
     private readonly TreeContext _context;
-    private readonly Action<ServerId, long> _elected;
+    private readonly Action<QuorumPeerInput> _report;
     private readonly ILogger _logger;
     private readonly IElection _core;
     private readonly PeerReceiver<ElectionMessage> _receiver;
@@ -37,11 +38,11 @@ internal sealed class ElectionHost : IPeerLinkListener, IAsyncDisposable
     private QuorumConfiguration _configuration;
 
     /// <param name="context">The tree.</param>
-    /// <param name="elected">Receives the elected leader, and the ticket of the request that started the election (see <see cref="Post"/>).</param>
-    public ElectionHost(TreeContext context, Action<ServerId, long> elected)
+    /// <param name="report">Receives results, with the ticket of their request (see <see cref="Post"/>).</param>
+    public ElectionHost(TreeContext context, Action<QuorumPeerInput> report)
     {
         _context = context;
-        _elected = elected;
+        _report = report;
         _logger = context.Loggers.CreateLogger<ElectionHost>();
         History = new ElectionHistory(context.Tree, context.Self);
         var options = context.Options;
@@ -210,7 +211,10 @@ internal sealed class ElectionHost : IPeerLinkListener, IAsyncDisposable
                     _logger.LogInformation(
                         "Tree {Tree}: server {Leader} is elected in round {Round}", _context.Tree, elected.Leader, elected.Round);
                     History.Elected(elected);
-                    _elected(elected.Leader, _ticket);
+                    _report(new QuorumPeerInput.Elected(elected.Leader, _ticket));
+                    break;
+                case ElectionEffect.Superseded(var leader):
+                    _report(new QuorumPeerInput.Superseded(leader, _ticket));
                     break;
                 default:
                     throw new InvariantViolationException($"unknown effect {effect.GetType().Name} of an election");

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Core.Server;
 using GrainKeeper.Core;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
@@ -228,7 +229,7 @@ internal sealed class LeaderProxyHost : IAsyncDisposable
                 Disconnect();
                 break;
             case LeaderProxyEffect.Elect:
-                _replica!.Elected(Id, _ticket);
+                _replica!.ReportElection(new QuorumPeerInput.Elected(Id, _ticket));
                 break;
             case LeaderProxyEffect.Copied copied:
                 _logger.LogInformation("Copied {Nodes} nodes and {Sessions} sessions from ZooKeeper", copied.Nodes, copied.Sessions);

@@ -111,7 +111,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
         _loop.Peers?.GrainCalls?.Deliver(batch) ?? new PeerBatchAck(PeerBatchOutcome.NotReady, 0, "the tree is being loaded");
 
     /// <summary>Reports the result of an election.</summary>
-    public void Elected(ServerId leader, long ticket) => _loop.Post(new ReplicaEvent.LeadershipInput(new QuorumPeerInput.Elected(leader, ticket)));
+    public void ReportElection(QuorumPeerInput result) => _loop.Post(new ReplicaEvent.LeadershipInput(result));
 
     /// <summary>This server.</summary>
     public ServerId Self => _context.Self;

@@ -345,7 +345,7 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
 
     private void PostToElection(ElectionInput input) => Deliver(() => StepElection(input));
 
-    private void Announce(QuorumPeerInput.Elected answer) =>
+    private void Announce(QuorumPeerInput answer) =>
         JoinInThisIncarnation(answer, () => CarryOut(Decide(answer)));
 
     private void Load()
@@ -413,6 +413,9 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
                     break;
                 case ElectionEffect.Elected elected:
                     Announce(new QuorumPeerInput.Elected(LeaderForReplica(elected), _ticket));
+                    break;
+                case ElectionEffect.Superseded(var leader):
+                    Announce(new QuorumPeerInput.Superseded(leader, _ticket));
                     break;
                 default:
                     Execute(effect);

@@ -162,6 +162,9 @@ internal sealed class ElectionNetwork : VirtualNetwork
                     server.Synchronized = false;
                     server.UnsynchronizedSince = Time;
                     break;
+                case ElectionEffect.Superseded:
+                    server.UnsynchronizedSince = Time - InitTimeout;
+                    break;
                 default:
                     Assert.Fail($"unexpected effect {effect}");
                     break;

@@ -18,6 +18,7 @@ public sealed class FastLeaderElection : IElection
     private readonly ReceivedVotes _inRound = new();
     private readonly ReceivedVotes _outOfElection = new();
     private readonly SortedSet<ServerId> _looking = [];
+    private readonly SortedSet<ServerId> _rivals = [];
     private readonly Dictionary<ServerId, VoteNotification> _answered = [];
     private readonly SortedSet<ServerId> _down = [];
     private readonly Dictionary<ServerId, long> _seenLookingAt = [];
@@ -25,6 +26,7 @@ public sealed class FastLeaderElection : IElection
     private QuorumConfiguration _configuration;
     private ElectionCounters _counters;
     private bool _started;
+    private bool _isEstablished;
     private long _clock;
     private ElectionInput.StartLooking _start = new(Zxid.Zero, Epoch.None);
     private long? _finalizeAt;
@@ -76,6 +78,7 @@ public sealed class FastLeaderElection : IElection
             case ElectionInput.StartLooking start:
                 (_start, _started) = (start, true);
                 _seenLookingAt.Clear();
+                _rivals.Clear();
                 _rejected.OnStart();
                 if (start.UnresponsiveLeader is { } unresponsive)
                 {
@@ -248,6 +251,10 @@ public sealed class FastLeaderElection : IElection
             {
                 AnswerWithoutCounting(from, notification, effects);
             }
+            else if (State == ReplicaRole.Leading && notification.State == ReplicaRole.Leading)
+            {
+                ReceiveFromRival(from, notification.Vote.PeerEpoch, effects);
+            }
         }
         else if (notification.State == ReplicaRole.Looking)
         {
@@ -297,8 +304,22 @@ public sealed class FastLeaderElection : IElection
         }
     }
 
+    /// <summary>Of two elected servers, the one without followers should not wait for its timeout.</summary>
+    private void ReceiveFromRival(ServerId from, Epoch epoch, List<Effect> effects)
+    {
+        if (_isEstablished && epoch < CurrentVote.PeerEpoch)
+        {
+            Answer(from, effects);
+        }
+        else if (!_isEstablished && epoch > CurrentVote.PeerEpoch && from != _start.ForeignLeader)
+        {
+            effects.Add(new ElectionEffect.Superseded(from));
+        }
+    }
+
     private void NoteState(ServerId from, ReplicaRole state)
     {
+        _ = state == ReplicaRole.Leading ? _rivals.Add(from) : _rivals.Remove(from);
         if (state == ReplicaRole.Looking)
         {
             _looking.Add(from);
@@ -472,7 +493,7 @@ public sealed class FastLeaderElection : IElection
         Invariant.That(_configuration.CanLead(vote.Leader), $"server {vote.Leader} was elected but may not lead");
         Invariant.That(round <= _clock || vote.Leader != Self, $"server {Self} would lead in round {round}, beyond its clock {_clock}");
         State = _configuration.StateUnder(vote.Leader, Self);
-        CurrentVote = vote;
+        (CurrentVote, _isEstablished) = (vote, false);
         Round = round;
         _clock = Math.Max(_clock, round);
         (_start, _finalizeAt, _abstainsUntil) = (_start with { Successor = null }, null, null);
@@ -535,8 +556,13 @@ public sealed class FastLeaderElection : IElection
 
         // Every server of the new leadership must send the same epoch. Otherwise servers that join late find no quorum that agrees.
         CurrentVote = CurrentVote with { PeerEpoch = epoch };
+        _isEstablished = true;
         _rejected.Reset();
         SendToLooking(effects);
+        foreach (var rival in _rivals.Except(_down).Where(_ => State == ReplicaRole.Leading))
+        {
+            Answer(rival, effects);
+        }
     }
 
     private void Reconfigure(QuorumConfiguration configuration, Now now, List<Effect> effects)
