@@ -23,19 +23,22 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
     private const int MaxPending = 50_000;
     private const int RecordsPerCall = 1_000;
 
-    private static readonly TimeSpan BatchInterval = TimeSpan.FromMilliseconds(50);
+    // In ms. Each batch calls all servers, so batches are rare while many clients connect.
+    private const int PausePerRecord = 25;
+    private const int MaxPause = 2_000;
+
     private static readonly TimeSpan DiskTimeout = TimeSpan.FromSeconds(1);
 
     private readonly ClientFiles _files = new(context.Directory);
     private readonly Lock _disk = new();
     private readonly Lock _gate = new();
     private readonly Lock _index = new();
+    private readonly TaskCompletionSource _closing = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     // The newest record of each session of the current file. Encoded, it takes a quarter of the memory.
     private readonly Dictionary<long, byte[]> _latest = [];
     private List<(SessionClient Client, bool IsOwn)> _pending = [];
     private Task? _writing;
-    private volatile bool _isClosed;
     private volatile bool _isLoaded;
     private bool _hasFailed;
     private long _bytesUntilRoll = FileBytes;
@@ -45,7 +48,7 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
     {
         lock (_gate)
         {
-            if (!_isClosed && _pending.Count < MaxPending)
+            if (!_closing.Task.IsCompleted && _pending.Count < MaxPending)
             {
                 _pending.Add((client, isOwn));
                 _writing ??= BackgroundScheduler.Names.CallAsync(WriteAsync).Unwrap();
@@ -94,7 +97,8 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
         Task writing;
         lock (_gate)
         {
-            (_isClosed, writing) = (true, _writing ?? Task.CompletedTask);
+            _closing.TrySetResult();
+            writing = _writing ?? Task.CompletedTask;
         }
 
         await writing.WaitAsync(DiskTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -104,9 +108,14 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
     {
         while (PeekPending() is { } batch)
         {
-            Send(batch.Where(p => p.IsOwn).Select(p => p.Client.Encode()));
+            var records = batch.ConvertAll(p => p.Client.Encode());
+            Send(records.Where((_, i) => batch[i].IsOwn));
             Load();
-            var records = batch.ConvertAll(p => Remember(p.Client));
+            for (var i = 0; i < batch.Count; i++)
+            {
+                Remember(batch[i].Client, records[i]);
+            }
+
             UseDisk(() => _files.Append(records));
             lock (_gate)
             {
@@ -114,10 +123,10 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
                 _pending = _pending[batch.Count..];
             }
 
-            if (!_isClosed)
+            if (!_closing.Task.IsCompleted)
             {
                 await (Interlocked.Read(ref _bytesUntilRoll) < 0 ? RollAsync() : Task.CompletedTask);
-                await Task.Delay(BatchInterval);
+                await Task.WhenAny(_closing.Task, Task.Delay(Math.Min(MaxPause, (batch.Count + 1) * PausePerRecord)));
             }
         }
     }
@@ -191,9 +200,8 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
         }
     }
 
-    private byte[] Remember(SessionClient client)
+    private void Remember(SessionClient client, byte[] record)
     {
-        var record = client.Encode();
         Interlocked.Add(ref _bytesUntilRoll, -record.Length);
         lock (_index)
         {
@@ -202,15 +210,13 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
                 _latest[client.Session] = record;
             }
         }
-
-        return record;
     }
 
     private void Load()
     {
         if (!_isLoaded)
         {
-            UseDisk(() => _files.Read().ToList().ForEach(client => Remember(client)));
+            UseDisk(() => _files.Read().ToList().ForEach(client => Remember(client, client.Encode())));
             _isLoaded = true;
         }
     }
