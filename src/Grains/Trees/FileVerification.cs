@@ -28,7 +28,7 @@ internal sealed class FileVerification(
     private const int MinPause = 20_000;
 
     /// <summary>A pause is this many times as long as the pass before it.</summary>
-    private const int PauseFactor = 3;
+    private const int PauseFactor = 9;
 
     /// <summary>The time in ms between two attempts to repair.</summary>
     private const int RepairInterval = 2_000;
