@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
@@ -267,6 +268,7 @@ public class ChangeWithTreesTests
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
         Adopt(1, 2, 3, 4);
         Assert.True(_tree.TryElect(2, 1, 3, 4));
+        _tree.Advance(10_000);
         Assert.Equal("Done", VoteAt(_tree[2], 1, 1));
 
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 4));
@@ -295,6 +297,46 @@ public class ChangeWithTreesTests
         _tree.Advance(10_000);
         Assert.Equal("Done", VoteAt(_tree[4], 3, 3));
     }
+
+    [Fact]
+    public void Next_leader_assumes_a_report_although_its_file_spells_the_list_differently()
+    {
+        _tree = new TestEnsemble(4, OptionsOfFourVoters("h4"), elect: false);
+        _tree[4].Options = _tree.Options with { Membership = OptionsOfFourVoters("0.0.0.0").Membership };
+        _tree[4].Restart();
+        _tree.Elect(1);
+        Assert.Equal("Done", VoteAt(_tree[1], 1, 3));
+        Assert.NotNull(_tree[1].Core.DescribeLeadership(Zxid.Zero));
+
+        _tree.Kill(_tree[1]);
+        Assert.True(_tree.TryElect(4, 2, 3));
+
+        Assert.StartsWith("Refused: the servers may be", VoteAt(_tree[4], 2, 2), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void First_leader_of_a_tree_reports_only_after_its_list_is_committed()
+    {
+        _tree = new TestEnsemble(4, OptionsOfFourVoters("h4"), elect: false);
+        _tree.Sent = (_, _) =>
+            _tree.Servers.ForEach(s => s.ConfirmsWrites = _tree[1].Peer.Phase != ZabPhase.Broadcast);
+        _tree.TryElect(1, 2, 3, 4);
+        Assert.Equal(ZabPhase.Broadcast, _tree[1].Peer.Phase);
+        Assert.Null(_tree[1].Core.DescribeLeadership(Zxid.Zero));
+
+        _tree.Sent = null;
+        _tree.Servers.ForEach(s => s.ConfirmsWrites = true);
+        _tree.Advance(100);
+
+        Assert.NotNull(_tree[1].Core.DescribeLeadership(Zxid.Zero));
+    }
+
+    private static ReplicaOptions OptionsOfFourVoters(string lastHost) => ServerChanges.Options with
+    {
+        Tree = "t",
+        Membership = Encoding.ASCII.GetBytes(
+            ServerChanges.Lines(1, 2, 3, 4).Replace(',', '\n').Replace("h4", lastHost, StringComparison.Ordinal)),
+    };
 
     private static string? VoteAt(TestServer leader, int number, params int[] sites)
     {

@@ -22,10 +22,10 @@ internal sealed class ReconfigurationRules(
     Func<long> clock) : IReconfigurationContext
 {
     private Zxid _lastListChange;
-    private bool _isFirstUnderList;
+    private bool _isTreeNew;
 
-    /// <summary>Whether a successor would know that this leader can have reported under the present list.</summary>
-    public bool MayReport => !_isFirstUnderList || (_lastListChange != Zxid.Zero && !IsReconfigurationPending);
+    /// <summary>Whether a successor would know that this leader can have reported.</summary>
+    public bool MayReport => !_isTreeNew || (_lastListChange != Zxid.Zero && !IsReconfigurationPending);
 
     public bool IsReconfigurationPending => peer.IsReconfiguring || _lastListChange > state.LastApplied;
 
@@ -70,14 +70,15 @@ internal sealed class ReconfigurationRules(
         changes.TryGet(SystemPaths.Trees, out var trees) && trees.Pzxid > state.LastApplied.Value;
 
     /// <summary>
-    /// Reports are not logged. So unless the list is still to be published, the previous leader may just have sent one.
+    /// Reports are not logged. So unless no list was ever published, the previous leader may just have sent one.
     /// </summary>
     public void BeginLeadership()
     {
         if (options.Reconfiguration && options.Tree != SystemPaths.RootTree)
         {
-            _isFirstUnderList = FindListToPublish() is not null;
-            if (!_isFirstUnderList)
+            _isTreeNew = FindListToPublish() is not null
+                && state.Tree.TryFind(SystemPaths.Config, out var node) && node.Stat.Mzxid == 0;
+            if (!_isTreeNew)
             {
                 votes.AssumeReport(clock());
             }
