@@ -11,7 +11,6 @@ using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
-using GrainKeeper.Storage;
 using Orleans.Concurrency;
 using Orleans.GrainDirectory;
 
@@ -133,10 +132,7 @@ internal sealed class ServerMonitorGrain(
     {
         if (Verify(call).IsSuper && trees.Find(tree)?.Replica is { Storage: not null, Damage: null } replica)
         {
-            foreach (var client in ClientFiles.Parse(records))
-            {
-                replica.Journal.Add(client, isOwn: false);
-            }
+            replica.Journal.AddCopies(records);
         }
 
         return Task.CompletedTask;

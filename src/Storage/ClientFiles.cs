@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Buffers.Binary;
 using System.Globalization;
 using GrainKeeper.Core.Quorum;
@@ -22,24 +23,26 @@ internal sealed class ClientFiles(string directory)
 
     private string Current => Path.Combine(directory, Name);
 
-    /// <summary>Puts a length and a checksum before each encoded record.</summary>
-    public static byte[] Frame(IReadOnlyCollection<byte[]> records)
+    /// <summary>Encodes records, each after its length and its checksum.</summary>
+    public static byte[] Frame(IEnumerable<SessionClient> clients)
     {
-        var bytes = new byte[records.Sum(r => HeaderSize + r.Length)];
-        var rest = bytes.AsSpan();
-        foreach (var record in records)
+        var (frames, record) = (new ArrayBufferWriter<byte>(), new ArrayBufferWriter<byte>());
+        foreach (var client in clients)
         {
-            BinaryPrimitives.WriteUInt16LittleEndian(rest, (ushort)record.Length);
-            BinaryPrimitives.WriteUInt32LittleEndian(rest[sizeof(ushort)..], Crc32C.Of(record));
-            record.CopyTo(rest[HeaderSize..]);
-            rest = rest[(HeaderSize + record.Length)..];
+            record.ResetWrittenCount();
+            client.Encode(record);
+            var header = frames.GetSpan(HeaderSize);
+            BinaryPrimitives.WriteUInt16LittleEndian(header, (ushort)record.WrittenCount);
+            BinaryPrimitives.WriteUInt32LittleEndian(header[sizeof(ushort)..], Crc32C.Of(record.WrittenSpan));
+            frames.Advance(HeaderSize);
+            frames.Write(record.WrittenSpan);
         }
 
-        return bytes;
+        return frames.WrittenSpan.ToArray();
     }
 
-    /// <summary>Returns the intact records of <see cref="Frame"/>.</summary>
-    public static IEnumerable<SessionClient> Parse(byte[] bytes)
+    /// <summary>Returns the intact records of <see cref="Frame"/>, of all sessions or of the wanted ones.</summary>
+    public static IEnumerable<SessionClient> Parse(byte[] bytes, Func<long, bool>? isWanted = null)
     {
         for (var at = 0; at + HeaderSize < bytes.Length; at++)
         {
@@ -48,13 +51,17 @@ internal sealed class ClientFiles(string directory)
             if (length is > sizeof(long) and <= MaxRecord && length <= bytes.Length - at - HeaderSize
                 && Crc32C.Of(bytes.AsSpan(at + HeaderSize, length)) == checksum)
             {
-                yield return SessionClient.Decode(bytes.AsSpan(at + HeaderSize, length));
+                if (Decode(bytes.AsSpan(at + HeaderSize, length), isWanted) is { } client)
+                {
+                    yield return client;
+                }
+
                 at += HeaderSize + length - 1;
             }
         }
     }
 
-    public void Append(IReadOnlyCollection<byte[]> records) => File.AppendAllBytes(Current, Frame(records));
+    public void Append(byte[] frames) => File.AppendAllBytes(Current, frames);
 
     /// <summary>Reads the current file, and the earlier ones that can describe the given transactions.</summary>
     public IEnumerable<SessionClient> Read(params IEnumerable<long> zxids)
@@ -66,7 +73,7 @@ internal sealed class ClientFiles(string directory)
     }
 
     /// <summary>Begins the next file with the records of the sessions that exist after a transaction.</summary>
-    public void Roll(Zxid applied, IReadOnlyCollection<byte[]> living)
+    public void Roll(Zxid applied, byte[] living)
     {
         var last = ListFull().Select(f => f.Last + 1).Append(applied.Value).Max();
         File.Move(Current, string.Create(CultureInfo.InvariantCulture, $"{Current}-{last:x16}"));
@@ -82,6 +89,18 @@ internal sealed class ClientFiles(string directory)
             {
                 file.Delete();
             }
+        }
+    }
+
+    private static SessionClient? Decode(ReadOnlySpan<byte> record, Func<long, bool>? isWanted)
+    {
+        try
+        {
+            return isWanted?.Invoke(SessionClient.DecodeSession(record)) == false ? null : SessionClient.Decode(record);
+        }
+        catch (FormatException)
+        {
+            return null;
         }
     }
 

@@ -28,7 +28,7 @@ public sealed class ClientFilesTests
     [Fact]
     public void A_torn_or_damaged_record_costs_only_itself()
     {
-        var (first, second) = (ClientFiles.Frame(Records(1)), ClientFiles.Frame(Records(2)));
+        var (first, second) = (Records(1), Records(2));
         for (var i = 0; i < first.Length; i++)
         {
             byte[] damaged = [.. first[..i], (byte)~first[i], .. first[(i + 1)..]];
@@ -37,6 +37,19 @@ public sealed class ClientFilesTests
         }
     }
 
-    private static byte[][] Records(params long[] sessions) =>
-        [.. sessions.Select(s => SessionClient.Of(s, new("app", "host", 1, "1"), Credentials.None).Encode())];
+    [Fact]
+    public void Only_the_records_of_wanted_sessions_are_returned() =>
+        Assert.Equal([2, 2], ClientFiles.Parse(Records(1, 2, 3, 2), s => s == 2).Select(c => c.Session));
+
+    [Fact]
+    public void A_record_with_a_valid_checksum_and_invalid_content_is_skipped()
+    {
+        string[] tooMany = [.. Enumerable.Repeat("a", Credentials.MaxIdentities + 1)];
+        var invalid = ClientFiles.Frame([new SessionClient(1, ClientName.None, null, tooMany)]);
+
+        Assert.Equal([2], ClientFiles.Parse([.. invalid, .. Records(2)]).Select(c => c.Session));
+    }
+
+    private static byte[] Records(params long[] sessions) =>
+        ClientFiles.Frame(sessions.Select(s => SessionClient.Of(s, new("app", "host", 1, "1"), Credentials.None)));
 }

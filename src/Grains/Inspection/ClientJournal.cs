@@ -21,6 +21,7 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
     private const int FileBytes = 256 * 1024;
     private const long MaxBytes = 256 * 1024 * 1024;
     private const int MaxPending = 50_000;
+    private const int MaxCopiedBytes = 16 * 1024 * 1024;
     private const int RecordsPerCall = 1_000;
 
     // In ms. Each batch calls all servers, so batches are rare while many clients connect.
@@ -32,35 +33,50 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
     private readonly ClientFiles _files = new(context.Directory);
     private readonly Lock _disk = new();
     private readonly Lock _gate = new();
-    private readonly Lock _index = new();
     private readonly TaskCompletionSource _closing = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    // The newest record of each session of the current file. Encoded, it takes a quarter of the memory.
-    private readonly Dictionary<long, byte[]> _latest = [];
-    private List<(SessionClient Client, bool IsOwn)> _pending = [];
+    // The frames of the current file. Queries are rare, so they search these, and a session costs no index entry.
+    private readonly List<byte[]> _current = [];
+    private readonly List<SessionClient> _own = [];
+    private readonly List<byte[]> _copies = [];
+    private long _copiedBytes;
     private Task? _writing;
     private volatile bool _isLoaded;
     private bool _hasFailed;
     private long _bytesUntilRoll = FileBytes;
 
-    /// <summary>Queues a record of this server, or a copy from another one. Never blocks.</summary>
-    public void Add(SessionClient client, bool isOwn)
+    /// <summary>Queues a record of this server. Never blocks.</summary>
+    public void Add(SessionClient client)
     {
         lock (_gate)
         {
-            if (!_closing.Task.IsCompleted && _pending.Count < MaxPending)
+            if (_own.Count < MaxPending && TryBeginWriting())
             {
-                _pending.Add((client, isOwn));
-                _writing ??= BackgroundScheduler.Names.CallAsync(WriteAsync).Unwrap();
+                _own.Add(client);
+            }
+        }
+    }
+
+    /// <summary>Queues the framed records of another server. Never blocks.</summary>
+    public void AddCopies(byte[] frames)
+    {
+        lock (_gate)
+        {
+            if (frames.Length > 0 && _copiedBytes + frames.Length <= MaxCopiedBytes && TryBeginWriting())
+            {
+                _copies.Add(frames);
+                _copiedBytes += frames.Length;
             }
         }
     }
 
     /// <summary>Gives sessions without a connected client their last known one. May read the disk.</summary>
-    public IEnumerable<SessionDetails> Complete(IEnumerable<SessionDetails> sessions)
+    public IEnumerable<SessionDetails> Complete(IReadOnlyCollection<SessionDetails> sessions)
     {
         Load();
-        return sessions.Select(s => s.Client is null ? s with { Client = FindLatest(s.Id) } : s);
+        var unnamed = sessions.Where(s => s.Client is null).Select(s => s.Id).ToHashSet();
+        var latest = FindLatest(ReadMemory(unnamed.Contains));
+        return sessions.Select(s => s.Client is null ? s with { Client = latest.GetValueOrDefault(s.Id) } : s);
     }
 
     /// <summary>Returns the client that each session had at a transaction, or null. Reads the disk.</summary>
@@ -68,15 +84,8 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
     {
         var found = new SessionClient?[sessions.Length];
         var places = Enumerable.Range(0, sessions.Length).ToLookup(i => sessions[i]);
-        SessionClient[] pending;
-        lock (_gate)
-        {
-            pending = [.. _pending.Select(p => p.Client)];
-        }
-
-        Consider(pending);
+        Consider(ReadMemory(places.Contains));
         UseDisk(() => Consider(_files.Read(zxids)));
-        Consider(places.Select(p => FindLatest(p.Key)).OfType<SessionClient>());
         return found;
 
         void Consider(IEnumerable<SessionClient> clients)
@@ -104,48 +113,71 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
         await writing.WaitAsync(DiskTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
+    private static Dictionary<long, SessionClient> FindLatest(IEnumerable<SessionClient> clients)
+    {
+        var latest = new Dictionary<long, SessionClient>();
+        foreach (var client in clients)
+        {
+            if (latest.GetValueOrDefault(client.Session)?.Order.CompareTo(client.Order) is not > 0)
+            {
+                latest[client.Session] = client;
+            }
+        }
+
+        return latest;
+    }
+
+    private bool TryBeginWriting()
+    {
+        if (_closing.Task.IsCompleted)
+        {
+            return false;
+        }
+
+        _writing ??= BackgroundScheduler.Names.CallAsync(WriteAsync).Unwrap();
+        return true;
+    }
+
     private async Task WriteAsync()
     {
-        while (PeekPending() is { } batch)
+        while (PeekPending() is var (own, copies))
         {
-            var records = batch.ConvertAll(p => p.Client.Encode());
-            Send(records.Where((_, i) => batch[i].IsOwn));
+            var frames = own.Chunk(RecordsPerCall).Select(ClientFiles.Frame).ToList();
+            Send(frames);
+            frames.AddRange(copies);
             Load();
-            for (var i = 0; i < batch.Count; i++)
-            {
-                Remember(batch[i].Client, records[i]);
-            }
-
-            UseDisk(() => _files.Append(records));
             lock (_gate)
             {
-                // Until now, Find needed the records in the queue.
-                _pending = _pending[batch.Count..];
+                _own.RemoveRange(0, own.Length);
+                _copies.RemoveRange(0, copies.Length);
+                _copiedBytes -= copies.Sum(c => c.Length);
+                frames.ForEach(Remember);
             }
 
+            UseDisk(() => frames.ForEach(_files.Append));
             if (!_closing.Task.IsCompleted)
             {
                 await (Interlocked.Read(ref _bytesUntilRoll) < 0 ? RollAsync() : Task.CompletedTask);
-                await Task.WhenAny(_closing.Task, Task.Delay(Math.Min(MaxPause, (batch.Count + 1) * PausePerRecord)));
+                await Task.WhenAny(_closing.Task, Task.Delay(Math.Min(MaxPause, (own.Length + 1) * PausePerRecord)));
             }
         }
     }
 
-    private List<(SessionClient Client, bool IsOwn)>? PeekPending()
+    private (SessionClient[] Own, byte[][] Copies)? PeekPending()
     {
         lock (_gate)
         {
-            _writing = _pending.Count == 0 ? null : _writing;
-            return _pending.Count == 0 ? null : [.. _pending];
+            _writing = _own.Count + _copies.Count == 0 ? null : _writing;
+            return _writing is null ? null : (_own.ToArray(), _copies.ToArray());
         }
     }
 
-    private void Send(IEnumerable<byte[]> records)
+    private void Send(List<byte[]> frames)
     {
         var peers = context.Ensemble.Quorum.Members.Where(m => m.Role != MemberRole.Witness).Select(m => m.Id)
             .Except(context.Liveness.Features.Lacking(PeerFeature.Inspection))
             .Where(peer => peer != context.Self && context.Liveness.IsUp(peer));
-        foreach (var bytes in records.Chunk(RecordsPerCall).Select(ClientFiles.Frame))
+        foreach (var bytes in frames)
         {
             foreach (var peer in peers)
             {
@@ -168,23 +200,17 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
             return;
         }
 
+        // A record may arrive before this server has applied the creation of its session.
         var sessions = ids.ToHashSet();
-        byte[][] living;
-        lock (_index)
+        var living = ClientFiles.Frame(FindLatest(ReadMemory(static _ => true)).Values
+            .Where(client => sessions.Contains(client.Session) || client.Opened > applied.Value));
+        lock (_gate)
         {
-            foreach (var (session, record) in _latest)
-            {
-                // A record may arrive before this server has applied the creation of its session.
-                if (!sessions.Contains(session) && SessionClient.Decode(record).Opened <= applied.Value)
-                {
-                    _latest.Remove(session);
-                }
-            }
-
-            living = [.. _latest.Values];
+            _current.Clear();
+            _current.Add(living);
         }
 
-        Interlocked.Exchange(ref _bytesUntilRoll, Math.Max(FileBytes, living.Sum(r => (long)r.Length)));
+        Interlocked.Exchange(ref _bytesUntilRoll, Math.Max(FileBytes, living.Length));
         UseDisk(() =>
         {
             _files.Purge(replica.Storage?.Oldest ?? Zxid.Zero, context.Capacity.IsDiskShort ? 0 : MaxBytes);
@@ -192,23 +218,23 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
         });
     }
 
-    private SessionClient? FindLatest(long session)
+    /// <summary>Returns the records of the current file, and the queued ones.</summary>
+    private IEnumerable<SessionClient> ReadMemory(Func<long, bool> isWanted)
     {
-        lock (_index)
+        lock (_gate)
         {
-            return _latest.TryGetValue(session, out var record) ? SessionClient.Decode(record) : null;
+            byte[][] frames = [.. _current, .. _copies];
+            return frames.SelectMany(bytes => ClientFiles.Parse(bytes, isWanted))
+                .Concat(_own.ToArray().Where(client => isWanted(client.Session)));
         }
     }
 
-    private void Remember(SessionClient client, byte[] record)
+    private void Remember(byte[] frames)
     {
-        Interlocked.Add(ref _bytesUntilRoll, -record.Length);
-        lock (_index)
+        Interlocked.Add(ref _bytesUntilRoll, -frames.Length);
+        lock (_gate)
         {
-            if (FindLatest(client.Session)?.Order.CompareTo(client.Order) is not > 0)
-            {
-                _latest[client.Session] = record;
-            }
+            _current.Add(frames);
         }
     }
 
@@ -216,7 +242,7 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
     {
         if (!_isLoaded)
         {
-            UseDisk(() => _files.Read().ToList().ForEach(client => Remember(client, client.Encode())));
+            UseDisk(() => Remember(ClientFiles.Frame(_files.Read())));
             _isLoaded = true;
         }
     }
@@ -229,7 +255,7 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
             {
                 action();
             }
-            catch (Exception e) when (e is IOException or UnauthorizedAccessException or FormatException)
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
                 logger.Log(
                     _hasFailed ? LogLevel.Debug : LogLevel.Warning,

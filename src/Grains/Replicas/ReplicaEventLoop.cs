@@ -384,7 +384,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
                 Clients.NotifyWhenDrained(drained.Connection);
                 break;
             case ReplicaEffect.ClientIdentified identified:
-                Journal?.Add(identified.Client, isOwn: true);
+                Journal?.Add(identified.Client);
                 break;
             case ReplicaEffect.CloseConnection close:
                 Clients.Close(close.Connection, close.Reason, close.Cause);

@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Inspection;
@@ -142,7 +143,9 @@ public class InspectionTests
     {
         var name = new ClientName("a\e\n\u202e\ud800", new string('h', 1_000), -1, string.Empty);
         var who = Credentials.None.Authenticate("digest", "ann, super:password"u8, null)!;
-        var client = SessionClient.Decode(SessionClient.Of(1, name, who).Encode());
+        var record = new ArrayBufferWriter<byte>();
+        SessionClient.Of(1, name, who).Encode(record);
+        var client = SessionClient.Decode(record.WrittenSpan);
         Assert.Equal(("a???\ufffd", 64), (client.Claimed.Application, client.Claimed.Host!.Length));
         Assert.Equal((name, "digest:ann??super"), (client.Claimed, Assert.Single(client.Identities)));
     }

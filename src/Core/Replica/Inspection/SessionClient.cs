@@ -61,6 +61,9 @@ public sealed record SessionClient(
         return new(session, name, address, credentials.IsSuper ? [.. kept, AuthSchemes.Super] : [.. kept]);
     }
 
+    /// <summary>Decodes only the session of a record.</summary>
+    public static long DecodeSession(ReadOnlySpan<byte> bytes) => new CompactReader(bytes).Fixed64("session");
+
     /// <summary>Decodes a record. Further bytes belong to a later version.</summary>
     /// <exception cref="FormatException">The bytes are not a record.</exception>
     public static SessionClient Decode(ReadOnlySpan<byte> bytes)
@@ -84,9 +87,8 @@ public sealed record SessionClient(
     }
 
     /// <summary>Encodes the record, in less than 8 KiB.</summary>
-    public byte[] Encode()
+    public void Encode(IBufferWriter<byte> output)
     {
-        var output = new ArrayBufferWriter<byte>(128);
         var writer = new CompactWriter(output);
         writer.Fixed64(Session);
         writer.Signed(Opened);
@@ -97,8 +99,10 @@ public sealed record SessionClient(
         writer.Text(Claimed.Version ?? string.Empty);
         writer.Text(Address ?? string.Empty);
         writer.Unsigned((uint)Identities.Length);
-        Array.ForEach(Identities, writer.Text);
-        return output.WrittenSpan.ToArray();
+        foreach (var identity in Identities)
+        {
+            writer.Text(identity);
+        }
     }
 }
 
