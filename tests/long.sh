@@ -1,5 +1,6 @@
 # Sourced by ./check --long. Each part runs alone, and builds what it needs.
-parts=(tests portable browser samples clickhouse tutorial regions packages seeds combined client broken faults bench)
+parts=(tests moves portable browser samples clickhouse tutorial regions packages
+  seeds combined client broken faults bench)
 
 # run_long [MINUTES] [PART...]: runs the parts, and prints the result and the time of each.
 run_long() {
@@ -33,7 +34,6 @@ needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part n
 # All tests at full depth. This version must replace servers of the last release, and open the data of the first.
 long_tests() {
   local release program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
-  needs patroni
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
   for release in a5b30a88 4f6844a; do
     mkdir "$earlier/$release"
@@ -42,6 +42,13 @@ long_tests() {
   done
   export GRAINKEEPER_EARLIER=$earlier/a5b30a88/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
   CheckTrimming=true ./test
+}
+
+# Moves from ZooKeeper and back. Beside other tests, ZooKeeper starts too slowly for the limits on clients' pauses.
+long_moves() {
+  needs patroni
+  built Orleans.sln
+  dotnet test tests/RealClients.Tests -c Release --no-build --filter Part=moves --logger 'console;verbosity=detailed'
 }
 
 # The code for Windows and macOS.

@@ -32,7 +32,7 @@ build() {
 run_project() {
   local kind=$1 name=$2 from=$SECONDS log=$results/$2.log status TIMEFORMAT='%U %S' worked
   local depth=(--filter 'Depth!=Long')
-  [ "${GRAINKEEPER_LONG:-}" != 1 ] || depth=()
+  [ "${GRAINKEEPER_LONG:-}" != 1 ] || depth=(--filter 'Part!=moves')
   { time { (
     if [ "$kind" = computes ]; then
       # With a still lower priority, other programs on the machine would starve these tests.

@@ -22,6 +22,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
     public void Dispose() => _directory.Dispose();
 
     [Theory]
+    [Trait("Part", "moves")]
     [MemberData(nameof(Moves))]
     public async Task Clients_keep_locks_and_writes_in_moves_from_ZooKeeper_and_back(int moves, int nodes, bool withReconfig)
     {
