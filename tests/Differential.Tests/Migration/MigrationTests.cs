@@ -77,14 +77,15 @@ public sealed class MigrationTests : IDisposable
 
         // Clients see a child version that counts two changes for each child created, minus the number of existing children. Without the ephemeral children it is therefore larger by their number.
         var parent = nodes["/eph"];
-        nodes["/eph"] = parent with { Stat = parent.Stat with { NumChildren = 0, CVersion = parent.Stat.CVersion + (isCopied ? 0 : Ephemerals) } };
+        nodes["/eph"] = parent with
+        {
+            Stat = parent.Stat with { NumChildren = 0, CVersion = parent.Stat.CVersion + Ephemerals },
+        };
         if (isCopied)
         {
-            foreach (var (path, node) in nodes.ToList())
-            {
-                // ZooKeeper has not counted /zookeeper, the first child of the root.
-                nodes[path] = node with { Stat = node.Stat with { CVersion = (2 * (node.Stat.CVersion + (path == "/" ? 1 : 0))) - node.Stat.NumChildren } };
-            }
+            // ZooKeeper has not counted /zookeeper, the first child of the root.
+            var root = nodes["/"];
+            nodes["/"] = root with { Stat = root.Stat with { CVersion = root.Stat.CVersion + 1 } };
         }
 
         string[] snapshots = [];
