@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.Reflection;
 using System.Transactions;
 using GrainKeeper.Client.Transactions;
@@ -67,6 +68,43 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
         NpgsqlConnection.ClearAllPools();
         output.WriteLine($"{way}: {programs.Count(p => p.IsCommitted == true)} of {Seeds} committed");
         Assert.Contains(programs, p => p.IsFaultless);
+    }
+
+    [Fact]
+    public async Task Connection_that_is_closed_while_an_abort_ends_its_session_frees_its_place_in_the_pool()
+    {
+        var text = $"{shop.Orders.ConnectionString};Application Name={Guid.NewGuid()};Maximum Pool Size=1";
+        await using var connection = new NpgsqlConnection(text);
+        using (Bystanders.Scope(TransactionScopeOption.Required))
+        {
+            await workers.Client.Transactions.EnlistScopeAsync([connection]);
+            await connection.OpenAsync();
+            await ShopDatabases.RunAsync(connection, "SELECT 1");
+            var (aborting, wasClosed) = (Thread.CurrentThread, false);
+            using var listener = new ActivityListener
+            {
+                ShouldListenTo = source => source.Name == "Npgsql",
+                Sample = (ref options) =>
+                {
+                    if (options.Name == "COPY FROM" && Thread.CurrentThread == aborting)
+                    {
+                        connection.Close();
+                        wasClosed = true;
+                    }
+
+                    return ActivitySamplingResult.None;
+                },
+            };
+            ActivitySource.AddActivityListener(listener);
+
+            Transaction.Current!.Rollback();
+
+            Assert.True(wasClosed);
+        }
+
+        await connection.OpenAsync();
+        await ShopDatabases.RunAsync(connection, "SELECT 1");
+        NpgsqlConnection.ClearPool(connection);
     }
 
     [Fact]

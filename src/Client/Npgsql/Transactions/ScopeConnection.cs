@@ -17,6 +17,8 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     /// <summary>How long an abort waits for a running statement before it cancels it.</summary>
     public static readonly TimeSpan CancelDelay = TimeSpan.FromMilliseconds(50);
 
+    private const string SessionEnded = "the transaction of this scope has aborted, and its session has ended";
+
     // How long it waits in total for a reader and for a statement. This delays the timeouts of other scopes.
     private static readonly TimeSpan ReaderLimit = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan StatementLimit = TimeSpan.FromSeconds(5);
@@ -126,10 +128,16 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         {
             // With a cancelled token, Npgsql neither connects nor waits for the pool.
             var successor = (NpgsqlConnection)_template.Clone();
+            successor.StateChange += RefuseEndedSession;
             Transaction.Current = scope;
             var opening = successor.OpenAsync(new CancellationToken(canceled: true));
             Transaction.Current = null;
-            if (opening.Exception is not null || !opening.IsCompletedSuccessfully)
+            if (opening.Exception?.InnerException is TransactionAbortedException { Message: SessionEnded })
+            {
+                continue;
+            }
+
+            if (!opening.IsCompletedSuccessfully)
             {
                 return;
             }
@@ -238,11 +246,23 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
         }
     }
 
+    // If the program closes a connection while an abort ends its session, the pool keeps that session for the scope.
+    // Npgsql never returns it once another connection has received it, unless that Open fails.
+    private static void RefuseEndedSession(object sender, StateChangeEventArgs change)
+    {
+        if (change.CurrentState == ConnectionState.Open
+            && sender is NpgsqlConnection { FullState: ConnectionState.Broken })
+        {
+            throw new TransactionAbortedException(SessionEnded);
+        }
+    }
+
     // An exception makes Open fail and returns the session to the pool, so it is only thrown for a session that no
     // transaction uses.
     private void Observe(object sender, StateChangeEventArgs change)
     {
         _isEnlisted = false;
+        RefuseEndedSession(sender, change);
         if (change.CurrentState != ConnectionState.Open)
         {
             // With a limit, because Npgsql holds a lock of its own if the session has failed.
