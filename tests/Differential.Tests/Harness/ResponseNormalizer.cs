@@ -8,6 +8,7 @@ namespace GrainKeeper.Differential.Tests.Harness;
 internal static class ResponseNormalizer
 {
     private const long LongestClockStep = 600_000;
+    private static readonly long Begun = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
 
     public static string Event(byte[] frame)
     {
@@ -128,8 +129,11 @@ internal static class ResponseNormalizer
         text.Append(CultureInfo.InvariantCulture, $" length={reader.Int()} children={reader.Int()} pzxid={comparedServer.Zxid(reader.Long())})");
     }
 
+    // A node keeps its time from an earlier seed, however long the run takes.
     private static string Time(long time) =>
-        time == 0 ? "0" : Math.Abs(DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - time) < LongestClockStep ? "now" : time.ToString(CultureInfo.InvariantCulture);
+        time > Begun - LongestClockStep && time < DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + LongestClockStep
+            ? "now"
+            : time.ToString(CultureInfo.InvariantCulture);
 
     /// <summary>Sorts lists of children, because they come from hash sets and their order is not part of the contract.</summary>
     private static void Unordered(StringBuilder text, RecordReader reader) =>
