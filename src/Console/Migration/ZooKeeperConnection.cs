@@ -19,6 +19,7 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
     private readonly FrameReader _input;
     private readonly ArrayBufferWriter<byte> _output = new(4_096);
     private ReadOnlyMemory<byte> _unread;
+    private Task _sending = Task.CompletedTask;
     private int _xid;
 
     private ZooKeeperConnection(TcpClient socket, ServerEndpoint server)
@@ -125,11 +126,18 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
         writer.WriteBuffer(frame.WrittenSpan);
     }
 
-    /// <summary>Sends the requests that were added. An answer to each must be read.</summary>
+    /// <summary>Begins to send the requests that were added. An answer to each must be read.</summary>
     internal async Task SendAsync(CancellationToken token)
     {
-        await _socket.GetStream().WriteAsync(_output.WrittenMemory, token);
+        await _sending.WaitAsync(token);
+        _sending = _socket.GetStream().WriteAsync(_output.WrittenSpan.ToArray(), token).AsTask();
         _output.ResetWrittenCount();
+
+        // A server may read no further requests until the caller has read its answers.
+        if (_sending.IsCompleted)
+        {
+            await _sending;
+        }
     }
 
     /// <summary>Reads the next answer.</summary>
