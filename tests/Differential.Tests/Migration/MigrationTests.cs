@@ -81,12 +81,6 @@ public sealed class MigrationTests : IDisposable
         {
             Stat = parent.Stat with { NumChildren = 0, CVersion = parent.Stat.CVersion + Ephemerals },
         };
-        if (isCopied)
-        {
-            // ZooKeeper has not counted /zookeeper, the first child of the root.
-            var root = nodes["/"];
-            nodes["/"] = root with { Stat = root.Stat with { CVersion = root.Stat.CVersion + 1 } };
-        }
 
         string[] snapshots = [];
         await Eventually.Is(
