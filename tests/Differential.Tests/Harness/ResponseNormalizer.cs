@@ -123,17 +123,22 @@ internal static class ResponseNormalizer
     /// <summary>Writes a stat. Times differ between the servers, but both must be current.</summary>
     private static void Stat(StringBuilder text, ComparedServer comparedServer, RecordReader reader)
     {
-        text.Append(CultureInfo.InvariantCulture, $" stat(czxid={comparedServer.Zxid(reader.Long())} mzxid={comparedServer.Zxid(reader.Long())}");
-        text.Append(CultureInfo.InvariantCulture, $" ctime={Time(reader.Long())} mtime={Time(reader.Long())}");
+        var (czxid, mzxid) = (comparedServer.Zxid(reader.Long()), comparedServer.Zxid(reader.Long()));
+        var (ctime, mtime) = (Time(reader.Long(), czxid), Time(reader.Long(), mzxid));
+        text.Append(CultureInfo.InvariantCulture, $" stat(czxid={czxid} mzxid={mzxid} ctime={ctime} mtime={mtime}");
         text.Append(CultureInfo.InvariantCulture, $" version={reader.Int()} cversion={reader.Int()} aversion={reader.Int()} owner={comparedServer.Session(reader.Long())}");
         text.Append(CultureInfo.InvariantCulture, $" length={reader.Int()} children={reader.Int()} pzxid={comparedServer.Zxid(reader.Long())})");
     }
 
     // A node keeps its time from an earlier seed, however long the run takes.
-    private static string Time(long time) =>
-        time > Begun - LongestClockStep && time < DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + LongestClockStep
+    private static string Time(long time, string zxid)
+    {
+        var now = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+        var earliest = zxid == "old" ? Begun : now;
+        return time > earliest - LongestClockStep && time < now + LongestClockStep
             ? "now"
             : time.ToString(CultureInfo.InvariantCulture);
+    }
 
     /// <summary>Sorts lists of children, because they come from hash sets and their order is not part of the contract.</summary>
     private static void Unordered(StringBuilder text, RecordReader reader) =>
