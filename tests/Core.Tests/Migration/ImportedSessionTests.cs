@@ -1,7 +1,10 @@
 using System.Buffers;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
@@ -42,6 +45,22 @@ public sealed class ImportedSessionTests
         Replay(state, 3, TestTransactions.Create(state.Tree, "/b", kind: NodeKind.Ephemeral, lifetime: Imported));
         Replay(state, 4, TestTransactions.Make(OpCode.CloseSession, w => w.CloseSession(0), Imported, cxid: TxnHeader.ImportedCxid));
         Assert.Equal((0, 0), (state.Tree.EphemeralCount, state.Sessions.Count));
+    }
+
+    [Theory]
+    [InlineData(Imported, TxnHeader.ImportedCxid, true)]
+    [InlineData(Own, 0, false)]
+    public void Only_an_imported_session_keeps_a_password_that_ZooKeeper_accepts(long id, int cxid, bool keeps)
+    {
+        var state = new ReplicaState();
+        Replay(state, 1, TestTransactions.Make(OpCode.CreateSession, w => w.CreateSession(4_000), id, cxid: cxid));
+        var options = new ReplicaOptions { Secret = "0123456789abcdef"u8.ToArray() };
+        var password = new byte[16];
+
+        new SessionPasswordPolicy(options, state).Derive(id, password);
+
+        Assert.Equal(keeps, ZooKeeperSessionPassword.Matches(id, password));
+        Assert.True(new SessionPasswordPolicy(options, Copy(state)).Accepts(id, password));
     }
 
     private static void Replay(ReplicaState state, uint counter, byte[] payload) => state.Replay(new Txn(Zxid.Of(new Epoch(1), counter), TxnKind.Application, payload));

@@ -74,6 +74,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
             }
 
             Assert.True(nodes == 0 || pause < LongestPause, $"the clients could not write for {pause} ms");
+            await clients.CheckSessionsAsync();
             if (!withReconfig)
             {
                 await move.GkAsync("migrate", "back");
@@ -83,6 +84,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
 
             await move.GoBackAsync();
             output.WriteLine($"way back {number}: longest pause {await clients.WaitForWritesAsync()} ms");
+            await clients.CheckSessionsAsync();
         }
 
         await clients.CheckAsync();

@@ -35,6 +35,9 @@ internal sealed class MovingClients : IDisposable
         return longest;
     }
 
+    /// <summary>Checks that no client has lost its session, and opens one more at the present ensemble.</summary>
+    public Task CheckSessionsAsync() => AskAsync("sessions");
+
     /// <summary>Ends the writes, and checks that the clients have noticed nothing but a pause.</summary>
     public async Task CheckAsync()
     {
@@ -45,9 +48,9 @@ internal sealed class MovingClients : IDisposable
     public void Dispose() => _process.Dispose();
 
     /// <summary>Asks for the number of writes, and the longest pause since the last question.</summary>
-    private async Task<(int Written, int Pause)> AskAsync()
+    private async Task<(int Written, int Pause)> AskAsync(string command = "report")
     {
-        await _process.WriteLineAsync("report");
+        await _process.WriteLineAsync(command);
         (var line, _next) = await _process.WaitForLineAsync(l => l.StartsWith("written ", StringComparison.Ordinal), StepTimeout, _next);
         Assert.False(line.Contains("FAILED", StringComparison.Ordinal), line);
         var words = line.Split(' ');

@@ -5,6 +5,7 @@
 A holder keeps a lock, for which a contender waits. A writer counts: each number is written in a transaction, together with a
 node of its own. If the writer loses its connection, it reads what has become of the transaction. After the line "stop" on
 standard input, the program checks everything and prints "ok" and its figures, or "FAILED" with the reason.
+The line "sessions" checks all sessions, and opens another one.
 """
 import logging
 import os
@@ -113,6 +114,18 @@ class Moving:
             time.sleep(0.01)
         return client.client_id and client.client_id[0]
 
+    def check_sessions(self):
+        """Also replaces the fourth client, so that each move includes a session that the present ensemble created."""
+        for number, client in enumerate(self.clients):
+            client.retry(client.exists, ROOT)
+            if self.session_of(client) != self.sessions[number]:
+                self.fail('client %d has lost its session' % number)
+        for client in self.clients[3:]:
+            client.stop()
+        newest = self.connect()
+        newest.retry(newest.exists, ROOT)
+        self.clients[3:], self.sessions[3:] = [newest], [self.session_of(newest)]
+
     def check(self):
         self.stopping.set()
         self.threads[1].join(60)
@@ -148,6 +161,8 @@ def main():
     for line in sys.stdin:
         if line.strip() == 'stop':
             break
+        if line.strip() == 'sessions':
+            moving.guard(moving.check_sessions)
         # The writer may report a longer pause while this is printed.
         pause, moving.pause = moving.pause, 0.0
         print('written %d longest pause %.0f ms%s' % (moving.written, pause * 1000, ' FAILED ' + moving.problem if moving.problem else ''), flush=True)
