@@ -40,6 +40,9 @@ public sealed class FailoverTests
     [InlineData(456)]
     public void Leader_without_followers_joins_the_established_one(long seed) => FailoverSimulation.RunTwice(seed);
 
+    [Fact]
+    public void Held_linearizable_read_is_confirmed_by_the_new_leader() => FailoverSimulation.RunTwice(68);
+
     private static void ForEachSeed(Action<long> run)
     {
         var failures = Enumerable.Range(1, _seeds).Select(seed => (seed, error: Record.Exception(() => run(seed))))

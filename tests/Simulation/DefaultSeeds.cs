@@ -23,7 +23,7 @@ public static class DefaultSeeds
     public const int Commit = 2_000;
 
     /// <summary>The .NET client with its recipes.</summary>
-    public const int Client = 80;
+    public const int Client = 160;
 
     /// <summary>Migrations from ZooKeeper.</summary>
     public const int Migration = 80;

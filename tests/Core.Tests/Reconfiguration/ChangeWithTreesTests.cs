@@ -85,7 +85,18 @@ public class ChangeWithTreesTests
     [InlineData(false)]
     public void Server_that_has_missed_two_changes_cannot_lead(bool reportsOrigins)
     {
-        _tree = reportsOrigins ? _tree : ServerChanges.Start(ServerChanges.Options with { Tree = "t", Zab = new() });
+        if (!reportsOrigins)
+        {
+            foreach (var server in _tree.Servers)
+            {
+                _tree.Kill(server);
+                server.Options = _tree.Options with { Zab = TestOptions.Version030 };
+                server.Restart();
+            }
+
+            Assert.True(_tree.TryElect(1, 2, 3, 4, 5));
+        }
+
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
         Adopt(2, 3, 4, 5);
         Assert.True(_tree.TryElect(3, 1, 2, 4, 5));
