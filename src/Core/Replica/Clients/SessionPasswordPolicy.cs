@@ -27,8 +27,8 @@ internal sealed class SessionPasswordPolicy(ReplicaOptions options, ReplicaState
     /// <summary>Writes the password for a client.</summary>
     public void Derive(long sessionId, Span<byte> password)
     {
-        // ZooKeeper's leader still answers clients for a moment after the switch. It would tell a client with another
-        // password that its session has expired.
+        // ZooKeeper's leader still answers clients for a moment after the switch. It would report a session with
+        // another password as expired.
         var keepsPassword = state.Sessions.IsImported(sessionId) && !state.IssuesPairPasswords;
         if (keepsPassword || Current == ZooKeeperPasswordUse.Issued)
         {
