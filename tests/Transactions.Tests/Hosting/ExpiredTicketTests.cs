@@ -11,20 +11,18 @@ public sealed class ExpiredTicketTests
     [InlineData(true)]
     public async Task Expired_3PC_ticket_is_refused_after_a_late_inquiry_has_created_a_coordinator_without_records(bool isReadingRecords)
     {
-        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { CallTimeout = 200, Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 500 } });
+        await using var rig = new TransactionHostHarness();
         var (id, request) = (await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.ThreePhase, ("a", -30), ("b", 30)));
         var until = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() + (rig.Options.Commit.Retention / 2);
         Assert.Equal(TransactionStatus.Committed, (await rig.Home.Submissions.SubmitAsync(id, request, 20_000, until)).Status);
-        await Eventually.Is(() => rig.Home.RoleCount + rig["a"].RoleCount + rig["b"].RoleCount == 0, () => "the transaction is still remembered");
+        await rig.SkipUntilForgottenAsync();
         var inquiry = new TransactionEnvelope(id, TransactionRole.Of(new ParticipantId("account.a")), TransactionRole.Coordinator, new TransactionMessage.Inquiry(request.Descriptor));
-        TransactionAnswer? answer = null;
 
-        // On a busy machine the host may forget the new coordinator before the submission arrives. Then it does not know the id.
-        await Eventually.Is(async () => (answer = await InquireAndSubmitAsync()).Status != TransactionStatus.Unknown, () => $"{answer}");
+        var answer = await InquireAndSubmitAsync();
 
         Assert.Equal(
             (TransactionStatus.Refused, $"it is too late to submit {id}, because its outcome may have been forgotten: query its outcome, or start another transaction"),
-            (answer!.Status, answer.Reason));
+            (answer.Status, answer.Reason));
         Assert.Equal([70, 130, 100], TransactionHostHarness.Accounts.Select(a => rig.Account(a).Balance));
 
         async Task<TransactionAnswer> InquireAndSubmitAsync()

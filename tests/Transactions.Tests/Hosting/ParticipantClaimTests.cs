@@ -37,12 +37,11 @@ public sealed class ParticipantClaimTests
     [Fact]
     public async Task Claim_of_a_participant_is_replaced_at_the_limit_after_its_last_transaction_was_forgotten()
     {
-        await using var rig = new TransactionHostHarness(
-            TransactionHostHarness.LongTimeouts with { MaxParties = 16, CallTimeout = 200, Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 500 } });
+        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { MaxParties = 16 });
         var participants = rig["a"].Participants;
         var answer = await rig.Home.Submissions.SubmitAsync(await rig.AllotAsync(), TransactionHostHarness.Request(CommitProtocol.TwoPhase, ("a", -30), ("b", 30)), 20_000);
         Assert.Equal(TransactionStatus.Committed, answer.Status);
-        await Eventually.Is(() => rig["a"].RoleCount == 0, () => "the transaction is still remembered");
+        await rig.SkipUntilForgottenAsync();
         Assert.Equal(TransactionStatus.Done, (await participants.ClaimAsync(A, Guid.NewGuid(), fresh: true, [])).Status);
 
         for (var order = 0; order < rig.Options.MaxParties; order++)

@@ -199,6 +199,20 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
         }
     }
 
+    /// <summary>Waits for the participants, and then advances all clocks until no role or record is left.</summary>
+    public async Task SkipUntilForgottenAsync()
+    {
+        await WaitUntilIdleAsync();
+        await Eventually.Is(IsForgottenAsync, () => "a transaction is still remembered");
+
+        async Task<bool> IsForgottenAsync()
+        {
+            await Task.WhenAll(_hosts.Values.Select(host => host.SkipAsync(Options.Commit.Retention / 10)));
+            var roles = await Task.WhenAll(_hosts.Values.Select(host => host.InvokeAsync(() => host.RoleCount)));
+            return roles.Sum() == 0 && _logs.Values.All(log => log.Entries.Count == 0);
+        }
+    }
+
     public async Task<string> DescribeAsync()
     {
         var lines = new List<TransactionLine>();

@@ -414,32 +414,25 @@ public sealed class TransactionHostTests
     [InlineData(CommitProtocol.PaxosCommit)]
     public async Task Coordinator_that_has_stopped_its_recovery_does_not_report_a_forgotten_commit_as_aborted(CommitProtocol protocol)
     {
-        await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { CallTimeout = 200, Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 3_000 } });
+        await using var rig = new TransactionHostHarness();
         var (id, request) = (await rig.AllotAsync(), TransactionHostHarness.Request(protocol, ("a", -30), ("b", 30)));
         Assert.Equal(TransactionStatus.Committed, (await rig.RunAsync(id, request)).Status);
-        string[] hosts = ["home", "a", "b", "acceptor 1", "acceptor 2", "acceptor 3"];
-        await Eventually.Is(() => hosts.All(name => rig[name].RoleCount == 0), () => "the transaction is still remembered");
+        await rig.SkipUntilForgottenAsync();
         rig.DropsMessage = _ => true;
         rig.Replace("home");
+        await rig.Home.Submissions.SubmitAsync(id, request, 0);
         await Eventually.Is(HasStoppedAsync, () => "the coordinator does not stop");
         rig.DropsMessage = null;
 
         var answer = await rig.RunAsync(id, request);
 
-        Assert.Equal(TransactionStatus.Refused, answer.Status);
-        await Eventually.Is(() => rig.Home.RoleCount == 0, () => "the coordinator is not forgotten");
+        Assert.Equal((TransactionStatus.Refused, 1), (answer.Status, rig.Home.RoleCount));
+        await rig.SkipUntilForgottenAsync();
 
-        // The old host removes a role before its records, so the new one may remember the commit for a while.
         async Task<bool> HasStoppedAsync()
         {
-            var lines = await rig.Home.ShowAsync(id);
-            var hasStopped = lines.Any(line => line.What.Contains("stops:", StringComparison.Ordinal));
-            if (!hasStopped && rig.Home.RoleCount == 0)
-            {
-                await rig.Home.Submissions.SubmitAsync(id, request, 0);
-            }
-
-            return hasStopped;
+            await rig.Home.SkipAsync(rig.Options.Commit.Retention / 10);
+            return (await rig.Home.ShowAsync(id)).Any(line => line.What.Contains("stops:", StringComparison.Ordinal));
         }
     }
 
