@@ -79,10 +79,14 @@ internal sealed record MigrationProgress(IReadOnlyList<(ServerDescription Server
         MigrationProgress? progress = null;
         while (true)
         {
+            var isReached = false;
             try
             {
                 progress = await read();
-                if (condition(progress))
+                isReached = condition(progress);
+
+                // A server may not answer while it applies the transactions that have arrived during its copy.
+                if (isReached && !progress.Servers.Any(s => s.Status is null && copied.ContainsKey(s.Server.Id)))
                 {
                     return (progress, true);
                 }
@@ -106,7 +110,7 @@ internal sealed record MigrationProgress(IReadOnlyList<(ServerDescription Server
             }
             else if (Stopwatch.GetElapsedTime(last) > timeout)
             {
-                return (progress, false);
+                return (progress, isReached);
             }
 
             if (terminal.ErrorIsScreen && Stopwatch.GetElapsedTime(shown) > TimeSpan.FromSeconds(5))

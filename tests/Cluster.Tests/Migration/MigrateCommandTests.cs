@@ -214,6 +214,33 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
         Assert.True((await WaitAsync(ReadAsync, TimeSpan.FromMilliseconds(1), isCopying: true)).IsReached);
     }
 
+    [Theory]
+    [InlineData(4, 60_000, 3)]
+    [InlineData(int.MaxValue, 1, 2)]
+    public async Task Wait_for_the_first_copy_includes_a_server_that_stops_answering_until_the_timeout(
+        int answersAgainAt, int timeout, int followers)
+    {
+        var polls = 0;
+
+        var (progress, isReached) = await WaitAsync(ReadAsync, TimeSpan.FromMilliseconds(timeout), isCopying: true);
+
+        Assert.True(isReached);
+        Assert.Equal(Enumerable.Repeat(MigrationState.Following, followers), progress.Answers.Select(s => s.State));
+
+        Task<MigrationProgress> ReadAsync()
+        {
+            var state = ++polls == 1 ? MigrationState.Copying : MigrationState.Following;
+            var status = new MigrationStatus { Votes = true, State = state, Nodes = 1 };
+            var isSilent = polls > 1 && polls < answersAgainAt;
+            return Task.FromResult(new MigrationProgress(
+            [
+                (new(1, false), status with { Server = 1 }, null),
+                (new(2, false), status with { Server = 2 }, null),
+                (new(3, false), isSilent ? null : status with { Server = 3 }, isSilent ? "no answer" : null),
+            ]));
+        }
+    }
+
     [Fact]
     public async Task Nodes_that_ZooKeeper_does_not_show_are_no_difference_but_need_other_credentials()
     {
