@@ -67,6 +67,14 @@ public sealed class SeedTests(ITestOutputHelper output)
         Assert.True(result.Failure is null, result.Failure?.ToString());
     }
 
+    [Fact]
+    public void Streams_stay_in_order_when_the_connection_to_an_earlier_process_outlives_a_later_one() =>
+        Hold(first: 12224, count: 1, bare: true);
+
+    [Fact]
+    public void Witness_without_a_history_joins_once_an_epoch_lasts() =>
+        Hold(first: 1649, count: 1, bare: true, damage: true, witness: true);
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

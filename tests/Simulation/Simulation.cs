@@ -159,9 +159,13 @@ public sealed class Simulation
                 break;
             }
 
+            // Under writes, epochs with few zxids can end before a server without a history has joined.
+            var hasServed = _judges.Broadcast.Sequence.Count - committed > 10L * _profile.LastCounter;
+            _world.BareWorkload = !hasServed;
             RunUntil(_loop.Now + (100 * EventLoop.Millisecond));
         }
 
+        _world.BareWorkload = true;
         foreach (var server in site)
         {
             server.IsAway = false;

@@ -47,6 +47,9 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
     private int _lastNumber;
     private int _lastPeerNumber;
 
+    // A connection that is chosen again may still deliver frames of its earlier use, with the same stream numbers.
+    private bool _awaitsPeersBegin;
+
     /// <summary>The connection that carries the streams; null when none does.</summary>
     public object? Connection { get; private set; }
 
@@ -94,6 +97,10 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
         if (!choosesConnection && (process, choice).CompareTo(_last) > 0)
         {
             Connect(connection, process, choice, now, lost);
+        }
+        else if (Connection == connection && choice == _last.Choice)
+        {
+            _awaitsPeersBegin = false;
         }
     }
 
@@ -261,7 +268,7 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
     /// <exception cref="FormatException">The frame violates the protocol. The caller must close the connection.</exception>
     public MessageStream? Receive(object connection, StreamFrameType type, ReadOnlyMemory<byte> body, List<StreamEvent> events)
     {
-        if (Connection != connection)
+        if (Connection != connection || _awaitsPeersBegin)
         {
             return null;
         }
@@ -344,6 +351,7 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
 
         Connection = connection;
         _last = (process, choice);
+        _awaitsPeersBegin = choosesConnection;
         var begin = _control.GetSpan(NumberAt + sizeof(long));
         BinaryPrimitives.WriteUInt16BigEndian(begin, NumberAt - LengthBytes + sizeof(long));
         begin[LengthBytes] = (byte)StreamFrameType.Begin;

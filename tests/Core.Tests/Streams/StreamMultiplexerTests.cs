@@ -256,6 +256,25 @@ public sealed class StreamMultiplexerTests
     }
 
     [Fact]
+    public void Connection_that_is_chosen_again_delivers_no_messages_of_its_earlier_use()
+    {
+        var (pair, _) = Connected();
+        pair.Ends[0].Open("a", 1, "a");
+        var stream = pair.Ends[1].Open("a", 1, "a");
+        pair.DeliverAll();
+        pair.Send(stream, 1, from: 1);
+        pair.Transfer(1, bytes: 0);
+
+        pair.Ends[0].AddConnection("new", 2, pair.Now, []);
+        pair.Ends[0].RemoveConnection("new", pair.Now, []);
+        pair.DeliverAll();
+        pair.Send(stream, 2, from: 1);
+        pair.DeliverAll();
+
+        Assert.Equal([2], Values(pair));
+    }
+
+    [Fact]
     public void Choice_without_a_number_is_rejected()
     {
         var other = new StreamMultiplexer(new StreamLimits(), choosesConnection: false);
