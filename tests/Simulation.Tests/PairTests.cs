@@ -73,6 +73,9 @@ public sealed class PairTests(ITestOutputHelper output)
     public void Standby_is_not_promoted_between_a_full_copy_and_the_writes_during_it() => Hold(121_645);
 
     [Fact]
+    public void Standby_replaces_an_older_backup_after_it_has_finished_an_interrupted_copy() => Hold(4_123);
+
+    [Fact]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
         var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();

@@ -370,18 +370,40 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         Destroyed = (active.Name, had);
         world.Used |= Features.RestoredDisk;
         Loop.After(Second, () => StartAll(active));
+        ReplaceRestored(active, had, attempts: 5);
+    }
+
+    /// <summary>
+    /// Stops the restored ensemble, and promotes the other one. If that is refused, because the stop has interrupted a
+    /// full copy, the operator lets the copy finish, and tries again.
+    /// </summary>
+    private void ReplaceRestored(PairEnsemble restored, Zxid had, int attempts)
+    {
+        var before = _promotions.Count;
         Loop.After(9 * Second, () =>
         {
-            if (tree[world.IndexOf(active)].AcknowledgingLeader is { } leader)
+            if (world.Trees[1][world.IndexOf(restored)].AcknowledgingLeader is { } leader)
             {
-                throw new PropertyViolatedException("an older backup is not served", $"{leader.Name} serves after it was restored to {backup}, but the other ensemble has everything up to {had}");
+                throw new PropertyViolatedException(
+                    "an older backup is not served",
+                    $"{leader.Name} serves after its restore, but the other ensemble has everything up to {had}");
             }
 
-            StopAll(active);
+            StopAll(restored);
         });
-        Loop.After(10 * Second, () => Promote(active.Other, active, needsWord: true));
-        Loop.After(28 * Second, () => StartAll(active));
-        Loop.After(30 * Second, End);
+        Loop.After(10 * Second, () => Promote(restored.Other, restored, needsWord: true));
+        Loop.After(28 * Second, () => StartAll(restored));
+        Loop.After(30 * Second, () =>
+        {
+            if (_promotions.Count > before || attempts == 1)
+            {
+                End();
+                return;
+            }
+
+            Begin(40 * Second);
+            ReplaceRestored(restored, had, attempts - 1);
+        });
     }
 
     /// <summary>The operator promotes the standby although the active ensemble still serves clients. Both serve until they have contact.</summary>
