@@ -161,9 +161,12 @@ public enum LeaderProxyPhase
 /// <param name="VerifiedHash">That hash.</param>
 public sealed record LeaderProxyStatus(LeaderProxyPhase Phase, Zxid SourceZxid, int CopiedNodes, int Differences, Zxid VerifiedZxid, ulong VerifiedHash)
 {
-    /// <summary>The monotonic time in ms of the last ping from ZooKeeper's leader; 0 if there was none on this connection.</summary>
+    /// <summary>
+    /// The monotonic time in ms of the last ping from ZooKeeper's leader; 0 if there was none. It outlasts the
+    /// connection, because a server reconnects just before the switch, which is timed by the pings.
+    /// </summary>
     public long LastPing { get; init; }
 
-    /// <summary>The time between the last two pings in ms; 0 if unknown.</summary>
+    /// <summary>The time between the last two pings on one connection in ms; 0 if unknown.</summary>
     public long PingInterval { get; init; }
 }

@@ -69,6 +69,7 @@ public sealed class ZooKeeperLeaderProxy
     private int _chunks;
     private int _chunksReceived;
     private long _lastReceivedAt;
+    private bool _hasPing;
     private long _nextTick;
 
     /// <summary>Creates a proxy. The replica has no leader yet.</summary>
@@ -401,8 +402,9 @@ public sealed class ZooKeeperLeaderProxy
                 Status = Status with
                 {
                     LastPing = _lastReceivedAt,
-                    PingInterval = Status.LastPing > 0 ? _lastReceivedAt - Status.LastPing : 0,
+                    PingInterval = _hasPing ? _lastReceivedAt - Status.LastPing : Status.PingInterval,
                 };
+                _hasPing = true;
                 if (_isLeaderAcknowledged)
                 {
                     SendToSource(QuorumPacketType.Ping, packet.Zxid, default, effects);
@@ -846,7 +848,7 @@ public sealed class ZooKeeperLeaderProxy
         _reconfiguration = null;
         _isCopying = false;
         (_isLeaderAcknowledged, _durable) = (false, Zxid.Zero);
-        Status = Status with { LastPing = 0, PingInterval = 0 };
+        _hasPing = false;
         (_bytesInTransit, _chunks, _chunksReceived) = (0, 0, 0);
         (_committed, _commitSent) = (Zxid.Zero, Zxid.Zero);
     }

@@ -18,6 +18,7 @@ public sealed class InterruptedCopyTests
     private readonly ZooKeeperLeaderProxy _proxy = new(new LeaderProxyOptions { Self = new ServerId(1), SourceId = 200, NewServers = new HashSet<int> { 200 }, MaxBytesInTransit = 100 });
     private int _channel;
     private long _sequence;
+    private long _now = 1_000;
 
     public InterruptedCopyTests()
     {
@@ -58,6 +59,31 @@ public sealed class InterruptedCopyTests
             from send in effects.OfType<LeaderProxyEffect.Send>()
             select (BinaryPrimitives.ReadInt32BigEndian(send.Bytes.Span),
                 BinaryPrimitives.ReadInt64BigEndian(send.Bytes.Span[sizeof(int)..]));
+    }
+
+    [Fact]
+    public void Server_that_has_just_joined_knows_when_the_leader_pings()
+    {
+        Answer(new ZabMessage.AckNewLeader(new Zxid(Epoch + 3)));
+        Assert.Equal((2_000, 0), PingAt(2_000));
+        Assert.Equal((3_000, 1_000), PingAt(3_000));
+
+        Step(new LeaderProxyInput.RoleChanged(true));
+        Assert.Equal((FollowerInfo, Epoch + 3), Connect(5, new Zxid(Epoch + 3)));
+        Receive(13, Epoch + 3, []);
+        Receive(10, Epoch, "server.1=a:1:2:participant;3\nversion=0"u8.ToArray());
+        Assert.Equal((3_000, 1_000), (_proxy.Status.LastPing, _proxy.Status.PingInterval));
+
+        // One ping was missed between the connections.
+        Assert.Equal((5_000, 1_000), PingAt(5_000));
+        Assert.Equal((6_010, 1_010), PingAt(6_010));
+
+        (long Last, long Interval) PingAt(long time)
+        {
+            _now = time;
+            Receive(5, Epoch + 3, []);
+            return (_proxy.Status.LastPing, _proxy.Status.PingInterval);
+        }
     }
 
     [Fact]
@@ -171,7 +197,7 @@ public sealed class InterruptedCopyTests
     private List<Effect> Step(LeaderProxyInput input)
     {
         var effects = new List<Effect>();
-        _proxy.Step(input, new Now(1_000, 1_000), effects);
+        _proxy.Step(input, new Now(_now, _now), effects);
         return effects;
     }
 }

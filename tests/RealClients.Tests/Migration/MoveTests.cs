@@ -73,7 +73,9 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
                 await Assert.ThrowsAsync<TimeoutException>(() => move.ZooKeeper.StartAsync(1));
             }
 
-            Assert.True(nodes == 0 || pause < LongestPause, $"the clients could not write for {pause} ms");
+            Assert.True(
+                nodes == 0 || pause < LongestPause,
+                $"the clients could not write for {pause} ms\n{move.Ours.Output}\n{move.ZooKeeper.Log}");
             await clients.CheckSessionsAsync();
             if (!withReconfig)
             {

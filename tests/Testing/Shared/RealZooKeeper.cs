@@ -55,9 +55,13 @@ public sealed class RealZooKeeper : IDisposable
             log4j.appender.CONSOLE.layout=org.apache.log4j.PatternLayout
             log4j.appender.CONSOLE.layout.ConversionPattern=%d{ISO8601} - %-5p [%t:%C{1}] - %m%n
             """, token);
+
+        // By default, a large heap gets a young generation whose collection stops the server for seconds.
+        string[] generations = heap > 1_024 ? [$"-Xms{heap}m", "-Xmn64m"] : [];
         var process = ChildProcess.Start("java", [
             // The server runs only for seconds. It needs no flushes: even if its process is killed, the operating system still writes its data.
             $"-Xmx{heap}m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.forceSync=no", $"-Dzookeeper.log.dir={directory}", $"-Dlog4j.configuration=file:{directory}/log4j.properties",
+            .. generations,
             .. properties.Select(p => "-D" + p),
 
             // TLS needs the last two jars, and Debian's zookeeper.jar does not refer to them.
