@@ -38,10 +38,12 @@ internal sealed class Move : IAsyncDisposable
     public string FilteredHosts => $"{string.Join(',', _firewall.Select(f => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{f.Port}")))},{Ours.Hosts}";
 
     /// <summary>Starts both ensembles.</summary>
-    public static async Task<Move> StartAsync(TemporaryDirectory directory, ZooKeeperEnsemble zooKeeper, int servers, PeerSecurity? security)
+    public static async Task<Move> StartAsync(
+        TemporaryDirectory directory, ZooKeeperEnsemble zooKeeper, int servers, PeerSecurity? security, string setting)
     {
         var starting = zooKeeper.StartAsync();
-        var ours = await DevEnsemble.StartAsync(servers, directory.Below("ours"), [SuperDigest, .. security?.Settings ?? []]);
+        var ours = await DevEnsemble.StartAsync(
+            servers, directory.Below("ours"), [SuperDigest, setting, .. security?.Settings ?? []]);
         try
         {
             await starting;
@@ -137,6 +139,20 @@ internal sealed class Move : IAsyncDisposable
 
         ZooKeeper.Replace(Path.Combine(exports.Max().Directory, "version-2"));
         await ZooKeeper.StartAsync();
+    }
+
+    /// <summary>Copies ZooKeeper's nodes. Repeats that if a node changes meanwhile, as when sessions expire.</summary>
+    /// <returns>The report in JSON.</returns>
+    public async Task<string> CopyAsync(string target)
+    {
+        (int Code, string Output, string Error) result = (0, string.Empty, string.Empty);
+        await Eventually.Is(
+            async () => !(result = await RunAsync(["migrate", "copy", ZooKeeper.Hosts, target, "-o", "json"]))
+                .Error.Contains("was changed during the copy", StringComparison.Ordinal),
+            () => result.Error,
+            2 * StepTimeout);
+        Assert.True(result.Code == 0, result.Error);
+        return result.Output;
     }
 
     /// <summary>Starts servers of this product without data.</summary>

@@ -27,14 +27,22 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
     public async Task Clients_keep_locks_and_writes_in_moves_from_ZooKeeper_and_back(int moves, int nodes, bool withReconfig)
     {
         var security = withReconfig ? null : await PeerSecurity.CreateAsync(_directory.Below("certs"));
+
+        // The timeouts of Curator and Patroni must cover the way back, on which each server converts or loads the tree.
+        var (sessionTimeout, retryTimeout) = nodes > 0 ? (180, 180) : (40, withReconfig ? 10 : 30);
+        var limit = $"maxSessionTimeout={sessionTimeout * 1_000}";
         using var zooKeeper = new ZooKeeperEnsemble(
-            _directory.Below("zookeeper"), TestDepth.Of(1, 3), security is null ? null : ["standaloneEnabled=false", .. security.ZooKeeperSettings], security?.ZooKeeperProperties, heap: nodes > 0 ? 3_000 : 256);
+            _directory.Below("zookeeper"),
+            TestDepth.Of(1, 3),
+            [limit, "standaloneEnabled=false", .. security?.ZooKeeperSettings ?? ["reconfigEnabled=true"]],
+            security?.ZooKeeperProperties,
+            heap: nodes > 0 ? 3_000 : 256);
         if (nodes > 0)
         {
             zooKeeper.Replace(LargeTree.Write(_directory.Below("large"), nodes));
         }
 
-        await using var move = await Move.StartAsync(_directory, zooKeeper, TestDepth.Of(2, 3), security);
+        await using var move = await Move.StartAsync(_directory, zooKeeper, TestDepth.Of(2, 3), security, limit);
         await CheckAsync(move, withReconfig);
         await FollowAsync(move);
         if (TestDepth.IsLong)
@@ -47,7 +55,9 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
         var hosts = withReconfig ? move.Hosts : move.FilteredHosts;
         using var clients = await MovingClients.StartAsync(hosts);
         await ReadCopyAsync(move);
-        using var others = TestDepth.IsLong ? await OtherClients.StartAsync(hosts, nodes, WritesPerSecond, retryTimeout: withReconfig ? 10 : 30) : null;
+        using var others = TestDepth.IsLong
+            ? await OtherClients.StartAsync(hosts, nodes, WritesPerSecond, sessionTimeout, retryTimeout)
+            : null;
         for (var number = 1; number <= moves; number++)
         {
             if (number > 1)
@@ -130,7 +140,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
     /// <summary>Copies ZooKeeper's nodes through the client protocol, as is necessary for services that do not have ZooKeeper's data files.</summary>
     private async Task CopyAsync(Move move)
     {
-        var copied = JsonDocument.Parse(await move.GkAsync("migrate", "copy", move.ZooKeeper.Hosts, _directory.Below("copy"), "-o", "json")).RootElement;
+        var copied = JsonDocument.Parse(await move.CopyAsync(_directory.Below("copy"))).RootElement;
         var imported = await ChildProcess.RunAsync("dotnet", [DevEnsemble.ServerProgram, "import", "--from", _directory.Below("copy"), "--data", _directory.Below("imported"), "--id", "1"]);
         Assert.Contains($"Imported {copied.GetProperty("nodes").GetInt32()} nodes", imported, StringComparison.Ordinal);
     }

@@ -14,14 +14,16 @@ internal sealed class OtherClients : IDisposable
     /// <param name="hosts">The connect string.</param>
     /// <param name="nodes">The number of nodes to change all the time.</param>
     /// <param name="writes">The number of changes per second.</param>
+    /// <param name="sessionTimeout">The session timeout of Curator in seconds.</param>
     /// <param name="retryTimeout">See <see cref="PatroniCluster.StartAsync"/>.</param>
-    public static async Task<OtherClients> StartAsync(string hosts, int nodes, int writes, int retryTimeout)
+    public static async Task<OtherClients> StartAsync(
+        string hosts, int nodes, int writes, int sessionTimeout, int retryTimeout)
     {
         var clients = new OtherClients();
         try
         {
             await clients._programs.InitializeAsync();
-            clients._curator = clients._programs.Start("Moving", hosts);
+            clients._curator = clients._programs.Start("Moving", hosts, $"{sessionTimeout}");
             await clients._curator.WaitForLineAsync(l => l == "ready", StepTimeout);
             clients._patroni = await PatroniCluster.StartAsync(hosts, retryTimeout);
             clients._load = nodes > 0 ? clients._programs.Start("Load", hosts, $"{nodes}", $"{writes}") : null;
@@ -35,7 +37,10 @@ internal sealed class OtherClients : IDisposable
         }
     }
 
-    /// <summary>Checks that Curator has never lost its lock, and that Patroni has the same primary without a failover.</summary>
+    /// <summary>
+    /// Checks that Curator has never lost its lock, and that Patroni has the same primary without a failover. Then
+    /// stops the clients.
+    /// </summary>
     public async Task CheckAsync()
     {
         await _curator!.WriteLineAsync("stop");
@@ -43,6 +48,9 @@ internal sealed class OtherClients : IDisposable
         var after = default((string? Primary, int, int));
         await Eventually.Is(async () => (after = await _patroni!.ReadAsync()).Primary is not null, "Patroni to answer");
         Assert.Equal(_before, after);
+        _load?.Dispose();
+        _patroni!.Dispose();
+        (_load, _patroni) = (null, null);
     }
 
     public void Dispose()

@@ -17,10 +17,11 @@ public final class Moving {
     private static final String LOCK = "/moving-curator";
     private static final AtomicReference<String> problem = new AtomicReference<>();
 
-    /** Arguments: hosts. */
+    /** Arguments: hosts, session timeout in seconds. */
     public static void main(String[] args) throws Exception {
-        CuratorFramework holder = connect(args[0]);
-        CuratorFramework contender = connect(args[0]);
+        int timeout = Integer.parseInt(args[1]) * 1000;
+        CuratorFramework holder = connect(args[0], timeout);
+        CuratorFramework contender = connect(args[0], timeout);
         InterProcessMutex lock = new InterProcessMutex(holder, LOCK);
         lock.acquire();
         long session = holder.getZookeeperClient().getZooKeeper().getSessionId();
@@ -56,8 +57,9 @@ public final class Moving {
         Runtime.getRuntime().halt(problem.get() == null ? 0 : 1);
     }
 
-    private static CuratorFramework connect(String hosts) {
-        CuratorFramework client = CuratorFrameworkFactory.builder().connectString(hosts).sessionTimeoutMs(40000).connectionTimeoutMs(15000)
+    private static CuratorFramework connect(String hosts, int timeout) {
+        CuratorFramework client = CuratorFrameworkFactory.builder().connectString(hosts)
+            .sessionTimeoutMs(timeout).connectionTimeoutMs(15000)
             .retryPolicy(new RetryForever(100)).ensembleTracker(Boolean.getBoolean("tracker")).build();
         client.getConnectionStateListenable().addListener((c, state) -> {
             if (state == ConnectionState.LOST) {
