@@ -15,6 +15,7 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
     /// <summary>In ms; equal to the request timeout. If the switch disconnects the session, it remains on the new servers until this time has passed.</summary>
     private const int SessionTimeout = 15_000;
     private static readonly TimeSpan _responseTimeout = TimeSpan.FromSeconds(15);
+    private static readonly TimeSpan _pingInterval = TimeSpan.FromSeconds(3);
     private readonly TcpClient _socket;
     private readonly FrameReader _input;
     private readonly ArrayBufferWriter<byte> _output = new(4_096);
@@ -148,11 +149,17 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
         using var limit = Limit(token);
         try
         {
-            var frame = await NextFrameAsync(limit.Token);
-            var reader = new JuteReader(frame.Span);
-            var header = ReplyHeader.Read(ref reader);
-            Zxid = Math.Max(Zxid, header.Zxid);
-            return (header.Error, frame[ReplyHeader.Size..]);
+            while (true)
+            {
+                var frame = await PingUntilFrameAsync(limit.Token);
+                var reader = new JuteReader(frame.Span);
+                var header = ReplyHeader.Read(ref reader);
+                if (header.Xid != ReservedXid.Ping)
+                {
+                    Zxid = Math.Max(Zxid, header.Zxid);
+                    return (header.Error, frame[ReplyHeader.Size..]);
+                }
+            }
         }
         catch (ServerConnectionException e)
         {
@@ -229,6 +236,29 @@ internal sealed class ZooKeeperConnection : IAsyncDisposable
     {
         var reader = new JuteReader(frame);
         return ConnectResponse.Read(ref reader).Timeout;
+    }
+
+    /// <summary>An idle ZooKeeper server can overlook a request until the next one arrives (ZOOKEEPER-4537).</summary>
+    private async ValueTask<ReadOnlyMemory<byte>> PingUntilFrameAsync(CancellationToken token)
+    {
+        var frame = NextFrameAsync(token).AsTask();
+        while (true)
+        {
+            try
+            {
+                return await frame.WaitAsync(_pingInterval, CancellationToken.None);
+            }
+            catch (TimeoutException)
+            {
+                if (_sending.IsCompletedSuccessfully)
+                {
+                    var ping = new ArrayBufferWriter<byte>();
+                    new JuteWriter(ping).WriteInt(2 * sizeof(int));
+                    new RequestHeader(ReservedXid.Ping, OpCode.Ping).Write(new JuteWriter(ping));
+                    _sending = _socket.GetStream().WriteAsync(ping.WrittenMemory, token).AsTask();
+                }
+            }
+        }
     }
 
     private async ValueTask<ReadOnlyMemory<byte>> NextFrameAsync(CancellationToken token)

@@ -59,6 +59,7 @@ internal sealed class ZooKeeperClientPort : IDisposable
         {
             var body = Encoding.UTF8.GetBytes(type == OpCode.GetData ? _servers : "/");
             var reply = new byte[16 + sizeof(int) + body.Length];
+            request.AsSpan(0, sizeof(int)).CopyTo(reply);
             BinaryPrimitives.WriteInt32BigEndian(reply.AsSpan(12), type == OpCode.Sync ? (int)SyncError : 0);
             BinaryPrimitives.WriteInt32BigEndian(reply.AsSpan(16), body.Length);
             body.CopyTo(reply, 20);
