@@ -141,7 +141,7 @@ internal sealed class Move : IAsyncDisposable
         await ZooKeeper.StartAsync();
     }
 
-    /// <summary>Copies ZooKeeper's nodes. Repeats that if a node changes meanwhile, as when sessions expire.</summary>
+    /// <summary>Copies ZooKeeper's nodes. Repeats that if a node changes, as when sessions expire.</summary>
     /// <returns>The report in JSON.</returns>
     public async Task<string> CopyAsync(string target)
     {
