@@ -53,7 +53,8 @@ public sealed partial class LockTests : RecipeTest
             await holding.DisposeAsync();
         }
 
-        Assert.Empty((await clients[0].GetChildrenAsync("/l")).Names);
+        // The lock's node is a container, so the server may already have deleted it.
+        Assert.Equal(0, (await clients[0].ExistsAsync("/l"))?.NumChildren ?? 0);
     }
 
     [Fact]
