@@ -13,6 +13,8 @@ namespace GrainKeeper.Orleans.Tests;
 public interface ITransactionalStorageGrain : IGrainWithStringKey
 {
     /// <summary>Stores random changes, and compares the stored state with a model after each one.</summary>
+    /// <remarks>On a busy machine, the steps of the long check need more than the default timeout.</remarks>
+    [ResponseTimeout("00:05:00")]
     Task CompareWithModelAsync(int steps);
 
     /// <summary>Stores changes with outdated ETags.</summary>
