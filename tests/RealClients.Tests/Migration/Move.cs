@@ -141,6 +141,10 @@ internal sealed class Move : IAsyncDisposable
         await ZooKeeper.StartAsync();
     }
 
+    /// <summary>Waits until ZooKeeper has deleted the ephemeral nodes of the stopped clients.</summary>
+    public Task WaitForExpiryAsync() => FourLetterWord.WaitForAnswerAsync(
+        ZooKeeper.Port(1), "mntr", "zk_ephemerals_count\t0\n", TimeSpan.FromMilliseconds(2 * StepTimeout), () => false);
+
     /// <summary>Copies ZooKeeper's nodes. Repeats that if a node changes, as when sessions expire.</summary>
     /// <returns>The report in JSON.</returns>
     public async Task<string> CopyAsync(string target)

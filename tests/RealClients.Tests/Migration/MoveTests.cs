@@ -101,6 +101,12 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
 
         await clients.CheckAsync();
         await (others?.CheckAsync() ?? Task.CompletedTask);
+        if (nodes > 0)
+        {
+            // The copy takes minutes, and fails if a session with ephemeral nodes expires in that time.
+            await move.WaitForExpiryAsync();
+        }
+
         await CopyAsync(move);
     }
 
