@@ -58,6 +58,7 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
         using var others = TestDepth.IsLong
             ? await OtherClients.StartAsync(hosts, nodes, WritesPerSecond, sessionTimeout, retryTimeout)
             : null;
+        string? slowMove = null;
         for (var number = 1; number <= moves; number++)
         {
             if (number > 1)
@@ -83,9 +84,11 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
                 await Assert.ThrowsAsync<TimeoutException>(() => move.ZooKeeper.StartAsync(1));
             }
 
-            Assert.True(
-                nodes == 0 || pause < LongestPause,
-                $"the clients could not write for {pause} ms\n{move.Ours.Output}\n{move.ZooKeeper.Log}");
+            if (nodes > 0 && pause >= LongestPause)
+            {
+                slowMove ??= $"the clients could not write for {pause} ms\n{move.Ours.Output}\n{move.ZooKeeper.Log}";
+            }
+
             await clients.CheckSessionsAsync();
             if (!withReconfig)
             {
@@ -108,6 +111,9 @@ public sealed class MoveTests(ITestOutputHelper output) : IDisposable
         }
 
         await CopyAsync(move);
+
+        // Comes last, so that a long pause does not prevent the checks of locks and data.
+        Assert.True(slowMove is null, slowMove);
     }
 
     /// <summary>Copies ZooKeeper, and reports what that costs its servers.</summary>
