@@ -13,6 +13,7 @@ using Orleans.Configuration;
 namespace GrainKeeper.Aspire.Tests;
 
 /// <summary>Tests an Orleans cluster of an Aspire application that stores all its data in the application's GrainKeeper servers.</summary>
+[Trait("Tier", "Full")]
 public sealed class OrleansServiceTests
 {
     [Fact]

@@ -4,6 +4,7 @@ using GrainKeeper.Silo.Configuration;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>Tests a lock holder in a process whose thread pool runs nothing.</summary>
+[Trait("Tier", "Full")]
 public sealed class BusyProgramTests
 {
     [Fact]

@@ -6,6 +6,7 @@ using GrainKeeper.Core.Watches;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>A program that blocks its user interface thread while it waits for the client. Code that had to continue on that thread would never run.</summary>
+[Trait("Tier", "Full")]
 public sealed class CallerThreadTests
 {
     [Fact]

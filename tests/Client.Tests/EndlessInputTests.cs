@@ -1,5 +1,6 @@
 namespace GrainKeeper.Client.Tests;
 
+[Trait("Tier", "Full")]
 public sealed class EndlessInputTests
 {
     [Theory]

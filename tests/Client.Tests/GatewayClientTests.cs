@@ -17,6 +17,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     public async Task DisposeAsync() => await _silo.DisposeAsync();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_writes_reads_and_watches_through_an_Orleans_gateway()
     {
         await using var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
@@ -32,6 +33,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_can_use_the_applications_own_Orleans_cluster_client()
     {
         await using var own = await _silo.ConnectGatewayAsync();
@@ -49,6 +51,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Gateway_accepts_100_sessions_from_one_address()
     {
         var clients = await Task.WhenAll(Enumerable.Range(0, 100).Select(_ => GrainKeeperClient.ConnectAsync(_silo.ClientOptions)));
@@ -64,6 +67,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_detects_a_stopped_server_immediately_and_keeps_its_session()
     {
         // The client's clock stands still, so that it cannot detect the failure by silence.
@@ -84,6 +88,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Connect_error_names_the_wrong_cluster_id_or_missing_tree()
     {
         await ConnectFailure.HasReasonAsync(_silo.ClientOptions with { ClusterId = "other" }, "'other'");
@@ -91,6 +96,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_skips_a_port_that_accepts_connections_but_never_answers()
     {
         using var silent = new TcpListener(IPAddress.Loopback, 0);
@@ -117,6 +123,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Console_creates_reads_updates_lists_and_deletes_nodes()
     {
         Assert.Equal((0, "/a\n", string.Empty), await GkAsync("create", "/a", "some text"));
@@ -176,6 +183,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Console_keeps_an_ephemeral_node_until_it_is_interrupted()
     {
         await using var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
@@ -185,6 +193,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Console_status_lists_every_server()
     {
         await GkAsync("create", "/x");
@@ -197,6 +206,7 @@ public sealed class GatewayClientTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Console_creates_and_deletes_trees_as_administrator()
     {
         var (refused, _, remedy) = await GkAsync("trees", "create", "orders");

@@ -31,6 +31,7 @@ public sealed class GatewayPoolTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Connection_is_not_kept_if_no_caller_waits_for_it()
     {
         await using var silo = await TestSilo.StartNewAsync();

@@ -10,6 +10,7 @@ public sealed class LabCommandTests : IDisposable
     private readonly TemporaryDirectory _folder = new();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Lab_list_prints_scenarios_and_lab_show_prints_one_that_runs()
     {
         var (code, list, _) = await Gk.RunAsync(["lab", "list"]);
@@ -50,6 +51,7 @@ public sealed class LabCommandTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Lab_run_at_a_terminal_prints_trace_and_expectations()
     {
         var (code, text, _) = await Gk.RunAsync(["lab", "run", "2pc-commit"], interactive: true);
@@ -59,6 +61,7 @@ public sealed class LabCommandTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Lab_run_as_JSON_contains_result_and_events()
     {
         var (_, text, _) = await Gk.RunAsync(["lab", "run", "2pc-abort", "--output", "json"]);

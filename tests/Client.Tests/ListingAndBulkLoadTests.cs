@@ -21,6 +21,7 @@ public sealed class ListingAndBulkLoadTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Children_pages_are_sorted_for_any_size_and_prefix_and_during_changes()
     {
         var names = Enumerable.Range(0, 1_200).Select(i => string.Create(CultureInfo.InvariantCulture, $"{(i % 3 == 0 ? "a" : "b-")}{i * 7 % 1_200}")).ToList();
@@ -62,6 +63,7 @@ public sealed class ListingAndBulkLoadTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Subtree_listing_returns_parents_before_children_and_filters_by_prefix()
     {
         string[] paths = ["/s", "/s/a", "/s/a/x", "/s/a/x/1", "/s/a/y", "/s/a-b", "/s/a-b/z", "/s/b", "/s/b/c", "/t"];
@@ -101,6 +103,7 @@ public sealed class ListingAndBulkLoadTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Bulk_load_creates_all_nodes_and_reports_progress_per_batch()
     {
         var reported = new List<BulkLoadProgress>();
@@ -114,6 +117,7 @@ public sealed class ListingAndBulkLoadTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Failed_bulk_load_can_be_resumed_with_SkipSame()
     {
         var nodes = Enumerable.Range(0, 1_000).Select(i => new BulkNode(i == 0 ? "/b" : string.Create(CultureInfo.InvariantCulture, $"/b/{i}"), new byte[] { 1, 2 })).ToList();
@@ -201,6 +205,7 @@ public sealed class ListingAndBulkLoadTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Failed_bulk_load_counts_the_batches_that_completed_in_parallel()
     {
         var nodes = Enumerable.Range(0, 400).Select(i => new BulkNode(i == 150 ? "/missing/x" : i == 0 ? "/b" : string.Create(CultureInfo.InvariantCulture, $"/b/{i}"))).ToList();

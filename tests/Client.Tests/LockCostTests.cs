@@ -7,6 +7,7 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>Tests the requests that locks omit or defer.</summary>
+[Trait("Tier", "Full")]
 public sealed class LockCostTests : IAsyncLifetime
 {
     private readonly LoopbackReplica _replica = new();

@@ -53,6 +53,7 @@ public sealed class OperationTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Subtree_is_deleted_completely_or_not_at_all()
     {
         await _client.CreateAsync("/a");
@@ -202,6 +203,7 @@ public sealed class OperationTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task One_shot_watches_fire_once_and_persistent_watches_until_their_removal()
     {
         var events = new List<(string Watch, WatchEventType Type, string Path)>();

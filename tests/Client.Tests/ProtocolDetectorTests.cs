@@ -8,6 +8,7 @@ using GrainKeeper.Client.Connections;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>A client without TLS at a TLS port of a busy server, which closes plaintext connections and does not answer some TLS handshakes.</summary>
+[Trait("Tier", "Full")]
 public sealed class ProtocolDetectorTests : IDisposable
 {
     private const byte TlsHandshakeRecord = 0x16;

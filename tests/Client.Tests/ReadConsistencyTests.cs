@@ -14,6 +14,7 @@ public sealed class ReadConsistencyTests
     private const int Port = 1;
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Only_linearizable_reads_request_confirmation_and_all_reads_report_their_source()
     {
         var replica = new LoopbackReplica();
@@ -44,6 +45,7 @@ public sealed class ReadConsistencyTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Without_quorum_only_eventual_reads_succeed_and_other_requests_wait()
     {
         var replica = new LoopbackReplica(readOnlyMode: true);
@@ -82,6 +84,7 @@ public sealed class ReadConsistencyTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Without_quorum_eventual_reads_fail_if_read_only_mode_is_disabled()
     {
         var replica = new LoopbackReplica();
@@ -93,6 +96,7 @@ public sealed class ReadConsistencyTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Only_clients_with_eventual_reads_can_connect_without_quorum()
     {
         var replica = new LoopbackReplica(readOnlyMode: true);

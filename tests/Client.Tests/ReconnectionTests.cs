@@ -150,6 +150,7 @@ public sealed class ReconnectionTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Unsent_write_waits_for_the_next_connection()
     {
         await using var client = await _replica.ConnectAsync();
@@ -222,6 +223,7 @@ public sealed class ReconnectionTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Reconnect_restores_thousands_of_watches()
     {
         await using var client = await _replica.ConnectAsync();
@@ -239,6 +241,7 @@ public sealed class ReconnectionTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Silent_connection_is_replaced_before_the_session_expires()
     {
         await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { SessionTimeout = TimeSpan.FromSeconds(60), AttemptTimeout = TimeSpan.FromSeconds(1) });
@@ -412,6 +415,7 @@ public sealed class ReconnectionTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Without_reply_cache_each_write_is_applied_or_reported_as_lost()
     {
         _replica.ReplyCacheSize = 0;

@@ -18,6 +18,7 @@ public sealed class ReplacedServerTests : IAsyncLifetime, IServerDialer
     public Task DisposeAsync() => Task.WhenAll(_old.StopAsync(), _empty.StopAsync());
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_begins_again_when_most_servers_are_empty_but_not_for_one()
     {
         var options = LoopbackReplica.Options() with

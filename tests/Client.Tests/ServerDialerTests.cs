@@ -5,6 +5,7 @@ using GrainKeeper.Client.Connections;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>Tests connections to a server of the first release, which closes every connection that does not start like that of an Orleans client.</summary>
+[Trait("Tier", "Full")]
 public sealed class ServerDialerTests : IDisposable
 {
     private readonly TcpListener _listener = new(IPAddress.Loopback, 0);

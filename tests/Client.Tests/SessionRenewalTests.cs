@@ -15,6 +15,7 @@ public sealed class SessionRenewalTests : IAsyncLifetime
     public Task DisposeAsync() => _replica.StopAsync();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Renewed_session_keeps_its_watches_and_loses_its_ephemeral_nodes()
     {
         var states = new ConcurrentQueue<ClientState>();
@@ -43,6 +44,7 @@ public sealed class SessionRenewalTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Watch_stream_returns_events_in_order_and_ends_with_the_session()
     {
         var client = await _replica.ConnectAsync();
@@ -106,6 +108,7 @@ public sealed class SessionRenewalTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Configured_credentials_authenticate_the_session_and_never_appear_in_text()
     {
         var options = LoopbackReplica.Options() with { Credentials = [ClientCredentials.Parse("digest:alice:secret")] };

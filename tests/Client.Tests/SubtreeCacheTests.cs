@@ -13,6 +13,7 @@ public sealed class SubtreeCacheTests : RecipeTest
         new(AclList.Open.Select(entry => entry with { Permissions = entry.Permissions & ~Permissions.Read }));
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Snapshot_has_the_subtree_with_the_sessions_own_writes_and_never_changes()
     {
         var client = await ConnectAsync();
@@ -34,6 +35,7 @@ public sealed class SubtreeCacheTests : RecipeTest
     [Theory]
     [InlineData(2, 1_000, "more than 2 nodes are below /a")]
     [InlineData(100, 50, "more than 50 bytes are below /a")]
+    [Trait("Tier", "Full")]
     public async Task Cache_keeps_its_last_snapshot_while_the_subtree_exceeds_a_limit(int nodes, int bytes, string text)
     {
         var client = await ConnectAsync();
@@ -54,6 +56,7 @@ public sealed class SubtreeCacheTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Large_subtree_is_loaded_in_small_answers()
     {
         var client = await ConnectAsync();
@@ -67,6 +70,7 @@ public sealed class SubtreeCacheTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Unreadable_node_is_reported_instead_of_its_old_value_and_returns_with_its_permission()
     {
         var client = await ConnectAsync();

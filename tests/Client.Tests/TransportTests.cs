@@ -11,6 +11,7 @@ using GrainKeeper.Silo.Configuration;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>All transports to a real server: sockets to either port, with and without TLS, through a port forward, and as an Orleans client.</summary>
+[Trait("Tier", "Full")]
 public sealed class TransportTests
 {
     private const int Writes = 400;

@@ -9,6 +9,7 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>Tests a server that sends nothing because its power or network has failed.</summary>
+[Trait("Tier", "Full")]
 public sealed class UnresponsiveNetworkTests
 {
     /// <summary>A long timeout, as many programs choose. The servers grant 40 s, two thirds of which are 27 s.</summary>

@@ -18,6 +18,7 @@ public sealed class WatchResumptionTests : IAsyncLifetime
     [InlineData(1)]
     [InlineData(2)]
     [InlineData(3)]
+    [Trait("Tier", "Full")]
     public async Task Persistent_watches_deliver_each_event_once_in_order_despite_connection_losses(int seed)
     {
         var random = new Random(seed);
@@ -66,6 +67,7 @@ public sealed class WatchResumptionTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Past_events_leave_half_of_the_capacity_to_new_events()
     {
         await using var watcher = await _replica.ConnectAsync();
@@ -97,6 +99,7 @@ public sealed class WatchResumptionTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Renewed_session_receives_the_events_that_the_expired_session_missed()
     {
         var options = LoopbackReplica.Options() with { RenewSession = true };
@@ -119,6 +122,7 @@ public sealed class WatchResumptionTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Watch_stream_reports_EventsLost_and_continues_after_the_log_was_purged()
     {
         await using var watcher = await _replica.ConnectAsync();

@@ -8,6 +8,7 @@ using GrainKeeper.Core.Watches;
 namespace GrainKeeper.Client.Tests;
 
 /// <summary>One-time watches that a client sets on a server without a quorum. That server is behind the changes that the client has already seen.</summary>
+[Trait("Tier", "Full")]
 public sealed class WatchWithoutQuorumTests : IAsyncLifetime, IServerDialer
 {
     private const int CurrentPort = 1;

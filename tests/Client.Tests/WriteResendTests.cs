@@ -51,6 +51,7 @@ public sealed class WriteResendTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Sent_write_has_an_unknown_outcome_only_after_session_expiry()
     {
         await using var client = await _replica.ConnectAsync();
@@ -82,6 +83,7 @@ public sealed class WriteResendTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_sends_at_most_MaxWritesInFlight_unanswered_writes()
     {
         await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { MaxWritesInFlight = 3 });
@@ -146,6 +148,7 @@ public sealed class WriteResendTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Write_times_out_after_QueueTimeout_but_is_still_resent()
     {
         await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { QueueTimeout = TimeSpan.FromMilliseconds(300), SessionTimeout = TimeSpan.FromSeconds(20) });
@@ -168,6 +171,7 @@ public sealed class WriteResendTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_closes_the_session_when_every_connection_breaks()
     {
         await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { QueueTimeout = TimeSpan.FromMilliseconds(500), SessionTimeout = TimeSpan.FromSeconds(20) });
@@ -188,6 +192,7 @@ public sealed class WriteResendTests : IAsyncLifetime
     [Theory]
     [InlineData(7)]
     [LongData(8)]
+    [Trait("Tier", "Full")]
     public async Task Writes_are_applied_once_and_in_order_despite_500_connection_losses(int seed)
     {
         const int Losses = 500;

@@ -21,6 +21,7 @@ public sealed class CertsCommandTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Certificates_chain_to_the_authority_and_keys_are_readable_only_by_their_owner()
     {
         var output = await DoneAsync("init") + await DoneAsync("server", "a.example", "--host", "10.0.0.1", "--host", "*.gk") + await DoneAsync("client", "alice");
@@ -60,6 +61,7 @@ public sealed class CertsCommandTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Java_key_store_contains_the_key_and_the_trusted_authority()
     {
         await DoneAsync("init");

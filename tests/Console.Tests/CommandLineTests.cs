@@ -80,6 +80,7 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Status_explains_why_ClickHouse_gets_no_features()
     {
         var whole = _servers[.._servers.IndexOf('/', StringComparison.Ordinal)];
@@ -154,6 +155,7 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Servers_and_cluster_are_taken_from_the_environment()
     {
         using var named = ChildProcess.Start("dotnet", [TerminalShell.Built, "ls", "/"], environment: [("GK_SERVER", _servers), ("GK_CLUSTER", TestSilo.Cluster)]);

@@ -8,6 +8,7 @@ public sealed class CompletionTests
     [InlineData("status --al", "--all-trees")]
     [InlineData("lab run -o ", "json|text")]
     [InlineData("get /", "/")]
+    [Trait("Tier", "Full")]
     public async Task Commands_options_and_values_are_completed(string line, string words)
     {
         // No server listens on port 1, so no paths can be completed.

@@ -13,6 +13,7 @@ public sealed class DataDirectoryTests : IAsyncLifetime
     public async Task DisposeAsync() => await _silo.DisposeAsync();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Log_commands_show_segments_and_entries_and_detect_damage()
     {
         await using (var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions))

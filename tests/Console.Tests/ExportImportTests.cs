@@ -25,6 +25,7 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
     public void Dispose() => _folder.Dispose();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Import_restores_exported_data_and_ACLs_without_ephemeral_nodes()
     {
         await _client.CreateAsync("/a", new byte[] { 0, 255, 10, 13 });
@@ -77,6 +78,7 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Interrupted_import_can_be_resumed()
     {
         await CreateManyAsync("/a", 600);

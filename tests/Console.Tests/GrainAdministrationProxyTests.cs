@@ -133,6 +133,7 @@ public sealed class GrainAdministrationProxyTests(SharedSilo silo) : IClassFixtu
     [InlineData("get", "/x")]
     [InlineData("status")]
     [InlineData("top", "--once")]
+    [Trait("Tier", "Full")]
     public async Task Connection_error_names_each_unreachable_server_within_the_timeout(params string[] command)
     {
         var port = LoopbackPorts.TakeRange(2);
@@ -153,6 +154,7 @@ public sealed class GrainAdministrationProxyTests(SharedSilo silo) : IClassFixtu
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Console_identifies_an_HTTP_port_and_fails_before_the_timeout()
     {
         using var http = new TcpListener(IPAddress.Loopback, 0);
@@ -175,6 +177,7 @@ public sealed class GrainAdministrationProxyTests(SharedSilo silo) : IClassFixtu
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Console_reports_that_it_still_waits_for_a_silent_server()
     {
         using var silent = new TcpListener(IPAddress.Loopback, 0);

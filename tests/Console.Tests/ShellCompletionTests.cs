@@ -3,6 +3,7 @@ using GrainKeeper.Client;
 namespace GrainKeeper.Console.Tests;
 
 /// <summary>Tests the completion scripts in their shells, each at its own pseudo-terminal.</summary>
+[Trait("Tier", "Full")]
 public sealed class ShellCompletionTests(SharedSilo silo) : IClassFixture<SharedSilo>
 {
     [Theory]

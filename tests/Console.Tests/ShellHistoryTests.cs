@@ -37,6 +37,7 @@ public sealed class ShellHistoryTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void History_file_has_a_maximum_number_of_lines()
     {
         var history = ShellHistory.Load(File);

@@ -143,6 +143,7 @@ public sealed class ShellTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAs
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Top_with_option_once_prints_request_rates_and_exits()
     {
         await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
@@ -197,6 +198,7 @@ public sealed class ShellTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAs
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Watch_on_other_systems_ends_at_the_first_event_after_its_reader_has_exited()
     {
         const string Script = """
@@ -216,6 +218,7 @@ public sealed class ShellTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAs
 
     [Fact]
     [Trait("Needs", "Linux")]
+    [Trait("Tier", "Full")]
     public async Task Watch_ends_when_the_reader_of_its_pipe_has_exited()
     {
         var output = await ChildProcess.RunAsync(

@@ -12,6 +12,7 @@ public sealed class StandbyTests
     private const string SourceCredentials = "GK_SOURCE_AUTH";
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_keeps_its_session_and_nodes_through_switches_and_a_promotion()
     {
         var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
@@ -93,6 +94,7 @@ public sealed class StandbyTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Restore_into_a_pair_raises_the_tokens_which_a_switch_and_a_promotion_continue()
     {
         var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
@@ -130,6 +132,7 @@ public sealed class StandbyTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Detach_ends_the_pair_in_both_ensembles_and_opens_the_standby_only_on_request()
     {
         var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
@@ -170,6 +173,7 @@ public sealed class StandbyTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Commands_that_name_both_ensembles_address_the_active_one()
     {
         var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
@@ -228,6 +232,7 @@ public sealed class StandbyTests
     [Theory]
     [InlineData("root")]
     [InlineData("kept")]
+    [Trait("Tier", "Full")]
     public async Task Standby_continues_after_a_transaction_with_a_tree_that_was_deleted_before_it_was_copied(string home)
     {
         var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };

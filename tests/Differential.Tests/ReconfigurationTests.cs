@@ -4,6 +4,7 @@ namespace GrainKeeper.Differential.Tests;
 
 /// <summary>Compares the errors of <c>reconfig</c>, which a standalone server does not support.</summary>
 [Collection(ServersCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed class ReconfigurationTests : IDisposable
 {
     private const int NoAuth = -102;

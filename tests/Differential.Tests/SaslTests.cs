@@ -7,6 +7,7 @@ namespace GrainKeeper.Differential.Tests;
 
 /// <summary>SASL with a real ZooKeeper and with a GrainKeeper server, using the same JAAS file: the answers are identical byte for byte.</summary>
 [Collection(ServersCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed partial class SaslTests(ServerPair servers)
 {
     private const string Bob = "bob", Secret = "secret";

@@ -5,6 +5,7 @@ using GrainKeeper.Testing;
 namespace GrainKeeper.Documentation.Tests;
 
 /// <summary>Runs the C# examples of the documentation. The build of this project checks that they compile (<c>tests/Snippets.targets</c>).</summary>
+[Trait("Tier", "Full")]
 public sealed class SnippetTests : IAsyncLifetime, IDisposable
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(90);

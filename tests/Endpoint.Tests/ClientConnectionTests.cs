@@ -14,6 +14,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests the reported reasons for the end of a client's connection, which operators monitor.</summary>
+[Trait("Tier", "Full")]
 public sealed class ClientConnectionTests
 {
     private const string Silent = "no ConnectRequest within 300 ms";

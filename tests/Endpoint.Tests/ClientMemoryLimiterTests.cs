@@ -38,6 +38,7 @@ public sealed class ClientMemoryLimiterTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Memory_limiter_closes_stalled_client_but_not_active_one_for_large_request()
     {
         var (stuck, moving) = (new FakeMemoryConsumer("stuck"), new FakeMemoryConsumer("moving") { IsWaitingForServer = true });

@@ -8,6 +8,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests a client that sends quickly while the replica is blocked.</summary>
+[Trait("Tier", "Full")]
 public sealed class ClientThrottlingTests
 {
     private const int Requests = 400;

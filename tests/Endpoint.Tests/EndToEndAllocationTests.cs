@@ -12,6 +12,7 @@ namespace GrainKeeper.Endpoint.Tests;
 /// the machine's speed.
 /// </summary>
 [Collection(ProcessMeasurementCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed class EndToEndAllocationTests(ITestOutputHelper output)
 {
     private const int Batch = 64;

@@ -18,6 +18,7 @@ namespace GrainKeeper.Endpoint.Tests;
 public sealed class FourLetterWordTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Four_letter_words_outside_whitelist_are_rejected_with_ZooKeepers_message()
     {
         await using var server = await EndpointServer.StartAsync(c => c with { FourLetterWords = FrozenSet.Create("srvr") });
@@ -27,6 +28,7 @@ public sealed class FourLetterWordTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Four_letter_words_return_ZooKeepers_fields_with_correct_values()
     {
         await using var server = await EndpointServer.StartAsync();
@@ -90,6 +92,7 @@ public sealed class FourLetterWordTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Cons_and_stat_report_session_last_operation_and_counters_until_reset()
     {
         await using var server = await EndpointServer.StartAsync();
@@ -113,6 +116,7 @@ public sealed class FourLetterWordTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Unknown_four_letter_word_closes_connection()
     {
         await using var server = await EndpointServer.StartAsync();
@@ -121,6 +125,7 @@ public sealed class FourLetterWordTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Failed_authentication_is_counted()
     {
         await using var server = await EndpointServer.StartAsync();

@@ -7,6 +7,7 @@ using GrainKeeper.Endpoint.Tests.Hosting;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests that the gateway port accepts the clients of the client port in addition to Orleans clients.</summary>
+[Trait("Tier", "Full")]
 public sealed class GatewayClientMiddlewareTests
 {
     [Fact]

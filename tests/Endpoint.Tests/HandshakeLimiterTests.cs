@@ -27,6 +27,7 @@ public sealed class HandshakeLimiterTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Handshake_timeout_cancels_only_reads_of_expired_handshakes()
     {
         using var handshakeLimiter = new HandshakeLimiter(10, 200);

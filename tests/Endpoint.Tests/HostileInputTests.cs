@@ -190,6 +190,7 @@ public sealed class HostileInputTests(SharedServer shared) : IClassFixture<Share
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Connections_without_handshake_do_not_delay_clients_and_are_closed_on_timeout()
     {
         await using var server = await EndpointServer.StartAsync(c => c with { HandshakeTimeout = 5_000 });
@@ -224,6 +225,7 @@ public sealed class HostileInputTests(SharedServer shared) : IClassFixture<Share
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_that_never_reads_is_disconnected_and_uses_limited_memory()
     {
         await using var server = await EndpointServer.StartAsync();

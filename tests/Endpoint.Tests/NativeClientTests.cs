@@ -8,6 +8,7 @@ using GrainKeeper.Endpoint.Tests.Hosting;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests the handshake of native clients, and functions that ZooKeeper clients do not have, over the client port.</summary>
+[Trait("Tier", "Full")]
 public sealed class NativeClientTests
 {
     private const string Administrator = "super:password";

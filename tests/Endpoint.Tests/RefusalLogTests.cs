@@ -10,6 +10,7 @@ namespace GrainKeeper.Endpoint.Tests;
 public sealed class RefusalLogTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Each_refusal_is_logged_with_its_cause()
     {
         await using var server = await EndpointServer.StartAsync();

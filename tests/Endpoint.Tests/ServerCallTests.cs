@@ -7,6 +7,7 @@ using GrainKeeper.Endpoint.Tests.Hosting;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests connections for calls to servers instead of operations on nodes.</summary>
+[Trait("Tier", "Full")]
 public sealed class ServerCallTests
 {
     [Fact]

@@ -12,6 +12,7 @@ namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests clients that make the server hold much memory, while other clients continue to work.</summary>
 [Collection(ProcessMeasurementCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed class ServerMemoryLimitTests(ITestOutputHelper output)
 {
     private const int Limit = 16 * 1024 * 1024;

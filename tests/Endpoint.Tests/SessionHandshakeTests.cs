@@ -79,6 +79,7 @@ public sealed class SessionHandshakeTests(SharedServer shared) : IClassFixture<S
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Connections_above_per_address_limit_are_closed_and_others_survive()
     {
         await using var server = await EndpointServer.StartAsync(c => c with { MaxConnectionsPerAddress = 3, MaxConnections = 10 });

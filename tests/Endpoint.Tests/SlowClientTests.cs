@@ -6,6 +6,7 @@ using GrainKeeper.Silo.Configuration;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests clients with a slow connection.</summary>
+[Trait("Tier", "Full")]
 public sealed class SlowClientTests
 {
     [Theory]

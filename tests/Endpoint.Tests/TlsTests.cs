@@ -16,6 +16,7 @@ using Microsoft.Extensions.Hosting;
 namespace GrainKeeper.Endpoint.Tests;
 
 /// <summary>Tests the client port with TLS.</summary>
+[Trait("Tier", "Full")]
 public sealed class TlsTests : IDisposable
 {
     private readonly TemporaryDirectory _directory = new();

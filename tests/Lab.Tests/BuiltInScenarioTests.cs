@@ -11,6 +11,7 @@ public sealed class BuiltInScenarioTests
 
     [Theory]
     [MemberData(nameof(Names))]
+    [Trait("Tier", "Full")]
     public void Built_in_scenario_meets_its_expectations_for_every_seed(string name)
     {
         var scenario = BuiltInScenarios.Load(name);
@@ -24,6 +25,7 @@ public sealed class BuiltInScenarioTests
 
     [Theory]
     [MemberData(nameof(Names))]
+    [Trait("Tier", "Full")]
     public void Trace_is_identical_for_same_seed_and_differs_for_another(string name)
     {
         var scenario = BuiltInScenarios.Load(name);

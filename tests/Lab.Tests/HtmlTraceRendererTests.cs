@@ -14,6 +14,7 @@ public sealed class HtmlTraceRendererTests
 
     [Theory]
     [MemberData(nameof(Names))]
+    [Trait("Tier", "Full")]
     public void HTML_trace_is_well_formed_self_contained_and_complete(string name)
     {
         var scenarioTrace = ScenarioRunner.Run(BuiltInScenarios.Load(name), 1);

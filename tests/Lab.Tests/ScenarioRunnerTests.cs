@@ -78,6 +78,7 @@ public sealed class ScenarioRunnerTests
     [InlineData("five-servers", 2)]
     [InlineData("leader-crash", 0)]
     [InlineData("leader-crash", 2)]
+    [Trait("Tier", "Full")]
     public void Election_scenarios_hold_for_other_election_algorithms(string name, int algorithm)
     {
         var text = BuiltInScenarios.Text(name)!.Replace("servers 5", $"servers 5\nalgorithm {algorithm}", StringComparison.Ordinal);
@@ -89,6 +90,7 @@ public sealed class ScenarioRunnerTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Hidden_messages_are_counted_and_final_states_are_shown()
     {
         var scenarioTrace = Run("servers 3\nhide\nstart all\nawait leader 3 within 5s\nrun 1s\nshow\nrun 100ms");
@@ -111,6 +113,7 @@ public sealed class ScenarioRunnerTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Trace_is_limited_to_20000_events()
     {
         var error = Assert.Throws<TraceTooLongException>(() => Run("servers 9\nobservers 5\nstart all\nrun 600s"));

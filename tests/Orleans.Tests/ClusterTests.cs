@@ -62,6 +62,7 @@ public sealed class ClusterTests(GrainKeeperFixture grainKeeperFixture) : IAsync
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Directory_entries_of_crashed_silos_are_deleted_without_calls_to_their_grains()
     {
         var nodes = new ProviderNamespace(grainKeeperFixture.Client, $"/orleans/clusters/{NodeNameEncoder.Of(_cluster.Name)}", null);

@@ -73,6 +73,7 @@ public sealed class GrainDirectoryTests(GrainKeeperFixture grainKeeperFixture)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Entries_of_reported_dead_silos_are_deleted_and_others_remain()
     {
         var entries = Enumerable.Range(0, 2_000).Select(i => Address(1 + (i % 4), $"grain {i}")).ToList();

@@ -18,6 +18,7 @@ public sealed class GrainStorageTests(GrainKeeperFixture grainKeeperFixture)
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public async Task Grain_state_can_be_written_and_cleared_only_with_current_ETag(bool deletes)
     {
         // Runs every sequence of three steps after the first write, and compares the results with those of a dictionary.

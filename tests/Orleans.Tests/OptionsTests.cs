@@ -16,6 +16,7 @@ namespace GrainKeeper.Orleans.Tests;
 public sealed class OptionsTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Providers_share_a_client_unless_configured_for_other_servers()
     {
         using var host = Build(silo => silo
@@ -38,6 +39,7 @@ public sealed class OptionsTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Orleans_configuration_section_selects_GrainKeeper_providers_and_options()
     {
         var builder = Host.CreateApplicationBuilder();
@@ -123,6 +125,7 @@ public sealed class OptionsTests
     [InlineData("localhost:x", "/orleans", "'x' in 'localhost:x' is not a port")]
     [InlineData("localhost:1", "orleans", "must begin with a slash")]
     [InlineData("", "/orleans", "No GrainKeeper servers are configured")]
+    [Trait("Tier", "Full")]
     public async Task Invalid_provider_options_prevent_silo_start(string servers, string root, string expectedMessage)
     {
         using var host = Build(silo => silo.UseGrainKeeperClustering((GrainKeeperClusteringOptions o) => (o.Client.Servers, o.Root) = (servers, root)));
@@ -133,6 +136,7 @@ public sealed class OptionsTests
     [Theory]
     [InlineData(null, "call AddGrainKeeperGrainDirectory()")]
     [InlineData("localhost:2", "in the same session, but all directories have other Client options or another ServiceKey: use the same ones for both")]
+    [Trait("Tier", "Full")]
     public async Task Silo_with_enforced_single_activation_starts_only_with_directory_in_same_session(string? directory, string expectedMessage)
     {
         using var host = Build(silo =>

@@ -8,6 +8,7 @@ using Orleans.Configuration;
 namespace GrainKeeper.Orleans.Tests;
 
 /// <summary>Tests silos that are servers, and store the data of their own grains in them.</summary>
+[Trait("Tier", "Full")]
 public sealed class OwnServerTests : IDisposable
 {
     private readonly TemporaryDirectory _directory = new();

@@ -8,6 +8,7 @@ namespace GrainKeeper.Orleans.Tests;
 
 /// <summary>Starts silos with each set of providers, and each way to name the servers.</summary>
 [Collection(nameof(GrainKeeperFixture))]
+[Trait("Tier", "Full")]
 public sealed class ProviderCombinationTests(GrainKeeperFixture fixture)
 {
     private static readonly string[] Providers =

@@ -17,6 +17,7 @@ namespace GrainKeeper.Orleans.Tests;
 
 /// <summary>Tests that only the activation in the grain directory can change its grain's state. Each activation has its own silo, which knows nothing of the others.</summary>
 [Collection(nameof(GrainKeeperFixture))]
+[Trait("Tier", "Full")]
 public sealed class SingleActivationTests(GrainKeeperFixture grainKeeperFixture)
 {
     private const int Silos = 8;

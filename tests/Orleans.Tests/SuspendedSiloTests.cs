@@ -9,6 +9,7 @@ namespace GrainKeeper.Orleans.Tests;
 
 /// <summary>Tests an activation that does not notice that it was replaced.</summary>
 [Collection(nameof(GrainKeeperFixture))]
+[Trait("Tier", "Full")]
 public sealed class SuspendedSiloTests(GrainKeeperFixture grainKeeperFixture) : IAsyncLifetime
 {
     private const int SessionSeconds = 4;

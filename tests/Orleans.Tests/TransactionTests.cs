@@ -6,6 +6,7 @@ namespace GrainKeeper.Orleans.Tests;
 
 /// <summary>Tests Orleans' own transactions, whose states are stored in GrainKeeper.</summary>
 [Collection(nameof(GrainKeeperFixture))]
+[Trait("Tier", "Full")]
 public sealed class TransactionTests(GrainKeeperFixture grainKeeperFixture) : IAsyncLifetime
 {
     private const int Wallets = 6;

@@ -6,6 +6,7 @@ using GrainKeeper.Process.Tests.Harness;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests servers that cannot write their output, because a terminal is paused or a log collector hangs.</summary>
+[Trait("Tier", "Full")]
 public sealed class BlockedOutputTests
 {
     private const int Fatal = 70;

@@ -3,6 +3,7 @@ using GrainKeeper.Process.Tests.Harness;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests the errors that the server program reports for options with invalid values.</summary>
+[Trait("Tier", "Full")]
 public sealed class CommandLineTests
 {
     [Theory]

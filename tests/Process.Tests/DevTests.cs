@@ -9,6 +9,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests the command <c>dev --servers 3</c> as a user runs it.</summary>
+[Trait("Tier", "Full")]
 public sealed partial class DevTests(ITestOutputHelper output)
 {
     private const int Servers = 3;

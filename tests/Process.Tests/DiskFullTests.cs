@@ -4,6 +4,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests a leader that runs out of disk space.</summary>
+[Trait("Tier", "Full")]
 public sealed class DiskFullTests(ITestOutputHelper output)
 {
     private const int Fatal = 70;

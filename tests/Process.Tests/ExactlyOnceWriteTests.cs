@@ -5,6 +5,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests writes that are in flight when their client's server is killed. Each write must be applied exactly once, in order and on all servers, and its client must receive the original response.</summary>
+[Trait("Tier", "Full")]
 public sealed class ExactlyOnceWriteTests(ITestOutputHelper output)
 {
     private const int DefaultSeed = 20;

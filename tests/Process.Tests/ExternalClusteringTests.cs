@@ -6,6 +6,7 @@ using Npgsql;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests Orleans' membership in an external store instead of the static server list. Needs the Debian packages postgresql and redis-server.</summary>
+[Trait("Tier", "Full")]
 public sealed class ExternalClusteringTests
 {
     [Fact]

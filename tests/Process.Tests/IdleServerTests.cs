@@ -5,6 +5,7 @@ using GrainKeeper.Process.Tests.Harness;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests the resource usage of an idle server.</summary>
+[Trait("Tier", "Full")]
 public sealed class IdleServerTests
 {
     private const int MaxWakeups = 90;

@@ -62,6 +62,7 @@ public sealed class LeaderFailureTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Hanging_leader_is_replaced_and_steps_down_when_it_resumes()
     {
         await using var ensemble = new Ensemble(3);
@@ -89,6 +90,7 @@ public sealed class LeaderFailureTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Isolated_leader_is_replaced_and_serves_soon_after_recovery_without_its_unacknowledged_writes()
     {
         await using var ensemble = Ensemble.Networked(3);

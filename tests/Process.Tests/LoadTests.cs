@@ -9,6 +9,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests the servers under full load: as many writes as the machine can process, for the duration in GRAINKEEPER_LOAD_SECONDS.</summary>
+[Trait("Tier", "Full")]
 public sealed class LoadTests(ITestOutputHelper output)
 {
     private const string Variable = "GRAINKEEPER_LOAD_SECONDS";

@@ -6,6 +6,7 @@ using GrainKeeper.Process.Tests.Harness;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests servers with few file descriptors, with a small volume, and without Linux' system calls.</summary>
+[Trait("Tier", "Full")]
 public sealed class MachineLimitTests
 {
     [Fact]

@@ -7,6 +7,7 @@ using GrainKeeper.Process.Tests.Harness;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Sends invalid data to every port of a running server.</summary>
+[Trait("Tier", "Full")]
 public sealed class MalformedInputTests
 {
     private const int Connections = 40;

@@ -9,6 +9,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests clients that write more data than fits into the servers' memory.</summary>
+[Trait("Tier", "Full")]
 public sealed class MemoryFullTests(ITestOutputHelper output)
 {
     private const int ValueSize = 60_000;

@@ -7,6 +7,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests a network path that silently drops packets that are too large, as in misconfigured tunnels and overlay networks. Small messages such as pings arrive, but large ones such as the transaction history do not.</summary>
+[Trait("Tier", "Full")]
 public sealed class PathMtuTests(ITestOutputHelper output)
 {
     private const int Writes = 50;

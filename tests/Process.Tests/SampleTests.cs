@@ -9,6 +9,7 @@ using static System.StringComparison;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests the programs in <c>samples</c> as described in their READMEs.</summary>
+[Trait("Tier", "Full")]
 public sealed class SampleTests
 {
     [Fact]

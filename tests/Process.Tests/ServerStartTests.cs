@@ -6,6 +6,7 @@ using GrainKeeper.Process.Tests.Harness;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests the output of a starting server. If the start must be rejected, the server exits with one clear message and a specific exit code.</summary>
+[Trait("Tier", "Full")]
 public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixture<StandaloneServerFixture>
 {
     private const int BadConfiguration = 2;

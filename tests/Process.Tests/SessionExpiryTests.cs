@@ -11,6 +11,7 @@ namespace GrainKeeper.Process.Tests;
 /// Tests when the ephemeral nodes of a dead client are deleted: not before its session timeout has passed since its last message, and at most two ticks later. One tick is for the rounding
 /// of expiry times and for followers, which report the activity of their sessions in batches. The other one is for a leader that was delayed itself and must not expire sessions because of this.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class SessionExpiryTests(ExpiryEnsemble shared, ITestOutputHelper output)
     : IClassFixture<ExpiryEnsemble>, IDisposable
 {

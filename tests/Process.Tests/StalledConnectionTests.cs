@@ -4,6 +4,7 @@ using GrainKeeper.Process.Tests.Harness;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests connections that stay open but deliver nothing, while the kernel sees their data acknowledged, as behind a proxy that hangs.</summary>
+[Trait("Tier", "Full")]
 public sealed class StalledConnectionTests
 {
     [Fact]

@@ -12,6 +12,7 @@ namespace GrainKeeper.Process.Tests;
 /// GRAINKEEPER_EARLIER is the path of the earlier program (<c>./check --long</c> builds version 0.4.0). Without it, the
 /// test only restarts the leader, and has no case with a witness or a pair.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class UpgradeTests(ITestOutputHelper output)
 {
     private const string OtherTree = "other";

@@ -8,6 +8,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Process.Tests;
 
 /// <summary>Tests watches while their servers are killed repeatedly: the delivered events are compared with the writes.</summary>
+[Trait("Tier", "Full")]
 public sealed class WatchFailoverTests(ITestOutputHelper output)
 {
     private static readonly int Kills = TestDepth.Of(gate: 1, whole: 3);

@@ -10,6 +10,7 @@ namespace GrainKeeper.Process.Tests;
 /// Tests the process of a witness. It replaces itself with the native program of a release, or executes its own program
 /// again, with runtime settings that need less memory.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class WitnessProcessTests
 {
     [Fact]

@@ -2,6 +2,7 @@ namespace GrainKeeper.RealClients.Tests;
 
 /// <summary>ZooKeeper's own C client: a program that uses the library, and the client's command line.</summary>
 [Collection(EnsembleCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed class CClientTests(Ensemble ensemble)
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(180);

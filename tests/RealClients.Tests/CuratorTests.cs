@@ -2,6 +2,7 @@ namespace GrainKeeper.RealClients.Tests;
 
 /// <summary>Curator's recipes from Debian's packages, one case each.</summary>
 [Collection(EnsembleCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed class CuratorTests(Ensemble ensemble, CuratorPrograms programs, CuratorRun run) : IClassFixture<CuratorRun>
 {
     [Theory]

@@ -4,6 +4,7 @@ namespace GrainKeeper.RealClients.Tests;
 
 /// <summary>Debian's kazoo client: one case for each test of kazoo/suite.py.</summary>
 [Collection(EnsembleCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed partial class KazooTests(Ensemble ensemble)
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(240);

@@ -1,6 +1,7 @@
 namespace GrainKeeper.RealClients.Tests;
 
 /// <summary>Clients with Kerberos tickets: ZooKeeper's Java client, which Kafka uses, and kazoo.</summary>
+[Trait("Tier", "Full")]
 public sealed class KerberosTests : IDisposable
 {
     private const string Module = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true useTicketCache=false";

@@ -3,6 +3,7 @@ using GrainKeeper.Client;
 namespace GrainKeeper.RealClients.Tests;
 
 /// <summary>With <c>readonlymode.enabled</c>, a server without a quorum serves reads to clients that request it. These clients can write again once the quorum has returned.</summary>
+[Trait("Tier", "Full")]
 public sealed class ReadOnlyTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(240);

@@ -6,6 +6,7 @@ namespace GrainKeeper.RealClients.Tests;
 /// Reconfigurations of an ensemble of real processes by kazoo and zkCli during writes: servers, including the leader, are added and removed, change their role, fail, and restart
 /// with their original files.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class ReconfigurationTests(Xunit.Abstractions.ITestOutputHelper output)
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(15);

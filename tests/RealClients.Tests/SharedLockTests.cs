@@ -6,6 +6,7 @@ namespace GrainKeeper.RealClients.Tests;
 
 /// <summary>Locks for which clients of Curator and of this product wait in the same queue.</summary>
 [Collection(EnsembleCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed class SharedLockTests(Ensemble ensemble, CuratorPrograms programs)
 {
     private const int Turns = 40;

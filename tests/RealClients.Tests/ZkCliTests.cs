@@ -5,6 +5,7 @@ namespace GrainKeeper.RealClients.Tests;
 
 /// <summary>ZooKeeper's command line client: the same script gives the same output with a real ZooKeeper and with this ensemble.</summary>
 [Collection(EnsembleCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed partial class ZkCliTests(Ensemble ensemble, ZooKeeperWithQuotas reference) : IClassFixture<ZooKeeperWithQuotas>
 {
     private const string Script = """

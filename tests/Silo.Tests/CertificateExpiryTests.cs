@@ -35,6 +35,7 @@ public sealed class CertificateExpiryTests : IDisposable
     [InlineData(5, 90, 400, 400, "the certificate CN=own in own.pem is not valid before")]
     [InlineData(-90, 40, 20, 400, "the authority CN=authority in trust.pem expires on")]
     [InlineData(-90, 40, 400, 20, "the revocation list of CN=authority in trust.pem expires on")]
+    [Trait("Tier", "Full")]
     public void Check_and_monitor_warn_weeks_ahead(int from, int until, int authority, int list, string? warning)
     {
         File.WriteAllText(Own, Pem("CN=own", from, until));

@@ -49,6 +49,7 @@ public sealed class CertificateFileTests : IDisposable
     public void Dispose() => _files.Dispose();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Java_key_store_is_read_as_key_store_and_as_trust_store()
     {
         // Java also detects the format from the content: since version 9, keytool writes PKCS#12 regardless of the file name.
@@ -79,6 +80,7 @@ public sealed class CertificateFileTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Valid_certificate_is_selected_from_several_with_keys()
     {
         using var old = SelfSigned("CN=renewed", -3, -1);
@@ -102,6 +104,7 @@ public sealed class CertificateFileTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Message_names_the_file_and_the_remedy_without_the_password()
     {
         using var certificate = SelfSigned("CN=one", -1, 1);

@@ -83,6 +83,7 @@ public sealed class CertificateValidatorTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Refused_client_certificate_is_logged_once_with_the_clients_address()
     {
         using var temporaryConfiguration = TemporaryConfiguration.With(string.Empty);

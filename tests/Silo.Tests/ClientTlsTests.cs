@@ -45,6 +45,7 @@ public sealed class ClientTlsTests : IDisposable
     [InlineData("clientPort=2181", false)]
     [InlineData("gateway.portUnification=false", false)]
     [InlineData("gateway.portUnification=true", false)]
+    [Trait("Tier", "Full")]
     public void Plaintext_gateway_of_a_server_with_only_a_secure_client_port_warns_unless_it_is_chosen(
         string setting, bool warns)
     {
@@ -60,6 +61,7 @@ public sealed class ClientTlsTests : IDisposable
     [InlineData("TLS_AES_128_GCM_SHA256", true, null)]
     [InlineData("TLS_AES_128_GCM_SHA256, 4866,AES256-SHA", true, "this system does not support 4866, AES256-SHA")]
     [InlineData("AES256-SHA", false, "has no effect, because this system supports none of these suites")]
+    [Trait("Tier", "Full")]
     public void Revocation_and_cipher_suites_are_read_for_clients_and_servers(string names, bool apply, string? warning)
     {
         var configuration = _temporaryConfiguration.Load(With(
@@ -109,10 +111,12 @@ public sealed class ClientTlsTests : IDisposable
     [InlineData("none", ClientCertificateRule.None)]
     [InlineData("Want", ClientCertificateRule.Want)]
     [InlineData("NEED", ClientCertificateRule.Need)]
+    [Trait("Tier", "Full")]
     public void Client_certificate_rule_is_read_case_insensitively(string word, ClientCertificateRule expected) =>
         Assert.Equal(expected, _temporaryConfiguration.Load(With("ssl.clientAuth=" + word)).Clients.Tls!.ClientCertificate);
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Certificate_passwords_are_read_from_setting_or_file()
     {
         var direct = _temporaryConfiguration.Load(With("ssl.keyStore.passwordPath=", "ssl.keyStore.password=opensesame", "ssl.trustStore.password=unused")).Clients.Tls!;
@@ -142,6 +146,7 @@ public sealed class ClientTlsTests : IDisposable
     [InlineData("ssl.trustStore.location", "/no/such.pem", "the file does not exist; set the path of a PEM, PKCS#12 or JKS file")]
     [InlineData("ssl.keyStore.passwordPath", "/no-such-file", "the file cannot be read: Could not find file '/no-such-file'.; set the path of a readable file")]
     [InlineData("ssl.trustStore.passwordPath", "/no-such-file", "the file cannot be read: Could not find file '/no-such-file'.; set the path of a readable file")]
+    [Trait("Tier", "Full")]
     public void Missing_or_unsupported_certificate_file_is_reported_with_its_key(string key, string path, string expected) =>
         Assert.Contains($"command line: {key} = '{path}': {expected}", _temporaryConfiguration.Errors(With($"{key}={path}")).Select(e => e.ToString()));
 
@@ -159,6 +164,7 @@ public sealed class ClientTlsTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Password_file_is_limited_to_4096_characters()
     {
         File.WriteAllText(_password, new string('p', 4096));
@@ -192,6 +198,7 @@ public sealed class ClientTlsTests : IDisposable
     [InlineData("CN=admin/O=Beans,x")]
     [InlineData("E=a@b.example")]
     [InlineData("1.2.3=plain")]
+    [Trait("Tier", "Full")]
     public void Invalid_super_user_certificate_subject_is_an_error(string subject) =>
         Assert.Equal("X509AuthenticationProvider.superUser", Assert.Single(_temporaryConfiguration.Errors(["X509AuthenticationProvider.superUser=" + subject])).Key);
 

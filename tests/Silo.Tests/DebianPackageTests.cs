@@ -5,6 +5,7 @@ namespace GrainKeeper.Silo.Tests;
 /// that need the user <c>grainkeeper</c> are replaced.
 /// </summary>
 [System.Runtime.Versioning.UnsupportedOSPlatform("windows")]
+[Trait("Tier", "Full")]
 public sealed class DebianPackageTests : IDisposable
 {
     private const UnixFileMode Executable = UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute;

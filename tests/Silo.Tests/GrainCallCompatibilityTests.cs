@@ -10,6 +10,7 @@ namespace GrainKeeper.Silo.Tests;
 /// <summary>
 /// Tests the records that are sent in grain calls. <c>testdata/messages.txt</c> contains the samples as version 0.1.0 encodes them.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class GrainCallCompatibilityTests
 {
     [Fact]

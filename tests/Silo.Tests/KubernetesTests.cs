@@ -47,6 +47,7 @@ public sealed class KubernetesTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Kubernetes_manifest_supports_peer_discovery_and_preserves_quorum_on_updates()
     {
         var services = Objects.OfType<V1Service>().ToDictionary(s => s.Metadata.Name);

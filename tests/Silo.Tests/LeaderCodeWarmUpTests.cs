@@ -2,6 +2,7 @@ using GrainKeeper.Silo.Hosting;
 
 namespace GrainKeeper.Silo.Tests;
 
+[Trait("Tier", "Full")]
 public sealed class LeaderCodeWarmUpTests
 {
     [Fact]

@@ -61,6 +61,7 @@ public sealed class LoggingTests
     [InlineData("json", 1)]
     [InlineData("systemd", 1)]
     [InlineData("simple", 5)]
+    [Trait("Tier", "Full")]
     public void Log_formatters_remove_line_breaks_and_control_characters_from_user_text(string name, int lines)
     {
         var services = new ServiceCollection();

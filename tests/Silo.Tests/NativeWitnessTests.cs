@@ -12,6 +12,7 @@ public sealed class NativeWitnessTests
     private const string Directives = "src/Silo/Native/rd.xml";
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Native_program_includes_the_codecs_of_all_messages()
     {
         using var file = new TemporaryConfiguration("id=1\nserver.1=127.0.0.1:11:12\n");

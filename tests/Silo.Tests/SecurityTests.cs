@@ -108,6 +108,7 @@ public sealed class SecurityTests
     [Theory]
     [InlineData("postgres", "Host=db;Database=d;Username=u;Password=hidden;GSS Encryption Mode=Prefer", ClusteringKind.Postgres)]
     [InlineData("Redis", "redis:6379,password=hidden", ClusteringKind.Redis)]
+    [Trait("Tier", "Full")]
     public void External_membership_store_settings_are_read_without_exposing_secrets(string kind, string connection, ClusteringKind expected)
     {
         using var temporaryConfiguration = TemporaryConfiguration.With($"clustering={kind}\nclustering.connectionString={connection}\n");

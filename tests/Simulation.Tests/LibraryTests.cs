@@ -7,6 +7,7 @@ namespace GrainKeeper.Simulation.Tests;
 public sealed class LibraryTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public void Recipes_keep_their_promises_and_each_kind_of_call_succeeds()
     {
         var succeeded = new SortedSet<string>(StringComparer.Ordinal);

@@ -9,6 +9,7 @@ public sealed class LivenessTests
     public static TheoryData<int> Seeds => [1, 2, 3];
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Writes_resume_despite_permanent_faults_outside_a_majority()
     {
         for (var seed = 1; seed <= TestDepth.Of(gate: 21, whole: DefaultSeeds.Liveness); seed++)
@@ -21,6 +22,7 @@ public sealed class LivenessTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public void Site_that_reaches_the_bridge_elects_a_leader_after_the_other_site_has_lost_it(bool isWitness)
     {
         for (var seed = 1; seed <= 5; seed++)

@@ -10,6 +10,7 @@ namespace GrainKeeper.Simulation.Tests;
 public sealed class SeedTests(ITestOutputHelper output)
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public void Ensemble_properties_hold_for_all_seeds_despite_faults()
     {
         var seen = Hold(first: 1, DefaultSeeds.Whole, bare: false);
@@ -27,10 +28,12 @@ public sealed class SeedTests(ITestOutputHelper output)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Zab_properties_hold_for_all_seeds_despite_faults() =>
         AssertFaultsWereMet(Hold(first: 1, TestDepth.Of(gate: 80, whole: DefaultSeeds.Bare), bare: true));
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Zab_properties_hold_for_all_seeds_with_witness()
     {
         var seeds = TestDepth.Of(gate: 40, whole: DefaultSeeds.Witness);
@@ -53,6 +56,7 @@ public sealed class SeedTests(ITestOutputHelper output)
 
     /// <summary>Seed 494: the end of a session, which waited behind a write for a lock, was applied after its server was lost, and after the client's writes on the next server.</summary>
     [Fact]
+    [Trait("Tier", "Full")]
     public void Session_close_does_not_overtake_client_writes_on_next_server() => Hold(first: 494, count: 1, bare: false);
 
     /// <summary>Seed 1425: a request that was queued at the leader was executed although its client had written on another server in the meantime, before the session returned to the first one.</summary>
@@ -78,6 +82,7 @@ public sealed class SeedTests(ITestOutputHelper output)
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public void Same_seed_replays_identical_run(bool bare)
     {
         for (var seed = 1L; seed <= TestDepth.Of(gate: 3, whole: 20); seed++)

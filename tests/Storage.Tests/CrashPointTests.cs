@@ -12,6 +12,7 @@ namespace GrainKeeper.Storage.Tests;
 /// Runs a script and stops the machine at every single call that changes the disk. Any subset of the unflushed data survives. After
 /// recovery everything confirmed must exist, and the rest must match a state that the script has passed through.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class CrashPointTests(ITestOutputHelper output)
 {
     private static readonly int RandomDisks = TestDepth.Of(gate: 2, whole: 6);

@@ -20,6 +20,7 @@ public sealed class DirectFileWriterTests : IDisposable
     [InlineData(64)]
     [InlineData(Block)]
     [InlineData(Block + 1)]
+    [Trait("Tier", "Full")]
     public void Readers_see_each_flush_on_a_real_disk(int start)
     {
         int[] sizes = [1, 24, Block - 25, Block, 3 * Block, 70_001, 7, 1 << 20, 2_500_003, 100];

@@ -16,6 +16,7 @@ public sealed class DiskFailureTests
     [Theory]
     [InlineData(SimFault.NoSpace)]
     [InlineData("Input/output error")]
+    [Trait("Tier", "Full")]
     public async Task Disk_error_at_any_call_loses_no_confirmed_data_and_is_reported_at_most_once(string error)
     {
         for (var at = 1; at < 400; at += 3)
@@ -51,6 +52,7 @@ public sealed class DiskFailureTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Crash_while_the_storage_threads_run_loses_no_confirmed_data()
     {
         for (var at = 1; at < 200; at += 2)

@@ -13,6 +13,7 @@ public sealed class LogReaderTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public void Log_ranges_are_read_completely_across_segments_and_restarts(bool reopened)
     {
         var options = Options with { SegmentBytes = 256 * 1024, FirstSegmentBytes = 128 * 1024 };

@@ -32,6 +32,7 @@ public sealed class ReplicaCopyTests : IDisposable
     [InlineData(true, 101u)]
     [InlineData(true, 250u)]
     [InlineData(true, 400u)]
+    [Trait("Tier", "Full")]
     public void Copy_ends_with_the_chosen_transaction(bool hasSnapshot, uint last)
     {
         _replica.Append(1, 1, 100);

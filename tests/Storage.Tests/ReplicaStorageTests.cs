@@ -18,6 +18,7 @@ public sealed class ReplicaStorageTests : IDisposable
     public void Dispose() => _directory.Dispose();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Disk_effects_are_confirmed_in_order_and_survive_a_reopen()
     {
         await using (var storage = ReplicaStorage.Open(Options, new FakeState(), _recordingStorageListener))
@@ -149,6 +150,7 @@ public sealed class ReplicaStorageTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Released_directory_can_be_locked_while_the_process_starts_other_programs()
     {
         Directory.CreateDirectory(Options.Directory);
@@ -197,6 +199,7 @@ public sealed class ReplicaStorageTests : IDisposable
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public async Task Process_whose_files_were_deleted_leaves_a_directory_that_the_next_one_refuses(bool isDirectoryDeleted)
     {
         await using (var storage = ReplicaStorage.Open(Options, new FakeState(), _recordingStorageListener))
@@ -225,6 +228,7 @@ public sealed class ReplicaStorageTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Concurrent_log_reads_see_no_gap_during_appends_and_purges()
     {
         await using var storage = ReplicaStorage.Open(Options, new FakeState(), _recordingStorageListener);

@@ -165,6 +165,7 @@ public sealed class SegmentReuseTests
     [Theory]
     [InlineData(0)]
     [InlineData(100_000)]
+    [Trait("Tier", "Full")]
     public void Old_data_that_looks_like_record_headers_is_searched_in_linear_time(int claimedLength)
     {
         var content = new byte[1 << 20];
@@ -187,6 +188,7 @@ public sealed class SegmentReuseTests
     [InlineData(10_000, 0)]
     [InlineData(10_000, 100_001)]
     [InlineData(70_000, 100_001)]
+    [Trait("Tier", "Full")]
     public void Damage_in_durable_data_is_refused_however_many_false_headers_follow_it(int count, int claimedLength)
     {
         var data = new byte[count * LogFormat.RecordHeaderSize];

@@ -19,6 +19,7 @@ public sealed class SmallFileTests : IDisposable
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void No_flipped_bit_or_truncation_changes_the_server_list()
     {
         Load().Learn(Membership.Parse(List));

@@ -42,6 +42,7 @@ public sealed class SnapshotLoaderTests
     [Theory]
     [InlineData(0)]
     [InlineData(20)]
+    [Trait("Tier", "Full")]
     public void Slice_that_the_state_rejects_is_reported_with_its_position(int slice)
     {
         var offset = Write([.. Slices[..slice], Slices[slice][..^1], .. Slices[(slice + 1)..]])[slice];

@@ -212,6 +212,7 @@ public sealed class SnapshotTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Purge_deletes_large_files_in_parts_after_a_durable_rename()
     {
         var files = new ShrinkRecordingFileSystem(_files);

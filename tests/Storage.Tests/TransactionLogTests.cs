@@ -67,6 +67,7 @@ public sealed class TransactionLogTests
     [InlineData(1_048_552)]
     [InlineData(1_048_553)]
     [InlineData(2_500_001)]
+    [Trait("Tier", "Full")]
     public void Records_that_fill_or_exceed_the_write_buffer_are_recovered_between_small_ones(int size)
     {
         var options = Options with { SegmentBytes = 8 << 20, FirstSegmentBytes = 8 << 20 };

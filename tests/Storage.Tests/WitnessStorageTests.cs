@@ -29,6 +29,7 @@ public sealed class WitnessStorageTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Witness_keeps_the_stated_size_of_its_log()
     {
         using var storage = Start();

@@ -85,6 +85,7 @@ public sealed class ConfigurationTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task New_unreadable_node_is_omitted_but_one_in_use_keeps_all_old_values()
     {
         await using var writer = await _replica.ConnectAsync();
@@ -154,6 +155,7 @@ public sealed class ConfigurationTests : IAsyncLifetime
     [InlineData("[]", "not a JSON object")]
     [InlineData("""{ "a": 2, "A": 2 }""", "twice")]
     [InlineData("""{ "a": "\ud800" }""", "Unicode")]
+    [Trait("Tier", "Full")]
     public async Task Invalid_json_keeps_the_last_values_is_reported_and_fails_a_start(string json, string problem)
     {
         await using var writer = await _replica.ConnectAsync();

@@ -14,6 +14,7 @@ using Microsoft.Extensions.Options;
 namespace GrainKeeper.Client.Tests.Hosting;
 
 /// <summary>A client in a .NET host, against a real silo.</summary>
+[Trait("Tier", "Full")]
 public sealed class HostingTests
 {
     [Fact]

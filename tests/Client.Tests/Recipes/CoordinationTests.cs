@@ -94,6 +94,7 @@ public sealed class CoordinationTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Queue_delivers_each_item_to_exactly_one_consumer()
     {
         var clients = await ConnectAsync(4);
@@ -139,6 +140,7 @@ public sealed class CoordinationTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Counter_applies_each_concurrent_addition_once()
     {
         var clients = await ConnectAsync(5);

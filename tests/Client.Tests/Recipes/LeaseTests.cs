@@ -31,6 +31,7 @@ public sealed class LeaseTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Closing_marks_all_tokens_before_any_callback_and_before_the_release()
     {
         var client = await ConnectAsync();
@@ -80,6 +81,7 @@ public sealed class LeaseTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Holder_learns_of_its_deleted_node_after_the_program_has_removed_its_watches()
     {
         var client = await ConnectAsync();

@@ -8,6 +8,7 @@ namespace GrainKeeper.Client.Tests.Recipes;
 public sealed partial class LockTests : RecipeTest
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Lock_has_one_holder_at_a_time_and_increasing_fencing_tokens()
     {
         var (inside, max, tokens) = (0, 0, new List<long>());
@@ -73,6 +74,7 @@ public sealed partial class LockTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Lock_wait_can_be_cancelled_immediately_while_disconnected()
     {
         var clients = await ConnectAsync(2);
@@ -88,6 +90,7 @@ public sealed partial class LockTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Lock_node_whose_create_reply_was_lost_is_deleted_after_reconnect()
     {
         var client = await ConnectAsync(LoopbackReplica.Options() with { SessionTimeout = TimeSpan.FromSeconds(30), QueueTimeout = TimeSpan.FromMilliseconds(300) });

@@ -9,6 +9,7 @@ public sealed class RecipeFailureTests : RecipeTest
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
+    [Trait("Tier", "Full")]
     public async Task Waits_fail_when_the_session_expires_or_the_client_is_closed(bool expires)
     {
         var holder = await ConnectAsync(LoopbackReplica.Options("two:2") with { SessionTimeout = TimeSpan.FromSeconds(60) });
@@ -153,6 +154,7 @@ public sealed class RecipeFailureTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Member_of_a_double_barrier_enters_again_with_its_renewed_session()
     {
         var renewing = await ConnectAsync(LoopbackReplica.Options("one:1") with { RenewSession = true });

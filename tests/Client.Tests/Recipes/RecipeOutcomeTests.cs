@@ -35,6 +35,7 @@ public sealed class RecipeOutcomeTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Election_throws_a_timeout_of_the_work_and_reports_an_outage_in_it()
     {
         var reported = new ConcurrentQueue<Exception>();
@@ -50,6 +51,7 @@ public sealed class RecipeOutcomeTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Cancelled_registration_leaves_the_node_of_another_session()
     {
         var (client, other) = (await ConnectAsync(), await ConnectAsync(LoopbackReplica.Options("four:4")));

@@ -9,6 +9,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Tests scopes and workers whose passwords change, and PgBouncer.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class ChangingPasswordTests(ShopDatabases shop) : RecipeTest
 {
     [Theory]

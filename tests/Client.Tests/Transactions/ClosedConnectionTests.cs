@@ -6,6 +6,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Tests enlisted connections that end before their transaction.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class ClosedConnectionTests(ShopDatabases shop, ShopWorkers workers) : IClassFixture<ShopWorkers>
 {
     [Theory]

@@ -10,6 +10,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Tests programs that die or are suspended during a transaction over two databases. Two instances of the recovery worker finish the transaction.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, ITestOutputHelper output) : IClassFixture<ShopWorkers>
 {
     // The number of programs that run concurrently. Together they take little longer than one, because each case mostly waits for a session to expire.

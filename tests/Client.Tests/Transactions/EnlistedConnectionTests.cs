@@ -15,6 +15,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Transactions over a program's own connections to two PostgreSQL databases, with the decision in a real replica.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelper output) : RecipeTest
 {
     private const int Requests = 3;

@@ -12,6 +12,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     private static readonly EnlistedTransactionRecord _record = new() { Program = "shop", Databases = [new EnlistedDatabase("db1:5432/orders", "1/2") { Xids = ["700"] }] };
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Aborted_transactions_are_finished_although_the_database_cannot_commit()
     {
         var client = await ConnectAsync();
@@ -50,6 +51,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Branch_with_the_negative_process_id_of_a_connection_pooler_is_committed()
     {
         var client = await ConnectAsync();
@@ -111,6 +113,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Worker_deletes_the_records_of_scopes_whose_programs_ended_long_ago()
     {
         string id;

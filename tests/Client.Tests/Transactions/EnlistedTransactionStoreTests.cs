@@ -17,6 +17,7 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     };
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Record_of_a_new_transaction_is_open_and_names_its_program_and_databases()
     {
         var store = new EnlistedTransactionStore(await ConnectAsync());
@@ -32,6 +33,7 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Databases_stay_visible_after_the_session_of_the_program_has_ended()
     {
         var program = await Replica.ConnectAsync();
@@ -72,6 +74,7 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Clients_that_create_the_first_records_at_once_share_one_prefix()
     {
         var ids = await Task.WhenAll((await ConnectAsync(5)).Select(c => new EnlistedTransactionStore(c).CreateAsync(_record)));
@@ -115,6 +118,7 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task ACL_without_admin_permission_fails_with_the_remedy()
     {
         var administrator = await ConnectAsync();
@@ -137,6 +141,7 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     [InlineData("""{"databases":[null]}""")]
     [InlineData("""{"databases":[{"name":"a"}]}""")]
     [InlineData("""{"decision":"later"}""")]
+    [Trait("Tier", "Full")]
     public async Task Record_of_another_form_has_no_known_state(string data)
     {
         var client = await ConnectAsync();

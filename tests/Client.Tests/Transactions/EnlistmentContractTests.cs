@@ -16,6 +16,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// transaction stays open or prepared. The writes of <see cref="Bystanders"/> succeed and stay.
 /// </summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers workers, ITestOutputHelper output)
     : IClassFixture<ShopWorkers>
 {

@@ -12,6 +12,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Transactions over a program's own connections to MariaDB or MySQL.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
 {
     private readonly int _order = shop.NextOrder();

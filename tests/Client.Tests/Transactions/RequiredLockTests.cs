@@ -8,6 +8,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Tests transactions that commit only while a lock is held, and keep the next holder waiting.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, ITestOutputHelper output)
     : IClassFixture<ShopWorkers>
 {

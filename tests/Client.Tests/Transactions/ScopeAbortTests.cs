@@ -9,6 +9,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Tests what happens to connections and locks when the transaction of a scope aborts.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
 {
     private readonly int _order = shop.NextOrder();

@@ -8,6 +8,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Tests connections that Npgsql does not enlist by itself, nested scopes, and changed roles.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
 {
     [Theory]

@@ -7,6 +7,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Connections to PostgreSQL servers that have standbys, or were standbys.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class StandbyConnectionTests(ShopDatabases shop) : RecipeTest
 {
     private static readonly TimeSpan _short = TimeSpan.FromMilliseconds(300);

@@ -30,6 +30,7 @@ public sealed class TransactionClientTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task List_names_a_server_that_fails_to_list_its_logs_and_keeps_its_other_parties()
     {
         _servers.FailsAtLogs = 2;
@@ -165,6 +166,7 @@ public sealed class TransactionClientTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Rejected_repetition_of_a_commit_in_doubt_stays_in_doubt()
     {
         var leader = _servers.SetLeader(1);
@@ -193,6 +195,7 @@ public sealed class TransactionClientTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Commit_without_reply_is_in_doubt_and_can_be_cancelled()
     {
         var leader = _servers.SetLeader(1);
@@ -213,6 +216,7 @@ public sealed class TransactionClientTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Begin_fails_with_a_reason_when_the_tree_has_no_leader()
     {
         _servers.Leader = 0;

@@ -9,6 +9,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Tests the tracing spans of transactions over a program's own connections.</summary>
 [Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
 public sealed class TransactionTraceTests(ShopDatabases shop) : RecipeTest
 {
     [Theory]

@@ -19,6 +19,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
     public async Task DisposeAsync() => await _silo.DisposeAsync();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Console_runs_transaction_files_and_shows_their_outcomes()
     {
         await using var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
@@ -65,6 +66,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Console_shows_transactions_over_own_databases_and_their_locks_after_the_program_has_died()
     {
         await using var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
@@ -172,6 +174,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
 }
 
 /// <summary>Tests <c>gk tx list</c> for callers that may not read the records of programs' transactions.</summary>
+[Trait("Tier", "Full")]
 public sealed class TxListPermissionTests
 {
     [Fact]

@@ -49,6 +49,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Database_that_cannot_roll_back_is_left_to_workers_while_another_one_still_rolls_back()
     {
         var client = await ConnectAsync();
@@ -65,6 +66,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Abandoned_transaction_ends_when_the_quorum_returns_after_its_timeout()
     {
         var client = await ConnectAsync();
@@ -91,6 +93,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Scope_whose_outcome_cannot_be_read_pauses_between_its_attempts()
     {
         var client = await ConnectAsync(LoopbackReplica.Options() with { MaxFrame = 4_096 });
@@ -122,6 +125,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     [Theory]
     [InlineData(null)]
     [InlineData("root:7:1")]
+    [Trait("Tier", "Full")]
     public async Task Program_may_block_on_the_commit_right_after_a_cancellable_enlistment(string? ticket)
     {
         var client = await ConnectAsync();

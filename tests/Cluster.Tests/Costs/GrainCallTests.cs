@@ -12,6 +12,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Cluster.Tests.Costs;
 
 /// <summary>Measures the grain calls and the memory that a request needs in an ensemble of three servers. The results are independent of the machine's speed.</summary>
+[Trait("Tier", "Full")]
 public sealed class GrainCallTests(ITestOutputHelper output)
 {
     private const int Batch = 64;

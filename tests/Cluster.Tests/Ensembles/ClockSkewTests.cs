@@ -8,6 +8,7 @@ using GrainKeeper.Grains.Peers;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class ClockSkewTests
 {
     [Theory]

@@ -12,6 +12,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Tests servers after the files of one tree were corrupted while they were stopped.</summary>
+[Trait("Tier", "Full")]
 public sealed class CorruptDataTests
 {
     [Fact]

@@ -8,6 +8,7 @@ using Orleans.Runtime;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Tests servers that have loaded their data when their silo fails to start.</summary>
+[Trait("Tier", "Full")]
 public sealed class FailedStartTests
 {
     [Fact]

@@ -7,6 +7,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Damages the files of server 2. It has acknowledged a write together with server 1, which 3 lacks.</summary>
+[Trait("Tier", "Full")]
 public sealed class FileFaultTests : IAsyncLifetime
 {
     private static readonly int[][] Orders = [[2, 3, 1], [3, 2, 1], [1, 2, 3], [2, 1, 3], [1, 3, 2], [3, 1, 2]];

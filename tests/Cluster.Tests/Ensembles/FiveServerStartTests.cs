@@ -4,6 +4,7 @@ using GrainKeeper.Contracts.Servers;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>The classic example of an election: five servers without data start one after another.</summary>
+[Trait("Tier", "Full")]
 public sealed class FiveServerStartTests
 {
     [Theory]

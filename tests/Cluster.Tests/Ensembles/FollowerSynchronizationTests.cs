@@ -7,6 +7,7 @@ using GrainKeeper.Contracts.Servers;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Tests how a returning server is synchronized with its leader. The server's own counters show which method was used.</summary>
+[Trait("Tier", "Full")]
 public sealed class FollowerSynchronizationTests
 {
     [Fact]

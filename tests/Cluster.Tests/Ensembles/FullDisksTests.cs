@@ -8,6 +8,7 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Tests servers that run out of disk space because of other programs.</summary>
+[Trait("Tier", "Full")]
 public sealed class FullDisksTests
 {
     private const long Megabyte = 1 << 20;

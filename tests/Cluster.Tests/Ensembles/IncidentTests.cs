@@ -7,6 +7,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>The commands that an engineer uses during an incident.</summary>
+[Trait("Tier", "Full")]
 public sealed class IncidentTests(ITestOutputHelper output)
 {
     private const string Administrator = "--auth digest:super:password";

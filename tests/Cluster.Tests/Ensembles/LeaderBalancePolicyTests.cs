@@ -8,6 +8,7 @@ using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class LeaderBalancePolicyTests
 {
     private const string Digest = "super:b8n9d90aGP2J8rOQe8IcvpL0hBM=";

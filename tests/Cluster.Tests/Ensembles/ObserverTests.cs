@@ -5,6 +5,7 @@ using GrainKeeper.Contracts.Servers;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class ObserverTests
 {
     [Fact]

@@ -4,6 +4,7 @@ using GrainKeeper.Contracts.Servers;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class PartitionTests
 {
     [Fact]

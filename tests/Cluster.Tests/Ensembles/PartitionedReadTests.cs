@@ -8,6 +8,7 @@ using GrainKeeper.Contracts.Servers;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class PartitionedReadTests
 {
     [Fact]

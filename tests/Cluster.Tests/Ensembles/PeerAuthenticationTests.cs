@@ -19,6 +19,7 @@ namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Tests native clients that impersonate a server: they can call every grain through a gateway, but do not know the secret.</summary>
 [Collection(ProcessMetricsCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed class PeerAuthenticationTests
 {
     [Fact]

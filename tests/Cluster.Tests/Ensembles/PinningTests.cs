@@ -10,6 +10,7 @@ using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class PinningTests
 {
     [Fact]

@@ -13,6 +13,7 @@ public sealed class RecoverCommandTests
     private static readonly string[] Administrator = ["--auth", "digest:super:of the trees"];
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Servers_with_explicit_founding_found_and_accept_a_loss_only_at_the_operators_order()
     {
         await using var cluster = await StartAsync(isExplicit: true);
@@ -97,6 +98,7 @@ public sealed class RecoverCommandTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Tree_whose_creation_is_lost_raises_an_alarm_and_can_be_exported()
     {
         await using var cluster = await StartAsync(isExplicit: false);
@@ -127,6 +129,7 @@ public sealed class RecoverCommandTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Recovery_waits_for_servers_that_have_not_started()
     {
         await using var cluster = new MiniCluster(1);

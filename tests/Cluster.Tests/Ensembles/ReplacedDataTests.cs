@@ -13,6 +13,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Tests servers that start with an empty data directory, or with the data of another history.</summary>
+[Trait("Tier", "Full")]
 public sealed class ReplacedDataTests
 {
     [Fact]

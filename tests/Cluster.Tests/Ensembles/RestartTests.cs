@@ -4,6 +4,7 @@ using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class RestartTests
 {
     [Fact]

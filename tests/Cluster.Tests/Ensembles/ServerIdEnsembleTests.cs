@@ -2,6 +2,7 @@ using GrainKeeper.Cluster.Tests.Hosting;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class ServerIdEnsembleTests
 {
     [Fact]

@@ -14,6 +14,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Replaces servers at run time with the commands of the manual.</summary>
+[Trait("Tier", "Full")]
 public sealed class ServerReplacementTests
 {
     private const string Digest = "super:b8n9d90aGP2J8rOQe8IcvpL0hBM=";

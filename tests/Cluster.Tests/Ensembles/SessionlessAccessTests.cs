@@ -12,6 +12,7 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Tests that users without a session can change nodes and read their history, as far as the ACLs permit.</summary>
+[Trait("Tier", "Full")]
 public sealed class SessionlessAccessTests
 {
     [Fact]

@@ -3,6 +3,7 @@ using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
+[Trait("Tier", "Full")]
 public sealed class ShutdownTests
 {
     [Fact]

@@ -5,6 +5,7 @@ using GrainKeeper.Cluster.Tests.Hosting;
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
 /// <summary>Changes the leader under pipelined writes of clients that, like ZooKeeper's, never resend one.</summary>
+[Trait("Tier", "Full")]
 public sealed class StayConnectedTests
 {
     /// <summary>A hold and a drain have time limits, which a stalled machine can exceed.</summary>

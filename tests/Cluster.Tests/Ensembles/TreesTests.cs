@@ -58,6 +58,7 @@ public sealed class TreesTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Only_grains_of_existing_trees_stay_activated()
     {
         await using var cluster = new MiniCluster(1, WithAdministrator, withGrains: true, silo => silo.Configure<GrainCollectionOptions>(o => o.CollectionQuantum = TimeSpan.FromMilliseconds(200)));
@@ -95,6 +96,7 @@ public sealed class TreesTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Deleted_tree_disappears_from_all_servers_and_can_be_created_again_empty()
     {
         await using var cluster = await Ensemble.StartAsync(3, WithAdministrator);
@@ -130,6 +132,7 @@ public sealed class TreesTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task New_trees_start_only_when_the_server_has_enough_file_descriptors()
     {
         ITreeStatusSource? trees = null;
@@ -163,6 +166,7 @@ public sealed class TreesTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Tree_restarts_with_its_data_after_both_of_its_grains_were_deactivated_at_once()
     {
         await using var cluster = await Ensemble.StartAsync(1, WithAdministrator);
@@ -193,6 +197,7 @@ public sealed class TreesTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Trees_beyond_a_lowered_limit_keep_their_data()
     {
         var maxTrees = 3;

@@ -23,6 +23,7 @@ public sealed class WitnessTests
     private static readonly byte[] Administrator = Encoding.ASCII.GetBytes("super:of the trees");
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Site_that_missed_writes_takes_them_from_the_witness_when_the_other_site_is_lost()
     {
         await using var cluster = await Ensemble.StartAsync(3, WithWitness);
@@ -67,6 +68,7 @@ public sealed class WitnessTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Witness_votes_at_once_in_trees_that_were_created_while_it_was_down_but_not_after_the_loss_of_its_disk()
     {
         await using var cluster = await Ensemble.StartAsync(3, WithWitness);
@@ -149,6 +151,7 @@ public sealed class WitnessTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Listing_transactions_fails_with_the_reason_through_a_witness_and_succeeds_through_other_servers()
     {
         await using var cluster = await Ensemble.StartAsync(3, WithWitness);
@@ -171,6 +174,7 @@ public sealed class WitnessTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Paxos_commit_that_began_with_all_sites_ends_without_the_first_one()
     {
         await using var cluster = await Ensemble.StartAsync(5, WithWitness);

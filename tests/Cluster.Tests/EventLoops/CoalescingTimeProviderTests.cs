@@ -10,6 +10,7 @@ public sealed class CoalescingTimeProviderTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public void Timers_fire_once_in_order_of_their_due_times_and_never_early(bool canWait)
     {
         using var elapsed = new BlockingCollection<(CoalescedTimer Timer, long Left)>();

@@ -115,6 +115,7 @@ public sealed class InlineExecutionTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Concurrent_inputs_are_processed_exactly_once_and_never_in_parallel()
     {
         const int Threads = 4;

@@ -13,6 +13,7 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 namespace GrainKeeper.Cluster.Tests.EventLoops;
 
 /// <summary>Tests the order of responses when the receiving thread may answer reads itself.</summary>
+[Trait("Tier", "Full")]
 public sealed class ReplyOrderTests
 {
     [Theory]

@@ -143,6 +143,7 @@ public sealed class HelloSessionTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public async Task Peer_is_reported_up_after_a_failed_or_endless_read_of_the_membership_table(bool hangs)
     {
         await using var peers = Peers(failingReads: 1, hangs: hangs);

@@ -9,6 +9,7 @@ using Orleans.Runtime;
 
 namespace GrainKeeper.Cluster.Tests.Hosting;
 
+[Trait("Tier", "Full")]
 public sealed class MembershipTests
 {
     [Theory]

@@ -15,6 +15,7 @@ using Orleans.Runtime;
 namespace GrainKeeper.Cluster.Tests.Hosting;
 
 /// <summary>Tests which certificates a server accepts from peers that all use the same ports and are identified by their host names, as on separate machines or in pods.</summary>
+[Trait("Tier", "Full")]
 public sealed class PeerCertificateNameTests : IAsyncLifetime, IDisposable
 {
     private const int Port = 2888;

@@ -32,6 +32,7 @@ public sealed class PeerTlsTests
     [Theory]
     [InlineData("a certificate of another authority")]
     [InlineData("no TLS at all")]
+    [Trait("Tier", "Full")]
     public async Task Server_without_a_trusted_certificate_cannot_join_and_the_others_serve(string untrusted)
     {
         using var authority = new TestCertificateAuthority();

@@ -10,6 +10,7 @@ using Orleans.Runtime;
 namespace GrainKeeper.Cluster.Tests.Hosting;
 
 /// <summary>Tests how Orleans' connections between servers are admitted and routed.</summary>
+[Trait("Tier", "Full")]
 public sealed class SiloPortTests
 {
     [Fact]

@@ -71,6 +71,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public Task Way_back_is_prepared_although_clients_die_all_the_time_and_a_repetition_disconnects_nobody() =>
         servers.RepeatIfStalledAsync(async () =>
     {
@@ -122,6 +123,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Switch_after_an_earlier_move_fails_while_ZooKeeper_serves_again()
     {
         using var zooKeeper = new FakeZooKeeper(new Dictionary<string, FakeNode>());
@@ -150,6 +152,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Switch_changes_nothing_if_a_server_cannot_join_ZooKeeper()
     {
         using var leader = new ZooKeeperQuorumPort();
@@ -183,6 +186,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public async Task Wait_for_a_server_that_cannot_follow_ends_although_ZooKeeper_gets_writes(bool isCopying)
     {
         var zxid = 0;
@@ -206,6 +210,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Wait_for_the_first_copy_lasts_as_long_as_nodes_arrive()
     {
         var polls = 0;
@@ -217,6 +222,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     [Theory]
     [InlineData(4, 60_000, 3)]
     [InlineData(int.MaxValue, 1, 2)]
+    [Trait("Tier", "Full")]
     public async Task Wait_for_the_first_copy_includes_a_server_that_stops_answering_until_the_timeout(
         int answersAgainAt, int timeout, int followers)
     {
@@ -264,6 +270,7 @@ public sealed class MigrateCommandTests(MigrateCommandTests.Servers servers) : I
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Comparison_keeps_its_session_at_ZooKeeper_active_while_it_waits_for_a_server_that_is_behind()
     {
         using var source = new FakeZooKeeper(new Dictionary<string, FakeNode> { ["/a"] = new("new") }) { Zxid = 9 };

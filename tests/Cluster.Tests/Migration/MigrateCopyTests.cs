@@ -6,6 +6,7 @@ using GrainKeeper.Storage.ZooKeeper;
 namespace GrainKeeper.Cluster.Tests.Migration;
 
 /// <summary>Tests copying the nodes of a ClickHouse Keeper through its client protocol.</summary>
+[Trait("Tier", "Full")]
 public sealed class MigrateCopyTests : IDisposable
 {
     private const string Blocks = "/clickhouse/block_numbers/all";

@@ -16,6 +16,7 @@ public sealed class MigrationRequestTests
     private const int ClientPort = 2181;
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Requests_are_refused_while_their_result_is_uncertain_and_corrected_credentials_are_used()
     {
         using var zooKeeper = new ZooKeeperClientPort("server.1=127.0.0.1:1:2:participant");
@@ -82,6 +83,7 @@ public sealed class MigrationRequestTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Copies_can_be_replaced_after_an_abandoned_switch_and_a_server_that_was_added_prevents_the_next_one()
     {
         using var zooKeeper = new ZooKeeperClientPort("server.1=127.0.0.1:1:2:participant");
@@ -119,6 +121,7 @@ public sealed class MigrationRequestTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Server_that_will_be_added_does_not_follow_ZooKeeper_and_gets_the_data_after_the_migration()
     {
         await using var cluster = new MiniCluster(4, c => c with

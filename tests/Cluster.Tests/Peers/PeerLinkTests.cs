@@ -11,6 +11,7 @@ public sealed class PeerLinkTests
     [InlineData(1)]
     [InlineData(2)]
     [InlineData(3)]
+    [Trait("Tier", "Full")]
     public async Task Messages_arrive_once_and_in_order_despite_lost_and_duplicated_calls(int seed)
     {
         const int Messages = 20_000;

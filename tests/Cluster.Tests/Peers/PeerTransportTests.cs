@@ -37,6 +37,7 @@ public sealed class PeerTransportTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Reading_pauses_once_for_a_replica_with_a_backlog_that_does_not_shrink()
     {
         await using var rig = new PeerTransportHarness();
@@ -94,6 +95,7 @@ public sealed class PeerTransportTests
 
     /// <summary>This test runs without a host. A host's pings would also send any messages that were left behind, and so hide the error.</summary>
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Replicas_that_answer_at_once_neither_block_each_other_nor_leave_messages_behind()
     {
         const int Trees = 4;

@@ -7,6 +7,7 @@ using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Replicas;
 
+[Trait("Tier", "Full")]
 public sealed class ClientJournalTests
 {
     [Fact]

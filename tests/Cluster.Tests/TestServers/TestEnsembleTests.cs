@@ -7,6 +7,7 @@ namespace GrainKeeper.Cluster.Tests.TestServers;
 public sealed class TestEnsembleTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Test_server_keeps_data_and_clients_across_pause_kill_and_restart()
     {
         await using var keeper = await GrainKeeperTestServer.StartAsync();
@@ -30,6 +31,7 @@ public sealed class TestEnsembleTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Blocking_calls_of_a_test_do_not_deadlock_with_its_test_server() => await BlockedSynchronizationContext.RunAsync(static () =>
     {
         var keeper = GrainKeeperTestServer.StartAsync().GetAwaiter().GetResult();
@@ -41,6 +43,7 @@ public sealed class TestEnsembleTests
     });
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Test_ensemble_replaces_a_partitioned_or_killed_leader()
     {
         await using var ensemble = await GrainKeeperTestEnsemble.StartAsync();
@@ -67,6 +70,7 @@ public sealed class TestEnsembleTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Paused_leader_is_replaced_and_follows_after_it_resumes()
     {
         var options = new GrainKeeperTestOptions { Configure = c => c with { Replica = c.Replica with { Zab = c.Replica.Zab with { SyncTimeout = 1_000 } } } };
@@ -85,6 +89,7 @@ public sealed class TestEnsembleTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Timeout_error_of_the_test_ensemble_states_the_condition_of_each_server()
     {
         await using var servers = new Testing.Members.TestServers(3, new GrainKeeperTestOptions { Patience = TimeSpan.FromMilliseconds(200) });

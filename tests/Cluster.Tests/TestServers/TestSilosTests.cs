@@ -6,6 +6,7 @@ using Orleans.TestingHost;
 namespace GrainKeeper.Cluster.Tests.TestServers;
 
 /// <summary>Tests GrainKeeper together with Orleans' own test cluster.</summary>
+[Trait("Tier", "Full")]
 public sealed class TestSilosTests
 {
     [Fact]

@@ -13,6 +13,7 @@ using Orleans.Storage;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Tests an ensemble in which clients and the administrator have only certificates.</summary>
+[Trait("Tier", "Full")]
 public sealed class CertificateIdentityTests : IDisposable
 {
     private readonly TemporaryDirectory _directory = new();

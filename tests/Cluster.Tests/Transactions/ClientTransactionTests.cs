@@ -20,6 +20,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Tests transactions with the real client and <c>gk</c>, through gateways, on real silos.</summary>
+[Trait("Tier", "Full")]
 public sealed class ClientTransactionTests : IAsyncLifetime
 {
     private const string Administrator = "super:of the trees";

@@ -9,6 +9,7 @@ using GrainKeeper.Testing.Members;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Follows the manual's procedure for a copy of a server's data, while transactions run.</summary>
+[Trait("Tier", "Full")]
 public sealed class DataCopyTests
 {
     private const int Copied = 2;

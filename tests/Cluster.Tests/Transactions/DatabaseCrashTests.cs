@@ -13,6 +13,7 @@ namespace GrainKeeper.Cluster.Tests.Transactions;
 /// Transfers money between a tree and a PostgreSQL database, or between two databases, on real silos. Runs without failures record the steps of such a transaction. Then PostgreSQL is killed before each of these steps
 /// in turn, and restarted.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper output) : IClassFixture<VaultBankFixture>
 {
     private const string DatabaseBank = PostgresOptions.Prefix + "bank";

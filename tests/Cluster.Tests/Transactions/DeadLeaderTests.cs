@@ -11,6 +11,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Tests the information about a transaction after its coordinator's server has died: the next leader has the complete state, and without a leader the surviving server reports its own log.</summary>
+[Trait("Tier", "Full")]
 public sealed class DeadLeaderTests
 {
     /// <summary>Half the time that a client would wait for a response that was lost with its server.</summary>

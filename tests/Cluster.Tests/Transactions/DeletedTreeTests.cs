@@ -16,6 +16,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Tests trees that are deleted while they participate in transactions.</summary>
+[Trait("Tier", "Full")]
 public sealed class DeletedTreeTests
 {
     [Fact]

@@ -8,6 +8,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Tests Paxos Commit while one acceptor is down, and another has a lower limit than the leader.</summary>
+[Trait("Tier", "Full")]
 public sealed class FullAcceptorTests
 {
     [Fact]

@@ -47,6 +47,7 @@ public sealed class GrainTransactionTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Commit_is_stored_if_the_write_fails_while_a_repeated_call_waits()
     {
         await using var bankCluster = await BankCluster.OpenAsync();
@@ -79,6 +80,7 @@ public sealed class GrainTransactionTests
     [Theory]
     [InlineData(CommitProtocol.TwoPhase)]
     [LongData(CommitProtocol.PaxosCommit)]
+    [Trait("Tier", "Full")]
     public async Task Transfers_stay_atomic_when_the_coordinators_silo_crashes_at_any_protocol_step(CommitProtocol protocol)
     {
         await using var database = await BankDatabase.OpenAsync();

@@ -12,6 +12,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Tests transactions whose decision may have been lost with older data or with an acceptor's log.</summary>
+[Trait("Tier", "Full")]
 public sealed class LostDecisionTests
 {
     [Theory]

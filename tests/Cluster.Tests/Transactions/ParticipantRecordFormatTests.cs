@@ -6,6 +6,7 @@ using Orleans.Serialization;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
+[Trait("Tier", "Full")]
 public sealed class ParticipantRecordFormatTests
 {
     [Theory]

@@ -8,6 +8,7 @@ namespace GrainKeeper.Cluster.Tests.Transactions;
 /// Transfers money between accounts in two trees with different leaders while silos crash. For each step at which a party can be stopped, one transfer is stopped there. Then the silo of these parties is killed.
 /// One crash therefore covers all steps.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class TreeTransactionCrashTests
 {
     /// <param name="protocol">The protocol.</param>

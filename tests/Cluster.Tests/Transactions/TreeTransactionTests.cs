@@ -18,6 +18,7 @@ using Orleans.Runtime;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Tests trees as participants, on real silos.</summary>
+[Trait("Tier", "Full")]
 public sealed class TreeTransactionTests
 {
     [Fact]

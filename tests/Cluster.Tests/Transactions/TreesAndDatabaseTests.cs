@@ -8,6 +8,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>Tests transactions over two trees with different leaders and a PostgreSQL database.</summary>
+[Trait("Tier", "Full")]
 public sealed class TreesAndDatabaseTests : IAsyncLifetime
 {
     private static readonly CommitProtocol[] Protocols = [CommitProtocol.TwoPhase, CommitProtocol.PaxosCommit];

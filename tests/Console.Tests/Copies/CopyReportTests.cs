@@ -20,6 +20,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
     public void Dispose() => _directory.Dispose();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Old_backup_restores_without_an_administrator_and_its_numbers_and_tokens_continue()
     {
         var backup = Backup(1, """{"path":"/jobs"}""", """{"path":"/jobs/j0000000007"}""");
@@ -60,6 +61,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Restore_raises_the_tokens_of_another_ensemble_that_has_nodes_and_no_administrator()
     {
         await using var target = await TestSilo.StartNewAsync(
@@ -79,6 +81,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Quota_that_the_client_may_not_change_stops_a_restore_or_undo_before_its_first_change()
     {
         await using var target = await TestSilo.StartNewAsync(
@@ -167,6 +170,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Migrate_copy_refuses_hidden_digests_and_writes_nothing()
     {
         await using var source = await TestSilo.StartNewAsync(withClientPort: true);

@@ -14,6 +14,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Console.Tests.Copies;
 
 /// <summary>Sends random trees through every way to copy. A way reports what it does not keep.</summary>
+[Trait("Tier", "Full")]
 public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
 {
     private const string NotKept = "not kept: versions, times, zxids, 1 ephemeral nodes";

@@ -22,6 +22,7 @@ public sealed class OutputFileTests(SharedSilo silo) : IClassFixture<SharedSilo>
 
     [Theory]
     [MemberData(nameof(Commands))]
+    [Trait("Tier", "Full")]
     public async Task Link_stays_and_only_the_owner_can_read_its_target(string command)
     {
         var (link, target) = (_directory.Below("latest"), _directory.Below("monday"));
@@ -43,6 +44,7 @@ public sealed class OutputFileTests(SharedSilo silo) : IClassFixture<SharedSilo>
     [Theory]
     [InlineData("backup", "restore")]
     [InlineData("export /", "import")]
+    [Trait("Tier", "Full")]
     public async Task Named_pipe_carries_the_file_and_is_not_replaced(string writer, string reader)
     {
         var pipe = _directory.Below("pipe");

@@ -6,6 +6,7 @@ using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Console.Tests.Copies;
 
+[Trait("Tier", "Full")]
 public sealed class ZooKeeperConnectionTests
 {
     private const int Requests = 64;

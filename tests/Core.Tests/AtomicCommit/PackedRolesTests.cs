@@ -2,6 +2,7 @@ using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit;
 
+[Trait("Tier", "Full")]
 public sealed class PackedRolesTests
 {
     [Theory]

@@ -133,6 +133,7 @@ public sealed class TransactionMessageCodecTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Decoding_corrupted_bytes_throws_only_FormatException()
     {
         var random = new Random(1);

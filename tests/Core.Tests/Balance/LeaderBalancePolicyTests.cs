@@ -75,6 +75,7 @@ public sealed class LeaderBalancePolicyTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Ineffective_leadership_transfers_are_retried_at_increasing_intervals()
     {
         Run(200 * Quiet, obey: false);

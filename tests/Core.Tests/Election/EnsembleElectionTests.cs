@@ -118,6 +118,7 @@ public sealed class EnsembleElectionTests
 
     [Theory]
     [MemberData(nameof(Algorithms))]
+    [Trait("Tier", "Full")]
     public void Crashed_leader_is_replaced_within_a_median_below_250_ms(int algorithm)
     {
         var gaps = new List<long>();

@@ -10,6 +10,7 @@ public sealed class RandomizedElectionTests
     [InlineData(0, 200)]
     [InlineData(2, 200)]
     [InlineData(3, 400)]
+    [Trait("Tier", "Full")]
     public void Servers_agree_on_one_stable_leader_after_random_faults(int algorithm, int seeds)
     {
         for (var seed = 1; seed <= seeds; seed += TestDepth.Stride(5))
@@ -37,6 +38,7 @@ public sealed class RandomizedElectionTests
     [Theory]
     [InlineData(2, 200)]
     [InlineData(3, 400)]
+    [Trait("Tier", "Full")]
     public void At_most_one_leader_has_a_quorum_in_each_election_round(int algorithm, int seeds)
     {
         for (var seed = 1; seed <= seeds; seed += TestDepth.Stride(5))
@@ -59,6 +61,7 @@ public sealed class RandomizedElectionTests
     [Theory]
     [InlineData(2, 150)]
     [InlineData(3, 300)]
+    [Trait("Tier", "Full")]
     public void Best_server_wins_the_first_round_if_messages_arrive_within_the_finalize_wait(int algorithm, int seeds)
     {
         for (var seed = 1; seed <= seeds; seed++)

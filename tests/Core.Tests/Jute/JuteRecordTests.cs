@@ -148,6 +148,7 @@ public class JuteRecordTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Decoding_random_bytes_throws_only_JuteFormatException()
     {
         Gen.Select(Gen.Byte.Array[0, 120], Gen.Int[0, Records.Count - 1]).Sample(

@@ -17,6 +17,7 @@ public sealed class CopyAtStartOfEpochTests
     [InlineData(1, 2, 3)]
     [InlineData(1, 3)]
     [InlineData(3)]
+    [Trait("Tier", "Full")]
     public void Ensemble_commits_after_servers_have_copied_the_start_of_an_epoch(params int[] copies)
     {
         foreach (var id in _net.Nodes.Keys)

@@ -50,6 +50,7 @@ public sealed class ImportedSessionTests
     [Theory]
     [InlineData(Imported, TxnHeader.ImportedCxid, true)]
     [InlineData(Own, 0, false)]
+    [Trait("Tier", "Full")]
     public void Only_an_imported_session_keeps_a_password_that_ZooKeeper_accepts(long id, int cxid, bool keeps)
     {
         var state = new ReplicaState();

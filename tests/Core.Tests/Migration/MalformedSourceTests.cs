@@ -13,6 +13,7 @@ public sealed class MalformedSourceTests
     private static readonly ServerId Self = new(1);
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Damaged_packets_are_reported_and_close_the_connection()
     {
         var stream = ValidStream();
@@ -42,6 +43,7 @@ public sealed class MalformedSourceTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Random_bytes_are_never_a_transaction_or_throw_another_exception()
     {
         var random = new Random(1);

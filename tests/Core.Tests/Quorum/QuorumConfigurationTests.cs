@@ -115,6 +115,7 @@ public sealed class QuorumConfigurationTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Any_two_quorums_intersect()
     {
         var random = new Random(1);

@@ -64,6 +64,7 @@ public sealed class ClientOutputLimitTests
     [Theory]
     [InlineData(16, 18, false)]
     [InlineData(200, 18, true)]
+    [Trait("Tier", "Full")]
     public void Connection_closes_if_the_reads_between_two_writes_exceed_the_reply_limit(int reads, int replies, bool isClosed)
     {
         var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxReplyBytes = ReplicaOptions.MinReplyBytes });
@@ -84,6 +85,7 @@ public sealed class ClientOutputLimitTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Reads_between_two_writes_are_limited_for_all_clients_of_one_commit()
     {
         var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxReplyBytes = ReplicaOptions.MinReplyBytes });

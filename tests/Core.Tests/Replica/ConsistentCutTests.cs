@@ -14,6 +14,7 @@ namespace GrainKeeper.Core.Tests.Replica;
 /// Tests that an observer sees the states of two trees at the same moment. Steps of several activities alternate at random: transactions over both trees, a client that writes
 /// to one tree after the other, disk writes, and the observer itself.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class ConsistentCutTests
 {
     [Fact]

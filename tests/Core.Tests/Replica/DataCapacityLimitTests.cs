@@ -75,6 +75,7 @@ public sealed class DataCapacityLimitTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Subtree_whose_removal_exceeds_the_log_capacity_can_only_be_removed_in_parts()
     {
         string[] tops = ["/" + new string('x', 100_000), "/" + new string('y', 100_000)];

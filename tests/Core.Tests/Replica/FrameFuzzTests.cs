@@ -10,6 +10,7 @@ namespace GrainKeeper.Core.Tests.Replica;
 /// answers or closes that connection, and does nothing else. Invariants are checked in every step. A failure prints its seed. To replay it, set the environment variable CsCheck_Seed to this seed.
 /// </summary>
 [Collection(nameof(FrameFuzzTests))]
+[Trait("Tier", "Full")]
 public class FrameFuzzTests
 {
     private const string SecondsVariable = "GK_FUZZ_SECONDS";

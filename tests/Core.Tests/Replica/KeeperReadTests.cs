@@ -97,6 +97,7 @@ public class KeeperReadTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void MultiRead_that_examines_too_many_children_fails()
     {
         _client.Create("/a");
@@ -109,6 +110,7 @@ public class KeeperReadTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void MultiRead_ends_after_a_list_that_is_too_large()
     {
         var server = new TestEnsemble(1, new ReplicaOptions { MaxReplyBytes = 40_000_000 })[1];
@@ -205,6 +207,7 @@ public class KeeperReadTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void ListRecursive_fails_if_the_reply_is_too_large()
     {
         var client = new TestClient(new TestEnsemble(1)[1]).Connect();

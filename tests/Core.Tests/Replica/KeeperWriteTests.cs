@@ -250,6 +250,7 @@ public class KeeperWriteTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Removals_of_one_request_share_a_limit()
     {
         var half = RequestPreparer.MaxRemovedNodes / 2;
@@ -348,6 +349,7 @@ public class KeeperWriteTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Removals_of_one_request_examine_a_limited_number_of_changes()
     {
         static byte[] CreateAndRemove(int tops) => Frames.Multi(
@@ -373,6 +375,7 @@ public class KeeperWriteTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Watchers_with_too_many_events_of_one_removal_are_closed_before_they_get_a_reply()
     {
         var ensemble = new TestEnsemble(1, new Core.Replica.ReplicaOptions { Audit = true });
@@ -420,6 +423,7 @@ public class KeeperWriteTests
     [InlineData(128, 60_000_000, 80_000_000)]
     [InlineData(16, 15_000_000, 20_000_000)]
     [InlineData(1, 4_000_000, 8_000_000)]
+    [Trait("Tier", "Full")]
     public void Many_watchers_of_one_removal_take_limited_memory(int replyMegabytes, long min, long max)
     {
         var ensemble = new TestEnsemble(1);

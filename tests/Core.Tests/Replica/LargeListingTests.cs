@@ -6,6 +6,7 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Tests.Replica;
 
 /// <summary>Tests that the first page of very many children does not block a server's event loop.</summary>
+[Trait("Tier", "Full")]
 public sealed class LargeListingTests
 {
     [Theory]

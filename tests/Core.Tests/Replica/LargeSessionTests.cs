@@ -15,6 +15,7 @@ public sealed class LargeSessionTests
     private static readonly string LongName = new('x', 200);
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Large_session_ends_in_several_rounds_while_other_clients_write()
     {
         var ensemble = new TestEnsemble(1);
@@ -38,6 +39,7 @@ public sealed class LargeSessionTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Sessions_that_end_together_are_proposed_in_portions()
     {
         const int Nodes = ProposalFlowControl.MaxOutstandingWork / 10;

@@ -17,6 +17,7 @@ public class LogReplayTests
     [InlineData(1_000)]
     [InlineData(-1)]
     [InlineData(0.001)]
+    [Trait("Tier", "Full")]
     public void Expected_log_size_affects_only_the_memory_reserved_for_replay(double factor)
     {
         var log = Creates();

@@ -137,6 +137,7 @@ public class ProposalBatchingTests
     [Theory]
     [InlineData(85, 86)] // One complete round has followed, which raises the expected size by one.
     [InlineData(1, ProposalFlowControl.MinGroupShare / 10)]
+    [Trait("Tier", "Full")]
     public void Expected_group_size_shrinks_after_missing_requests_and_slowly_recovers(int came, int wanted)
     {
         RunGroup(100);

@@ -113,6 +113,7 @@ public class ReplicaMaintenanceTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Node_collection_has_no_limit_by_default()
     {
         var ensemble = new TestEnsemble(1, new ReplicaOptions { ContainerCheckInterval = 10_000 });
@@ -128,6 +129,7 @@ public class ReplicaMaintenanceTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Snapshot_taken_during_writes_restores_all_nodes_and_sessions()
     {
         var ensemble = new TestEnsemble(1);
@@ -226,6 +228,7 @@ public class ReplicaMaintenanceTests
     [InlineData(700_000, 300_000, 1_000, 198_000, 398_000)]
     [InlineData(700_000, 600_000, 1_000, 39_500, 80_000)]
     [InlineData(0, 1, 100_000, 660, 1_340, true)]
+    [Trait("Tier", "Full")]
     public void Default_interval_between_snapshots_grows_with_the_size_of_the_tree_and_the_load(int nodes, int milliseconds, int bytes, int min, int max, bool isWitness = false)
     {
         var state = new ReplicaState { IsWitness = isWitness };

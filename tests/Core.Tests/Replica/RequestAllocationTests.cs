@@ -50,6 +50,7 @@ public class RequestAllocationTests
         Assert.InRange(BytesOf(Frames.Request(-2, OpCode.Ping, [])), 1, 60);
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Write_of_100_bytes_allocates_at_most_1000_bytes() =>
         Assert.InRange(BytesOf(Frames.Request(2, OpCode.SetData, Frames.SetData("/a", new string('y', 100)))), 1, 1_000);
 

@@ -108,6 +108,7 @@ public class RequestLimitTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void A_multiRead_may_exceed_the_limit_of_other_requests()
     {
         var ensemble = new TestEnsemble(1, new ReplicaOptions { MaxFrame = 2_000 });
@@ -255,6 +256,7 @@ public class RequestLimitTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Closing_a_session_with_many_ephemerals_is_split_into_several_transactions()
     {
         foreach (var maxOutstanding in new[] { 3, 1_000 })

@@ -22,6 +22,7 @@ public class ServerWatchResumptionTests
     private static readonly AclList BobsAcl = Frames.Acl(Permissions.All, "digest", DigestOf("bob:secret"));
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Resumed_watches_deliver_the_same_events_as_live_watches()
     {
         var (reported, withheld) = (0, 0);
@@ -91,6 +92,7 @@ public class ServerWatchResumptionTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Events_of_a_large_transaction_need_one_read_of_the_log_for_all_pages()
     {
         const int Count = 2_000;
@@ -165,6 +167,7 @@ public class ServerWatchResumptionTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void ACL_history_of_deleted_nodes_uses_at_most_8_MB()
     {
         var ensemble = new TestEnsemble(1);
@@ -185,6 +188,7 @@ public class ServerWatchResumptionTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void ACL_history_stores_a_repeatedly_used_ACL_only_once()
     {
         var ensemble = new TestEnsemble(1);

@@ -17,6 +17,7 @@ public class ServerWatchTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void SetWatches_delivers_all_late_events_however_many_bytes_they_have()
     {
         var server = new TestEnsemble(1, new ReplicaOptions { MaxFrame = 30_000_000, MaxReplyBytes = ReplicaOptions.MinReplyBytes })[1];

@@ -85,6 +85,7 @@ public class SessionlessQueryTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Watched_path_with_many_missing_ancestors_is_listed_quickly_by_the_ACL_of_the_nearest_one()
     {
         var missing = string.Concat(Enumerable.Repeat("/a", 500_000));

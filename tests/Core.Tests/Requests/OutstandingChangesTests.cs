@@ -24,6 +24,7 @@ public class OutstandingChangesTests
     /// This makes pipelining correct: a request that is prepared on top of outstanding proposals becomes the same transaction as when all earlier ones are applied.
     /// </summary>
     [Fact]
+    [Trait("Tier", "Full")]
     public void Pipelined_and_sequential_preparation_produce_identical_transactions()
     {
         for (var seed = 0; seed < 150; seed += TestDepth.Stride(5))
@@ -48,6 +49,7 @@ public class OutstandingChangesTests
 
     /// <summary>Compares the resulting trees and not the transactions, because these may delete the nodes of a subtree in a different order.</summary>
     [Fact]
+    [Trait("Tier", "Full")]
     public void Pipelined_and_sequential_removals_of_subtrees_delete_the_same_nodes()
     {
         for (var seed = 0; seed < 100; seed += TestDepth.Stride(3))
@@ -105,6 +107,7 @@ public class OutstandingChangesTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Removal_after_a_bulk_load_examines_only_present_changes()
     {
         var leader = new Leader();
@@ -146,6 +149,7 @@ public class OutstandingChangesTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Commit_of_operations_that_pass_the_dry_run_fits_into_a_transaction()
     {
         var (zxid, key) = (new Zxid(1L << 32).Next(), new byte[250]);

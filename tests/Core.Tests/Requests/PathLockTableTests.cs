@@ -25,6 +25,7 @@ public class PathLockTableTests
 
     /// <summary>One request can remove 35,000 subtrees. To compare each with each locked path would take seconds.</summary>
     [Fact]
+    [Trait("Tier", "Full")]
     public void Thousands_of_removals_are_compared_with_thousands_of_locks_with_little_work()
     {
         var table = new PathLockTable<int>(seed: 1);

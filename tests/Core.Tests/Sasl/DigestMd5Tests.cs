@@ -77,6 +77,7 @@ public sealed class DigestMd5Tests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Corrupted_response_never_throws_or_authenticates_another_user()
     {
         var random = new Random(4);

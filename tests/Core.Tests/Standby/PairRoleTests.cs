@@ -193,6 +193,7 @@ public class PairRoleTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Short_lease_counts_only_after_earlier_permissions_have_ended()
     {
         Assert.Null(Command(new StandbyCommand.SetRecord(_standby with { Lease = 2_000 })));

@@ -5,6 +5,7 @@ using GrainKeeper.Core.Standby;
 namespace GrainKeeper.Core.Tests.Standby;
 
 /// <summary>Tests <c>promote</c> in a standby whose only server loads its data after an interrupted copy.</summary>
+[Trait("Tier", "Full")]
 public class PromoteProcedureTests
 {
     [Theory]

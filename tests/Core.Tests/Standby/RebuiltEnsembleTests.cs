@@ -13,6 +13,7 @@ public class RebuiltEnsembleTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
+    [Trait("Tier", "Full")]
     public void Rebuilt_ensemble_closes_its_connections_keeps_its_data_and_stays_closed(bool wasActive)
     {
         var rebuilt = new TestEnsemble(3);

@@ -124,6 +124,7 @@ public class RestoreTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Recovery_without_any_trace_of_the_history_records_a_loss()
     {
         _ensemble.Servers.ForEach(s => s.Empty(EmptyReason.Unknown));
@@ -206,6 +207,7 @@ public class RestoreTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Replica_learns_the_ends_of_epochs_only_from_serving_peers_of_its_history()
     {
         Lead(3);

@@ -48,6 +48,7 @@ public class StandbyEnsembleTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Nodes_of_an_ensemble_are_saved_before_it_becomes_a_copy_of_another_one()
     {
         var ensemble = new TestEnsemble(1);

@@ -34,6 +34,7 @@ public class StandbyRecordTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Damaged_record_is_a_format_error()
     {
         var bytes = Encode(Record);

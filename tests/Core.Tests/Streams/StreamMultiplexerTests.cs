@@ -10,6 +10,7 @@ public sealed class StreamMultiplexerTests
     [InlineData(2)]
     [InlineData(3)]
     [InlineData(4)]
+    [Trait("Tier", "Full")]
     public void Random_faults_never_reorder_messages_or_lose_them_without_notification(int seed)
     {
         const int Streams = 3;

@@ -14,6 +14,7 @@ public class ChildListCacheTests
     [InlineData(1)]
     [InlineData(2)]
     [InlineData(3)]
+    [Trait("Tier", "Full")]
     public void Cached_lists_equal_the_children_after_creations_deletions_and_reuse_of_node_numbers(int seed)
     {
         var random = new Random(seed);

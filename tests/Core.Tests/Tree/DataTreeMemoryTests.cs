@@ -15,6 +15,7 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
     private const int Nodes = 100_000;
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Node_with_128_bytes_of_data_and_a_41_byte_path_uses_at_most_255_bytes()
     {
         var before = GC.GetTotalMemory(forceFullCollection: true);
@@ -27,6 +28,7 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void A_lookup_allocates_nothing()
     {
         var tree = Fill();
@@ -82,6 +84,7 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Memory_of_deleted_nodes_is_reused_for_new_nodes()
     {
         var tree = Fill();
@@ -113,6 +116,7 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Recreated_node_has_a_fresh_stat_and_reuses_memory()
     {
         var tree = Fill();
@@ -137,6 +141,7 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Snapshot_of_100_000_nodes_is_compact_and_restored_within_60_seconds()
     {
         var tree = Fill();
@@ -167,6 +172,7 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
     [InlineData(1_000)]
     [InlineData(-1)]
     [InlineData(0.001)]
+    [Trait("Tier", "Full")]
     public void Expected_snapshot_size_affects_only_the_reserved_memory(double factor)
     {
         var tree = Fill();

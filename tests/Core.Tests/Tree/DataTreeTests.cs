@@ -25,6 +25,7 @@ public class DataTreeTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Random_transactions_produce_the_same_tree_as_a_reference_model()
     {
         for (var seed = 0; seed < 60; seed++)
@@ -273,6 +274,7 @@ public class DataTreeTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Node_supports_creating_and_deleting_100_000_children()
     {
         var tree = new DataTree();

@@ -14,6 +14,7 @@ namespace GrainKeeper.Core.Tests.Tree;
 public class FuzzySnapshotTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public void Fuzzy_snapshot_and_replayed_transactions_reproduce_the_original_tree()
     {
         for (var seed = 0; seed < 1_500; seed += TestDepth.Stride(5))
@@ -42,6 +43,7 @@ public class FuzzySnapshotTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Snapshot_of_a_partially_replayed_tree_replays_to_the_original_tree()
     {
         for (var seed = 0; seed < 500; seed++)
@@ -143,6 +145,7 @@ public class FuzzySnapshotTests
     [InlineData(6_000, 1)]
     [InlineData(6_000, 9)]
     [InlineData(140_000, 64)]
+    [Trait("Tier", "Full")]
     public void Last_node_with_a_path_counts_when_slices_are_added_later(int nodes, int waitingSlices)
     {
         var tree = new DataTree();
@@ -224,6 +227,7 @@ public class FuzzySnapshotTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Truncated_slices_are_rejected_and_corrupted_ones_throw_only_FormatException()
     {
         var tree = new DataTree();

@@ -9,6 +9,7 @@ public sealed class NodeExtensionTableTests
     [Theory]
     [InlineData(1)]
     [InlineData(2)]
+    [Trait("Tier", "Full")]
     public void Each_node_keeps_its_entry_while_others_are_added_and_removed(int seed)
     {
         var (table, numbers, random) = (new NodeExtensionTable(), new Dictionary<int, int>(), new Random(seed));

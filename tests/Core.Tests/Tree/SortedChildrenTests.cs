@@ -7,6 +7,7 @@ namespace GrainKeeper.Core.Tests.Tree;
 public class SortedChildrenTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public void Cached_sorted_children_reflect_creations_and_deletions()
     {
         for (var seed = 0; seed < 20; seed++)
@@ -48,6 +49,7 @@ public class SortedChildrenTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Children_that_are_sorted_in_steps_reflect_changes_between_the_steps()
     {
         var random = new Random(1);

@@ -14,6 +14,7 @@ public class SubtreeDeletionTests
     private static readonly string[] Quotas = ["/zookeeper/quota/n0", "/zookeeper/quota/n0/n1", "/zookeeper/quota/n1", "/zookeeper/quota/n0/n1/n2", "/zookeeper/quota/n3"];
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Subtrees_deleted_at_once_and_node_by_node_leave_the_same_tree_and_events()
     {
         for (var seed = 0; seed < 300; seed++)
@@ -107,6 +108,7 @@ public class SubtreeDeletionTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Memory_of_large_data_is_freed_before_the_next_deletion()
     {
         var tree = new DataTree { SmallestSubtree = 2 };

@@ -6,6 +6,7 @@ namespace GrainKeeper.Core.Tests.Tree;
 public sealed class TreeDigestTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public void Digest_is_the_same_whenever_it_was_begun_and_however_subtrees_were_deleted()
     {
         for (var seed = 0; seed < 100; seed++)

@@ -120,6 +120,7 @@ public class TxnCodecTests
 
     [Theory]
     [MemberData(nameof(Kinds))]
+    [Trait("Tier", "Full")]
     public void Reader_throws_only_FormatException_for_corrupted_transactions(string kind)
     {
         var payload = Samples[kind];

@@ -10,6 +10,7 @@ public sealed class ValueArenaTests
     [InlineData(2, 300)]
     [InlineData(3, 1_100)]
     [InlineData(4, 5_000)]
+    [Trait("Tier", "Full")]
     public void Values_stay_intact_during_random_additions_replacements_and_removals(int seed, int longest)
     {
         var random = new Random(seed);
@@ -44,6 +45,7 @@ public sealed class ValueArenaTests
     [Theory]
     [InlineData(8)]
     [InlineData(-8)]
+    [Trait("Tier", "Full")]
     public void Reserved_memory_stays_close_to_used_memory_when_all_values_change_length(int change)
     {
         const int Count = 10_000;

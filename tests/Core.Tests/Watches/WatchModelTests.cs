@@ -9,6 +9,7 @@ using GrainKeeper.Core.Watches;
 namespace GrainKeeper.Core.Tests.Watches;
 
 /// <summary>Compares the watch manager with a simple implementation of ZooKeeper's two watch tables, over random histories.</summary>
+[Trait("Tier", "Full")]
 public class WatchModelTests
 {
     [Fact]

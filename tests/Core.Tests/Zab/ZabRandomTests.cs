@@ -15,6 +15,7 @@ public class ZabRandomTests
     [InlineData(3, 1)]
     [InlineData(5, 0)]
     [InlineData(5, 2)]
+    [Trait("Tier", "Full")]
     public void Random_runs_keep_every_property_of_zab(int participants, int observers) => Run(participants, observers, damages: false);
 
     [Theory]

@@ -6,6 +6,7 @@ using GrainKeeper.Differential.Tests.Workload;
 namespace GrainKeeper.Differential.Tests.Migration;
 
 /// <summary>Imports the data directory of a real ZooKeeper: clients find every node unchanged.</summary>
+[Trait("Tier", "Full")]
 public sealed class MigrationTests : IDisposable
 {
     private const string Administrator = "super:secret";

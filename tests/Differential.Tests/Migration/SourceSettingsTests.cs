@@ -4,6 +4,7 @@ namespace GrainKeeper.Differential.Tests.Migration;
 
 /// <summary>Tests that <c>gk migrate check</c> finds the settings of a real ZooKeeper.</summary>
 [Collection(ServersCollection.Name)]
+[Trait("Tier", "Full")]
 public sealed class SourceSettingsTests : IDisposable
 {
     private static readonly string[] _keys =

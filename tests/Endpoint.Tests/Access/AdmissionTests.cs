@@ -32,6 +32,7 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public async Task Transactions_and_their_lists_need_authentication(bool overOrleans)
     {
         await using var user = overOrleans
@@ -168,6 +169,7 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Gateway_that_is_closed_to_Orleans_clients_still_serves_sessions_and_transactions()
     {
         await using var server = await EndpointServer.StartAsync(c => c with { AcceptsOrleansClients = false });

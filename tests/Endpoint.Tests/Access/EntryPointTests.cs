@@ -27,6 +27,7 @@ namespace GrainKeeper.Endpoint.Tests.Access;
 /// Finds all entry points of a server in its code, tries each as an anonymous client, a user and the administrator,
 /// and compares the results with <c>entry-points.txt</c>.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class EntryPointTests(RestrictedServer restricted) : IClassFixture<RestrictedServer>
 {
     private const string Table = "tests/Endpoint.Tests/Access/entry-points.txt";

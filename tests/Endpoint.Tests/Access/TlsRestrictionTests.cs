@@ -31,6 +31,7 @@ public sealed class TlsRestrictionTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Both_TLS_ports_refuse_revoked_certificates_and_other_cipher_suites()
     {
         const TlsCipherSuite Permitted = TlsCipherSuite.TLS_AES_128_GCM_SHA256;
@@ -81,6 +82,7 @@ public sealed class TlsRestrictionTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Downloaded_list_counts_only_if_it_is_signed_current_and_the_newest()
     {
         var (published, requests, port) = ("not a list", 0, LoopbackPorts.Take());

@@ -20,6 +20,7 @@ public sealed class AdminCommandTests
     private const string OfStatistics = "version read_only server_stats client_response node_count";
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Hash_lists_the_digest_of_every_128th_transaction()
     {
         await using var server = await EndpointServer.StartAsync();
@@ -35,6 +36,7 @@ public sealed class AdminCommandTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Admin_commands_return_ZooKeepers_fields()
     {
         await using var server = await EndpointServer.StartAsync();

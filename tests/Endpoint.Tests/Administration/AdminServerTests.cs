@@ -124,6 +124,7 @@ public sealed class AdminServerTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Readyz_reports_broken_when_replica_does_not_answer_in_time()
     {
         await using var port = await AdminServerHarness.OpenAsync();
@@ -165,6 +166,7 @@ public sealed class AdminServerTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
+    [Trait("Tier", "Full")]
     public async Task Admin_port_accepts_plain_HTTP_beside_HTTPS_unless_HTTPS_is_forced(bool forced)
     {
         using var directory = new TemporaryDirectory();

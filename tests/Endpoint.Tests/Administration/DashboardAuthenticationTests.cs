@@ -46,6 +46,7 @@ public sealed class DashboardAuthenticationTests
     [InlineData("ops.example", "Bearer a token of this test", 200, "true")]
     [InlineData("ops.example", "Bearer wrong", 401, "admin.tokenFile")]
     [InlineData("other.example", null, 421, "admin.hostNames")]
+    [Trait("Tier", "Full")]
     public async Task Password_of_a_listed_proxy_is_ignored(string host, string? own, int status, string text)
     {
         var usual = AdminServerHarness.Configuration;

@@ -181,6 +181,7 @@ public sealed class DashboardTests
     [InlineData("sasl", "Bearer a token of this test", 200, 200)]
     [InlineData("digest", null, 401, 401)]
     [InlineData("digest", "digest joe:secret", 200, 403)]
+    [Trait("Tier", "Full")]
     public async Task Nodes_and_sessions_need_the_authentication_that_clients_need(string scheme, string? authorization, int status, int dataStatus)
     {
         await using var port = await AdminServerHarness.OpenAsync(AdminServerHarness.Configuration with { Replica = AdminServerHarness.Configuration.Replica with { RequiredSchemes = [scheme] } });

@@ -14,6 +14,7 @@ namespace GrainKeeper.Endpoint.Tests.Administration;
 public sealed partial class MetricsTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Metrics_endpoint_exports_ZooKeeper_metrics_and_all_that_alerts_and_dashboard_use()
     {
         await using var server = await EndpointServer.StartAsync(c => c with { AdminPort = 0 });

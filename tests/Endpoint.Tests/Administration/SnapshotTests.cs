@@ -18,6 +18,7 @@ public sealed class SnapshotTests
     private const string Records = "/grainkeeper/transactions";
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Restore_returns_tree_to_snapshot_state_and_reuses_no_sequence_number()
     {
         await using var server = await EndpointServer.StartAsync(c => c with { AdminPort = 0 }, r => r with { SuperDigest = AdminServerHarness.Configuration.Replica.SuperDigest });
@@ -137,6 +138,7 @@ public sealed class SnapshotTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Restore_sends_a_node_of_nearly_the_maximum_size_in_its_own_request()
     {
         (string Path, int Size)[] nodes = [("/a", 30_000), ("/b", 1_040_000), ("/c", 30_000)];

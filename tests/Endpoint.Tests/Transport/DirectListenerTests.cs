@@ -53,6 +53,7 @@ public sealed class DirectListenerTests : IDisposable
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
+    [Trait("Tier", "Full")]
     public async Task Connection_to_unreachable_peer_fails_after_TCP_user_timeout(bool isDialled)
     {
         using var other = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);

@@ -221,6 +221,7 @@ public abstract class InputTests(ReceiveMode receiveMode) : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task CancelPendingRead_always_ends_a_concurrent_read()
     {
         for (var i = 0; i < 2_000; i++)
@@ -287,6 +288,7 @@ public abstract class InputTests(ReceiveMode receiveMode) : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Pending_read_ends_when_connection_is_disposed_while_data_arrives()
     {
         for (var i = 0; i < 1_000; i++)
@@ -316,6 +318,7 @@ public abstract class InputTests(ReceiveMode receiveMode) : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Reads_and_responses_stay_within_allocation_budget()
     {
         const int Rounds = 2_000;

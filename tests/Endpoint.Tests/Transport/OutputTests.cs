@@ -33,6 +33,7 @@ public abstract class OutputTests(ReceiveMode receiveMode) : IAsyncLifetime
     [InlineData(999, 10_000)]
     [InlineData(5_000, 1_000)]
     [InlineData(300_000, 10)]
+    [Trait("Tier", "Full")]
     public async Task Output_arrives_in_order_for_every_write_size(int piece, int pieces)
     {
         var sent = new byte[piece * pieces];
@@ -52,6 +53,7 @@ public abstract class OutputTests(ReceiveMode receiveMode) : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Separately_flushed_writes_of_mixed_sizes_arrive_in_order()
     {
         var random = new Random(3);
@@ -87,6 +89,7 @@ public abstract class OutputTests(ReceiveMode receiveMode) : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Completing_writer_during_pending_flush_sends_nothing_twice()
     {
         var sent = new byte[20_000_000];
@@ -103,6 +106,7 @@ public abstract class OutputTests(ReceiveMode receiveMode) : IAsyncLifetime
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Flush_waits_for_slow_peer_until_it_is_cancelled()
     {
         var flushing = Fill();

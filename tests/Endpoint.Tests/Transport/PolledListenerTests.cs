@@ -61,6 +61,7 @@ public sealed class PolledListenerTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Unbind_waits_for_active_clients_and_aborts_those_that_remain()
     {
         var end = new TaskCompletionSource();

@@ -86,6 +86,7 @@ public sealed class PollerTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Reused_socket_descriptors_never_receive_data_of_old_connections()
     {
         // Descriptors are reused immediately. Pending events of an old connection must not reach a new one.

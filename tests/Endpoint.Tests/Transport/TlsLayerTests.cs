@@ -114,6 +114,8 @@ public abstract class TlsLayerTests(ReceiveMode receiveMode, SslProtocols protoc
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
+    [Trait("Tier", "Full")]
     public async Task Large_flush_waits_for_the_peer_and_encrypts_only_what_is_sent_next()
     {
         var sent = RandomBytes(20_000_000);

@@ -13,6 +13,7 @@ namespace GrainKeeper.Endpoint.Tests.Transport;
 public sealed class TransportRegistrationTests
 {
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Client_port_uses_direct_listener_factory()
     {
         await using var server = await EndpointServer.StartAsync();

@@ -14,6 +14,7 @@ namespace GrainKeeper.Process.Tests.Jepsen;
 /// <item>In the end all servers have the same nodes, including every acknowledged sequential node.</item>
 /// </list>
 /// </remarks>
+[Trait("Tier", "Full")]
 public sealed class JepsenTests(ITestOutputHelper output)
 {
     [Fact]

@@ -5,6 +5,7 @@ using Xunit.Abstractions;
 namespace GrainKeeper.RealClients.Tests.Migration;
 
 /// <summary>Clients keep their sessions, locks and writes while they move between real ZooKeeper servers and this product.</summary>
+[Trait("Tier", "Full")]
 public sealed class MoveTests(ITestOutputHelper output) : IDisposable
 {
     private const int LongestPause = 2_000;

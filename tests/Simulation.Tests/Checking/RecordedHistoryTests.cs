@@ -8,6 +8,7 @@ public sealed class RecordedHistoryTests
     private static readonly string Directory = Path.Combine(AppContext.BaseDirectory, "Checking", "testdata");
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Recorded_fenced_reads_under_faults_are_linearizable() =>
         Assert.Equal(LinearizabilityVerdict.Linearizable, LinearizabilityChecker.Check(Read("fenced-reads.txt")));
 

@@ -15,6 +15,7 @@ public sealed class AcceptorLogTests
     private static readonly TransactionDescriptor Descriptor = new(CommitProtocol.PaxosCommit, [new ParticipantId("tree.root")], 1) { Sites = [3] };
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Crash_at_any_disk_call_loses_no_confirmed_record_and_adds_none()
     {
         for (var call = 1; ; call++)
@@ -58,6 +59,7 @@ public sealed class AcceptorLogTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Torn_last_frame_is_discarded()
     {
         var files = new SimFileSystem();
@@ -171,6 +173,7 @@ public sealed class AcceptorLogTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Full_disk_at_any_write_rejects_at_most_one_record_and_keeps_the_log_open()
     {
         for (var call = 1; ; call++)
@@ -220,6 +223,7 @@ public sealed class AcceptorLogTests
     private static async Task<int> CountOfAsync(AcceptorLog log, int transaction) => (await log.ReadAsync(1, new TransactionRoleKey(Id(transaction), TransactionRole.Acceptor(1))))!.Count;
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Records_that_were_read_after_a_kill_survive_a_power_failure()
     {
         for (var call = 1; ; call += TestDepth.Stride(3))

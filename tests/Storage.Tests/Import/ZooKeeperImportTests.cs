@@ -68,6 +68,7 @@ public sealed class ZooKeeperImportTests : IDisposable
     [InlineData(null, true)]
     [InlineData(1, true)]
     [InlineData(2, true)]
+    [Trait("Tier", "Full")]
     public void Import_reads_snapshots_with_or_without_digest_and_last_zxid(int? digest, bool lastZxid)
     {
         var snapshot = ZooKeeperFiles.Snapshot(digest, lastZxid, 1, ("/a", "one", 0, 3));
@@ -88,6 +89,7 @@ public sealed class ZooKeeperImportTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Import_takes_ACLs_that_the_snapshot_lacks_from_the_log()
     {
         // The snapshot was written while /a and /b were created and /gone was deleted: their ACL had no number yet when the list of ACLs was written.
@@ -122,6 +124,7 @@ public sealed class ZooKeeperImportTests : IDisposable
     [InlineData("7", "9\n", 10)]
     [InlineData(null, "3", 5)]
     [InlineData(null, null, 5)]
+    [Trait("Tier", "Full")]
     public async Task Imported_epoch_is_above_the_epoch_files_and_the_last_zxid(string? current, string? accepted, int epoch)
     {
         // Clients have seen these zxids, and would never accept a server with lower ones.
@@ -233,6 +236,7 @@ public sealed class ZooKeeperImportTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Import_discards_an_incomplete_last_log_record()
     {
         byte[] whole = [.. ZooKeeperFiles.LogHeader, .. ZooKeeperFiles.Record(ZooKeeperFiles.Create(1, "/a", "1", 1))];
@@ -260,6 +264,7 @@ public sealed class ZooKeeperImportTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Import_rejects_damage_before_an_intact_log_record_with_file_and_offset()
     {
         Put("snapshot.0", ZooKeeperFiles.Snapshot(true));
@@ -282,6 +287,7 @@ public sealed class ZooKeeperImportTests : IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Import_uses_the_previous_snapshot_when_the_newest_is_damaged()
     {
         Put("snapshot.0", ZooKeeperFiles.Snapshot(true));

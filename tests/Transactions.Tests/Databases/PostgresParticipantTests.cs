@@ -17,6 +17,7 @@ using Npgsql;
 namespace GrainKeeper.Transactions.Tests.Databases;
 
 /// <summary>Tests a PostgreSQL database as a participant, with the calls of its state machine.</summary>
+[Trait("Tier", "Full")]
 public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixture<PostgresServer>
 {
     private static int _ids;

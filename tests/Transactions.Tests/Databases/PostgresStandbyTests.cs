@@ -9,6 +9,7 @@ using Npgsql;
 namespace GrainKeeper.Transactions.Tests.Databases;
 
 /// <summary>Tests a database while its synchronous standby is down. If a commit's wait for the standby is interrupted, PostgreSQL only reports a warning, and after a failover the commit is lost.</summary>
+[Trait("Tier", "Full")]
 public sealed class PostgresStandbyTests
 {
     // The host forgets finished transactions within the duration of the test.

@@ -10,6 +10,7 @@ namespace GrainKeeper.Transactions.Tests.Databases;
 /// Transfers money between a user's account and a PostgreSQL database while one party fails at each of its steps in turn. Both accounts must show the same outcome, no party may stay in doubt, and no transaction may stay
 /// prepared in the database.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class PostgresStepTests(PostgresServer server, ITestOutputHelper output) : IClassFixture<PostgresServer>
 {
     private const int AtOnce = 12;

@@ -8,6 +8,7 @@ namespace GrainKeeper.Transactions.Tests.Hosting;
 /// One host crashes before each of its effects in turn, and another one continues from the log. The outcome that the caller received must be final, all participants must agree, no party may stay in doubt or
 /// locked, and the sum of all accounts must not change.
 /// </summary>
+[Trait("Tier", "Full")]
 public sealed class EveryStepTests(ITestOutputHelper output)
 {
     private const int AtOnce = 32;

@@ -32,6 +32,7 @@ public sealed class ManualDecisionTests
     [Theory]
     [InlineData(Decision.Abort, "the protocol has made the same decision as the administrator")]
     [InlineData(Decision.Commit, "the protocol's decision contradicts the administrator's: the participants disagree for good")]
+    [Trait("Tier", "Full")]
     public async Task Participant_learns_whether_restarted_coordinator_agrees_with_manual_decision(Decision byHand, string learned)
     {
         await using var rig = new TransactionHostHarness();

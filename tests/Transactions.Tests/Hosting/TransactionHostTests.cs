@@ -59,6 +59,7 @@ public sealed class TransactionHostTests
 
     [Theory]
     [MemberData(nameof(Protocols))]
+    [Trait("Tier", "Full")]
     public async Task Decision_is_resent_to_unreachable_participants_but_not_to_deleted_ones(CommitProtocol protocol)
     {
         await using var rig = new TransactionHostHarness();
@@ -162,6 +163,7 @@ public sealed class TransactionHostTests
     [Theory]
     [InlineData(CommitProtocol.ThreePhase)]
     [InlineData(CommitProtocol.PaxosCommit)]
+    [Trait("Tier", "Full")]
     public async Task Undecided_request_that_a_pair_ran_by_two_phase_commit_aborts_when_it_is_repeated(
         CommitProtocol requested)
     {
@@ -289,6 +291,7 @@ public sealed class TransactionHostTests
     [InlineData(nameof(LogFault.LostAndUnknown), false)]
     [InlineData(nameof(LogFault.LostAndSilent), false)]
     [InlineData(nameof(LogFault.Refused), false)]
+    [Trait("Tier", "Full")]
     public async Task Unknown_log_outcome_of_commit_decision_is_resolved_from_log(string trouble, bool commits)
     {
         // A write that never completes must time out soon, but the timeout must still be long enough for the writes that succeed.
@@ -309,6 +312,7 @@ public sealed class TransactionHostTests
     [InlineData(nameof(LogFault.WrittenButUnknown))]
     [InlineData(nameof(LogFault.LostAndUnknown))]
     [InlineData(nameof(LogFault.LostAndSilent))]
+    [Trait("Tier", "Full")]
     public async Task All_participants_agree_after_unknown_log_outcome_of_prepared_record(string trouble)
     {
         foreach (var protocol in (CommitProtocol[])[CommitProtocol.TwoPhase, CommitProtocol.PaxosCommit])
@@ -327,6 +331,7 @@ public sealed class TransactionHostTests
     [InlineData(CommitProtocol.TwoPhase)]
     [InlineData(CommitProtocol.ThreePhase)]
     [InlineData(CommitProtocol.PaxosCommit)]
+    [Trait("Tier", "Full")]
     public async Task Participant_that_lost_its_prepared_record_repeats_a_failed_release_of_its_locks(CommitProtocol protocol)
     {
         await using var rig = new TransactionHostHarness();
@@ -344,6 +349,7 @@ public sealed class TransactionHostTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Participant_keeps_its_records_while_it_cannot_read_them_after_a_failed_write()
     {
         await using var rig = new TransactionHostHarness();
@@ -412,6 +418,7 @@ public sealed class TransactionHostTests
     [Theory]
     [InlineData(CommitProtocol.ThreePhase)]
     [InlineData(CommitProtocol.PaxosCommit)]
+    [Trait("Tier", "Full")]
     public async Task Coordinator_that_has_stopped_its_recovery_does_not_report_a_forgotten_commit_as_aborted(CommitProtocol protocol)
     {
         await using var rig = new TransactionHostHarness();
@@ -437,6 +444,7 @@ public sealed class TransactionHostTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Participant_that_a_late_commit_has_created_is_forgotten()
     {
         await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts with { CallTimeout = 200, Commit = TransactionHostHarness.LongTimeouts.Commit with { Retention = 500 } });

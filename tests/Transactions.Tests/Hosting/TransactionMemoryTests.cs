@@ -17,6 +17,7 @@ public sealed class TransactionMemoryTests(ITestOutputHelper output)
 
     [Theory]
     [MemberData(nameof(Protocols))]
+    [Trait("Tier", "Full")]
     public async Task Finished_role_takes_some_tens_of_bytes_until_its_retention_ends(CommitProtocol protocol)
     {
         await using var rig = new MemoryHarness(8 * Limit);
@@ -38,6 +39,7 @@ public sealed class TransactionMemoryTests(ITestOutputHelper output)
 
     [Theory]
     [MemberData(nameof(Protocols))]
+    [Trait("Tier", "Full")]
     public async Task Late_Prepare_is_not_executed_by_a_remembered_role_or_a_new_leader(CommitProtocol protocol)
     {
         await using var rig = new MemoryHarness();
@@ -77,6 +79,7 @@ public sealed class TransactionMemoryTests(ITestOutputHelper output)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Remembered_transactions_fill_the_limit_and_free_it_when_they_are_forgotten()
     {
         await using var rig = new MemoryHarness(Limit / 16, timelineLines: 100_000);
@@ -131,6 +134,7 @@ public sealed class TransactionMemoryTests(ITestOutputHelper output)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Timelines_are_counted_and_take_an_eighth_of_the_limit()
     {
         await using var rig = new MemoryHarness(2 * Limit, timelineLines: 500_000);
@@ -144,6 +148,7 @@ public sealed class TransactionMemoryTests(ITestOutputHelper output)
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Decisions_wait_in_some_tens_of_bytes_while_an_acceptor_is_down_for_hours()
     {
         await using var rig = new MemoryHarness(64 * Limit) { Down = "3" };
@@ -172,6 +177,7 @@ public sealed class TransactionMemoryTests(ITestOutputHelper output)
     [InlineData(CommitProtocol.ThreePhase, "b", false)]
     [InlineData(CommitProtocol.PaxosCommit, "b", true)]
     [InlineData(CommitProtocol.PaxosCommit, "3", true)]
+    [Trait("Tier", "Full")]
     public async Task Other_transactions_commit_while_a_host_is_down_for_hours(
         CommitProtocol protocol, string down, bool isRefused)
     {

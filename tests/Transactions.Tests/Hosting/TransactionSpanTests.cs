@@ -5,6 +5,7 @@ using GrainKeeper.Grains.Hosting;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
 
+[Trait("Tier", "Full")]
 public sealed class TransactionSpanTests
 {
     [Theory]

@@ -320,6 +320,7 @@ public class TransactionRecordTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Record_request_is_rejected_while_8192_others_are_pending()
     {
         _ensemble.Servers.ForEach(s => s.ConfirmsWrites = false);

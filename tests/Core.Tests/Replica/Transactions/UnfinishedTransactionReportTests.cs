@@ -49,6 +49,7 @@ public class UnfinishedTransactionReportTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Report_marks_truncated_lists_of_transactions_and_paths()
     {
         var leader = _ensemble.Leader;
