@@ -15,6 +15,7 @@
   - { name: Watches, href: watches.md }
   - { name: Consistency, href: consistency.md }
   - { name: Transactions, href: transactions.md }
+  - { name: Grains, href: transactions-grains.md }
   - { name: PostgreSQL, href: transactions-postgres.md }
   - { name: Your own connections, href: transactions-programs.md }
   - { name: MySQL and MariaDB, href: transactions-mysql.md }
