@@ -174,6 +174,38 @@ public sealed class MembershipTableTests(GrainKeeperFixture grainKeeperFixture) 
         await Eventually.Is(async () => ReferenceEquals(await gateways.GetGateways(), await gateways.GetGateways()), "a list that is kept while nothing changes");
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Nodes_that_a_restore_brings_back_are_ignored_and_deleted_by_the_next_change(bool joins)
+    {
+        var (client, silo) = (_nodes.Nodes.Client, Silo(SiloStatus.Active));
+        var backups = new List<TreeOperation>();
+        Assert.True(await _table.InsertRowAsync(silo, (await _table.ReadAllAsync()).Version.Next()));
+        for (var version = 2; version <= 10; version++)
+        {
+            await foreach (var name in client.GetChildNamesAsync(_nodes.SilosPath))
+            {
+                var path = $"{_nodes.SilosPath}/{name}";
+                backups.Add(new TreeOperation.Create(path, (await client.GetDataAsync(path)).Data));
+            }
+
+            var read = await _table.ReadAllAsync();
+            silo.Status = version == 10 ? SiloStatus.Dead : SiloStatus.Active;
+            Assert.True(await _table.UpdateRowAsync(silo, read.Members[0].Item2, read.Version.Next()));
+        }
+
+        Assert.True((await client.MultiAsync(backups)).Succeeded);
+        var restored = await _table.ReadAllAsync();
+        Assert.Equal((10, SiloStatus.Dead), (restored.Version.Version, Assert.Single(restored.Members).Item1.Status));
+
+        await (joins
+            ? _table.InsertRowAsync(Silo(SiloStatus.Joining), restored.Version.Next())
+            : _table.CleanupDefunctSiloEntriesAsync(_now.AddDays(1)));
+        var left = (await client.GetChildrenAsync(_nodes.SilosPath)).Names;
+        Assert.Equal(joins ? [10, 11, 11] : [10], left.Select(n => MembershipNodeName.Parse(n)!.Value.Version).Order());
+    }
+
     private GrainKeeperMembershipTable NewTable() => new(new MembershipTableReader(_nodes.Nodes), _ => _nodes);
 
     private MembershipEntry Silo(SiloStatus status, int day = 0) => new()

@@ -74,6 +74,7 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
             return;
         }
 
+        await DeleteSupersededAsync(view, cancellationToken);
         var defunct = view.Rows.Values
             .Where(r => r.Silo.Status == SiloStatus.Dead && LastSign(view.EntryOf(r.Silo)) < beforeDate.UtcTicks)
             .ToList();
@@ -138,7 +139,20 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
             view = await ReadAsync(cancellationToken);
         }
 
+        await DeleteSupersededAsync(view, cancellationToken);
         return view.Table.ETag == version.VersionEtag ? view : null;
+    }
+
+    /// <summary>
+    /// Must precede each change. Silos before 0.6.0 could continue an old version of the table, and an old row would
+    /// become valid again when its successor is deleted.
+    /// </summary>
+    private async Task DeleteSupersededAsync(MembershipView view, CancellationToken token)
+    {
+        foreach (var some in view.Superseded.Chunk(DeleteBatchSize))
+        {
+            await Task.WhenAll(some.Select(name => DeleteAsync($"{table.SilosPath}/{name}", token)));
+        }
     }
 
     private async Task<bool> ChangeAsync(MembershipEntry entry, string? etag, TableVersion tableVersion, CancellationToken cancellationToken)

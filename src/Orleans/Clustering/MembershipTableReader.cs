@@ -72,24 +72,25 @@ internal sealed class MembershipTableReader(ProviderNamespace nodes)
     {
         MembershipNodeName? table = null;
         var rows = new Dictionary<string, (MembershipNodeName, SiloRecord)>(StringComparer.Ordinal);
-        foreach (var name in names)
-        {
-            if (MembershipNodeName.Parse(name) is not { } parsed)
-            {
-                continue;
-            }
+        var superseded = new List<MembershipNodeName>();
 
-            if (parsed.Subject == MembershipNodeName.Table)
+        // A restore adds the nodes of its backup to the existing ones. The highest version of each subject is valid.
+        var newestFirst = names.Select(MembershipNodeName.Parse).OfType<MembershipNodeName>()
+            .OrderByDescending(n => n.Version).ThenBy(n => n.ETag, StringComparer.Ordinal);
+        foreach (var name in newestFirst)
+        {
+            var isValid = name.Subject == MembershipNodeName.Table
+                ? (table ??= name) == name
+                : rows.TryAdd(name.Subject, (name, known[name.ToString()]));
+            if (!isValid)
             {
-                table = parsed;
-            }
-            else
-            {
-                rows[parsed.Subject] = (parsed, known[name]);
+                superseded.Add(name);
             }
         }
 
-        return new MembershipView(table ?? throw new FormatException($"{SilosPath} is not a membership table: delete it, or choose another Root"), rows, alive);
+        return table is { } version
+            ? new MembershipView(version, rows, alive) { Superseded = superseded }
+            : throw new FormatException($"{SilosPath} is not a membership table: delete it, or choose another Root");
     }
 
     private async Task<IReadOnlyList<TreeReadResult>> ReadManyAsync(List<TreeRead> reads, CancellationToken cancellationToken)
@@ -157,6 +158,9 @@ internal readonly record struct MembershipNodeName(string Subject, string ETag)
 /// <param name="IAmAliveTimes">The last "I am alive" times, by silo.</param>
 internal sealed record MembershipView(MembershipNodeName Table, IReadOnlyDictionary<string, (MembershipNodeName Name, SiloRecord Silo)> Rows, IReadOnlyDictionary<string, DateTime> IAmAliveTimes)
 {
+    /// <summary>Older nodes of the table and its rows, which a restore has brought back.</summary>
+    public IReadOnlyList<MembershipNodeName> Superseded { get; init; } = [];
+
     /// <summary>Returns the whole table for Orleans.</summary>
     public MembershipTableData ToData() => new([.. Rows.Values.Select(ToRow)], Table.ToTableVersion());
 

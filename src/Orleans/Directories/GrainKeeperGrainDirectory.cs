@@ -101,18 +101,10 @@ internal sealed class GrainKeeperGrainDirectory(
         }
     }
 
-    public async Task Unregister(GrainAddress address)
+    public Task Unregister(GrainAddress address)
     {
         var key = EntryKey.Of(address.GrainId);
-        for (var attempt = 0; attempt < MaxAttempts; attempt++)
-        {
-            if (await _table.ReadAsync(key) is not { } entry || !Decode(_table.PathOf(key), address.GrainId, entry).Matches(address) || await _table.DeleteAsync(key, entry.Tag))
-            {
-                return;
-            }
-        }
-
-        throw Busy(address);
+        return _table.DeleteAsync(key, entry => Decode(_table.PathOf(key), address.GrainId, entry).Matches(address));
     }
 
     /// <summary>

@@ -14,7 +14,8 @@ namespace GrainKeeper.Orleans.Nodes;
 /// </summary>
 /// <param name="nodes">The nodes of the cluster or service.</param>
 /// <param name="name">The table's name.</param>
-internal sealed class NodeTable(ProviderNamespace nodes, string name)
+/// <param name="hasLargeEntries">Whether one answer may be too small for several entries.</param>
+internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLargeEntries = false)
 {
     // The limit is reached only if other clients delete entries of the same bucket, one of 4,096, between a read and the following write, this many times in a row.
     private const int MaxAttempts = 50;
@@ -33,6 +34,8 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     /// The last known number of deletions in each bucket. A create assumes this number, and reads the bucket only if the check of the number fails.
     /// </summary>
     private readonly int[] _deletions = new int[1 << (4 * EntryKey.BucketLetters)];
+
+    private readonly DeletionQueues _queues = new(hasLargeEntries ? 1 : ReadBatchSize);
 
     /// <summary>The session that reads and writes the entries.</summary>
     public IGrainKeeperClient Client => nodes.Client;
@@ -72,12 +75,12 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
             var deletions = _deletions[key.Bucket];
-            var (at, error, zxid) = await WriteAsync(
+            var (at, error, stat) = await WriteAsync(
                 [new TreeOperation.Check(BucketOf(key), deletions), new TreeOperation.Create(PathOf(key), TableEntry.Encode(deletions, data), CreateMode.Persistent, acl)], writer, key, cancellationToken);
             switch (at, error)
             {
                 case (_, ErrorCode.Ok):
-                    return new TableEntry(new EntryETag(deletions, 0), data, zxid);
+                    return new TableEntry(new EntryETag(deletions, 0), data, stat.Mzxid);
                 case (1, ErrorCode.NodeExists) or (NotRegistered, _):
                     return null;
                 case (0, ErrorCode.NoNode):
@@ -85,6 +88,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
                     _deletions[key.Bucket] = 0;
                     break;
                 case (0, ErrorCode.BadVersion):
+                    await PauseAsync(attempt, cancellationToken);
                     await ReadWithBucketAsync(key, cancellationToken);
                     break;
                 default:
@@ -106,40 +110,43 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
         await ChangeAsync(
             key,
             tag,
-            deletions => [new TreeOperation.Check(BucketOf(key), deletions), new TreeOperation.SetData(PathOf(key), TableEntry.Encode(deletions, data), tag.Version)],
+            known => Overwrite(key, known, data, tag.Version),
             writer,
-            cancellationToken) is { } change ? new TableEntry(new EntryETag(change.Deletions, tag.Version + 1), data, change.Zxid) : null;
+            cancellationToken) is var (deletions, stat)
+            ? new TableEntry(new EntryETag(deletions, stat.Version), data, stat.Mzxid)
+            : null;
 
     /// <summary>Deletes an entry.</summary>
     /// <param name="key">Its key.</param>
     /// <param name="tag">Its ETag.</param>
     /// <param name="writer">The activation that deletes it, if the entry may be deleted only while that activation is registered.</param>
-    /// <param name="cancellationToken">Cancels the wait.</param>
     /// <returns>Whether the entry existed with this ETag, and <paramref name="writer"/> is registered.</returns>
-    public async Task<bool> DeleteAsync(EntryKey key, EntryETag tag, GrainRegistration? writer = null, CancellationToken cancellationToken = default)
-    {
-        if (await ChangeAsync(
-            key, tag, deletions => [new TreeOperation.SetData(BucketOf(key), default, deletions), new TreeOperation.Delete(PathOf(key), tag.Version)], writer, cancellationToken) is not { } change)
-        {
-            return false;
-        }
+    public Task<bool> DeleteAsync(EntryKey key, EntryETag tag, GrainRegistration? writer = null) =>
+        _queues.AddAsync(new EntryDeletion(key, entry => entry.Tag == tag, tag, writer), DeleteTogetherAsync);
 
-        _deletions[key.Bucket] = change.Deletions + 1;
-        return true;
-    }
+    /// <summary>Deletes an entry if it exists and meets a condition, and returns whether it did.</summary>
+    public Task<bool> DeleteAsync(EntryKey key, Func<TableEntry, bool> condition) =>
+        _queues.AddAsync(new EntryDeletion(key, condition), DeleteTogetherAsync);
 
     /// <summary>Creates or replaces an entry.</summary>
     public async Task<EntryETag> PutAsync(EntryKey key, ReadOnlyMemory<byte> data, CancellationToken cancellationToken = default)
     {
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
-            var put = await ReadAsync(key, cancellationToken) is { } entry
-                ? await ReplaceAsync(key, entry.Tag, data, null, cancellationToken)
-                : await CreateAsync(key, data, null, cancellationToken);
-            if (put is not null)
+            var (deletions, entry) = await ReadWithBucketAsync(key, cancellationToken);
+            if (entry is null && await CreateAsync(key, data, null, cancellationToken) is { } created)
             {
-                return put.Tag;
+                return created.Tag;
             }
+
+            // Any version will do, so concurrent calls do not conflict.
+            var (_, error, stat) = await WriteAsync(Overwrite(key, deletions, data, -1), null, key, cancellationToken);
+            if (error is not (ErrorCode.BadVersion or ErrorCode.NoNode))
+            {
+                return error == ErrorCode.Ok ? new(deletions, stat.Version) : throw Failure(error, "change", key);
+            }
+
+            await PauseAsync(attempt, cancellationToken);
         }
 
         throw Busy(key);
@@ -238,12 +245,19 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
 
         // Entry names have a hyphen after the hash. A period sorts directly after a hyphen, so this path sorts after all entries with that hash.
         var after = above is { } hash ? $"{_path}/{EntryKey.PathPrefix(hash)}." : null;
+        string? prefix = null;
+        if ((above + 1L ?? 0) == upTo)
+        {
+            // Without a prefix, the entries of other grains would fill the page.
+            (after, prefix) = (null, EntryKey.PathPrefix(upTo));
+        }
+
         while (true)
         {
             SubtreePage page;
             try
             {
-                page = await nodes.Client.GetSubtreePageAsync(_path, after, PageSize, null, cancellationToken);
+                page = await nodes.Client.GetSubtreePageAsync(_path, after, PageSize, prefix, cancellationToken);
             }
             catch (NoNodeException)
             {
@@ -265,13 +279,110 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
         }
     }
 
-    /// <returns>The bucket's number of deletions at the change, and the change's zxid; null if the entry has another ETag, or the writer is no longer registered.</returns>
-    private async Task<(int Deletions, long Zxid)?> ChangeAsync(EntryKey key, EntryETag tag, Func<int, TreeOperation[]> change, GrainRegistration? writer, CancellationToken cancellationToken)
+    /// <summary>
+    /// Waits for a random time after every second conflict. Clients that repeat the same steps at once could otherwise
+    /// lose each time.
+    /// </summary>
+    private static Task PauseAsync(int attempt, CancellationToken token) =>
+        attempt % 2 == 0 ? Task.CompletedTask : Task.Delay(Random.Shared.Next(attempt + 1), token);
+
+    private TreeOperation[] Overwrite(EntryKey key, int deletions, ReadOnlyMemory<byte>? data, int version) =>
+    [
+        new TreeOperation.Check(BucketOf(key), deletions),
+        new TreeOperation.SetData(PathOf(key), TableEntry.Encode(deletions, data), version),
+    ];
+
+    /// <summary>Deletes entries of one bucket, and completes their requests.</summary>
+    private async Task DeleteTogetherAsync(List<EntryDeletion> requests)
+    {
+        var key = requests[0].Key;
+        if (requests is [{ Tag: { } tag } only])
+        {
+            // The ETag usually saves the read.
+            var deletion = new TreeOperation.Delete(PathOf(key), tag.Version);
+            var change = await ChangeAsync(key, tag, known => [Count(known), deletion], only.Writer, default);
+            _deletions[key.Bucket] = change?.Stat.Version ?? _deletions[key.Bucket];
+            only.Result.SetResult(change is not null);
+            return;
+        }
+
+        // A changed entry fails its condition in the next round, so each entry may cost one more attempt.
+        var limit = MaxAttempts + requests.Count;
+        for (var conflicts = 0; requests.Count > 0; requests.RemoveAll(r => r.Result.Task.IsCompleted))
+        {
+            var read = await nodes.Client.ReadManyAsync(
+                [new TreeRead.Data(BucketOf(key)), .. requests.Select(r => new TreeRead.Data(PathOf(r.Key)))],
+                ReadConsistency.Linearizable);
+            var due = requests.Zip(read.Skip(1)).Where(r => IsDue(r.First, r.Second))
+                .DistinctBy(r => r.First.Key).ToList();
+            if (due.Count == 0)
+            {
+                return;
+            }
+
+            var result = await nodes.Client.MultiAsync([
+                Count(read[0].Node?.Stat.Version ?? throw Failure(read[0].Error, "change", key)),
+                .. due.Select(r => new TreeOperation.Delete(PathOf(r.First.Key), r.Second.Node!.Stat.Version))]);
+            if (result.Succeeded)
+            {
+                _deletions[key.Bucket] = result.Results[0].Stat!.Value.Version;
+                due.ForEach(r => r.First.Result.SetResult(true));
+            }
+            else if (result.Results[result.FailedAt].Error is not (ErrorCode.BadVersion or ErrorCode.NoNode) and var e)
+            {
+                var refused = result.FailedAt > 0 ? due[result.FailedAt - 1].First : throw Failure(e, "change", key);
+                refused.Result.SetException(Failure(e, "change", refused.Key));
+            }
+            else
+            {
+                await (conflicts < limit ? PauseAsync(conflicts++ % MaxAttempts, default) : throw Busy(key));
+            }
+        }
+
+        TreeOperation Count(int known) => new TreeOperation.SetData(BucketOf(key), default, known);
+    }
+
+    /// <summary>Returns whether an entry must be deleted. Otherwise completes the request.</summary>
+    private bool IsDue(EntryDeletion request, TreeReadResult read)
+    {
+        try
+        {
+            if (read.Node is { } node && request.Condition(TableEntry.Decode(PathOf(request.Key), node)))
+            {
+                return true;
+            }
+
+            if (read.Error is not (ErrorCode.Ok or ErrorCode.NoNode))
+            {
+                throw Failure(read.Error, "read", request.Key);
+            }
+
+            request.Result.SetResult(false);
+        }
+        catch (Exception e) when (e is FormatException or GrainKeeperException)
+        {
+            request.Result.SetException(e);
+        }
+
+        return false;
+    }
+
+    /// <returns>
+    /// The bucket's number of deletions before the change, and the stat of the written node; null if the entry has
+    /// another ETag, or the writer is no longer registered.
+    /// </returns>
+    private async Task<(int Deletions, Stat Stat)?> ChangeAsync(
+        EntryKey key,
+        EntryETag tag,
+        Func<int, TreeOperation[]> change,
+        GrainRegistration? writer,
+        CancellationToken cancellationToken)
     {
         var deletions = tag.Deletions;
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
-            if (attempt > 0 || deletions != _deletions[key.Bucket])
+            // Versions wrap around and skip -1, which matches any version. Only an imported node can have it.
+            if (attempt > 0 || deletions != _deletions[key.Bucket] || tag.Version == -1)
             {
                 // Some entry of the bucket has been deleted since this entry was written. Read this entry again, because it may be the deleted one.
                 (deletions, var entry) = await ReadWithBucketAsync(key, cancellationToken);
@@ -281,12 +392,13 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
                 }
             }
 
-            var (at, error, zxid) = await WriteAsync(change(deletions), writer, key, cancellationToken);
+            var (at, error, stat) = await WriteAsync(change(deletions), writer, key, cancellationToken);
             switch (at, error)
             {
                 case (_, ErrorCode.Ok):
-                    return (deletions, zxid);
+                    return (deletions, stat);
                 case (0, ErrorCode.BadVersion):
+                    await PauseAsync(attempt, cancellationToken);
                     break;
                 case (_, ErrorCode.BadVersion or ErrorCode.NoNode):
                     return null;
@@ -303,8 +415,12 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
     /// <param name="writer">The activation that writes; null if any client may.</param>
     /// <param name="key">The entry's key.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    /// <returns>The index of the failed operation, or <see cref="NotRegistered"/>; its error, or Ok; the entry's last zxid if it was created or replaced.</returns>
-    private async Task<(int At, ErrorCode Error, long Zxid)> WriteAsync(TreeOperation[] operations, GrainRegistration? writer, EntryKey key, CancellationToken cancellationToken)
+    /// <returns>
+    /// The index of the failed operation, or <see cref="NotRegistered"/>; its error, or Ok; the stat of the entry, or
+    /// after a deletion that of the bucket.
+    /// </returns>
+    private async Task<(int At, ErrorCode Error, Stat Stat)> WriteAsync(
+        TreeOperation[] operations, GrainRegistration? writer, EntryKey key, CancellationToken cancellationToken)
     {
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
@@ -313,7 +429,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
             {
                 if (await writer.ChecksAsync(isOutdated: attempt > 0, cancellationToken) is not { } current)
                 {
-                    return (NotRegistered, ErrorCode.BadVersion, 0);
+                    return (NotRegistered, ErrorCode.BadVersion, default);
                 }
 
                 checks = current;
@@ -323,13 +439,13 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name)
             var at = result.FailedAt;
             if (at < 0)
             {
-                return (at, ErrorCode.Ok, result.Results[^(checks.Length + 1)].Stat?.Mzxid ?? 0);
+                return (at, ErrorCode.Ok, result.Results[1].Stat ?? result.Results[0].Stat ?? default);
             }
 
             var error = result.Results[at].Error;
             if (at < operations.Length || error is not (ErrorCode.BadVersion or ErrorCode.NoNode))
             {
-                return (at, error, 0);
+                return (at, error, default);
             }
         }
 
@@ -390,16 +506,17 @@ internal readonly record struct EntryKey(uint Hash, string Name)
 /// Identifies one write of an entry. A version alone is not sufficient, because it restarts when a node is deleted and created again; the number of deletions in its bucket never does.
 /// </summary>
 /// <param name="Deletions">The bucket's number of deletions at the time of the write.</param>
-/// <param name="Version">The node's version.</param>
+/// <param name="Version">The node's version. Both numbers become negative after 2³¹ changes.</param>
 internal readonly record struct EntryETag(int Deletions, int Version)
 {
     /// <summary>Parses the result of <see cref="ToString"/>.</summary>
     public static EntryETag? Parse(string? text)
     {
         var dot = text?.IndexOf('.', StringComparison.Ordinal) ?? -1;
+        const NumberStyles Signed = NumberStyles.AllowLeadingSign;
         return dot > 0
-            && int.TryParse(text.AsSpan(0, dot), NumberStyles.None, CultureInfo.InvariantCulture, out var deletions)
-            && int.TryParse(text.AsSpan(dot + 1), NumberStyles.None, CultureInfo.InvariantCulture, out var version)
+            && int.TryParse(text.AsSpan(0, dot), Signed, CultureInfo.InvariantCulture, out var deletions)
+            && int.TryParse(text.AsSpan(dot + 1), Signed, CultureInfo.InvariantCulture, out var version)
             ? new EntryETag(deletions, version)
             : null;
     }
@@ -414,9 +531,6 @@ internal readonly record struct EntryETag(int Deletions, int Version)
 /// <param name="Zxid">The transaction that wrote it.</param>
 internal sealed record TableEntry(EntryETag Tag, ReadOnlyMemory<byte>? Data, long Zxid)
 {
-    /// <summary>The maximum size of the first line in bytes.</summary>
-    public const int LongestHead = 11;
-
     /// <summary>Returns the data of a node.</summary>
     public static byte[] Encode(int deletions, ReadOnlyMemory<byte>? data)
     {

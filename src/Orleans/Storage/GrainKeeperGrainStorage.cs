@@ -25,7 +25,7 @@ internal sealed class GrainKeeperGrainStorage(
     /// </summary>
     private const int RequestOverhead = 1024;
 
-    private readonly NodeTable _table = new(nodes, $"storage-{NodeNameEncoder.Of(name)}");
+    private readonly NodeTable _table = new(nodes, $"storage-{NodeNameEncoder.Of(name)}", hasLargeEntries: true);
 
     private int _warned;
 

@@ -1,0 +1,180 @@
+using System.Reflection;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Orleans.Nodes;
+
+namespace GrainKeeper.Orleans.Tests;
+
+/// <summary>Tests the table below storage, directory and reminders with many entries, callers and changes.</summary>
+[Collection(nameof(GrainKeeperFixture))]
+public sealed class NodeTableTests
+{
+    private static readonly byte[] Data = [1];
+    private readonly ObservedClient _observed;
+    private readonly ProviderNamespace _nodes;
+    private readonly NodeTable _table;
+
+    public NodeTableTests(GrainKeeperFixture fixture)
+    {
+        var client = DispatchProxy.Create<IGrainKeeperClient, ObservedClient>();
+        _observed = (ObservedClient)client;
+        _observed.Inner = fixture.Client;
+        _nodes = new ProviderNamespace(client, fixture.NewNodes().RootPath, null);
+        _table = new NodeTable(_nodes, "entries");
+    }
+
+    [Theory]
+    [Trait("Tier", "Full")]
+    [InlineData(true, 100)]
+    [InlineData(false, 1_200)]
+    public async Task Concurrent_deletions_in_a_bucket_succeed_once_each_without_conflicts(bool isLarge, int count)
+    {
+        var table = new NodeTable(_nodes, "entries", isLarge);
+        var entries = await PutAsync(count);
+        var before = _observed.Writes;
+
+        var results = await Task.WhenAll(entries.Select(
+            e => Task.WhenAll(table.DeleteAsync(e.Key, e.Tag), table.DeleteAsync(e.Key, e.Tag))));
+
+        Assert.All(results, r => Assert.Equal([true, false], r));
+        Assert.InRange(_observed.Writes - before, 1, count);
+        Assert.Empty(await table.ReadRangeAsync(null, uint.MaxValue));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Silos_write_and_delete_in_one_bucket_at_the_same_time()
+    {
+        NodeTable[] silos = [_table, new(_nodes, "entries"), new(_nodes, "entries")];
+        await Task.WhenAll((await PutAsync(120)).Select(async (entry, index) =>
+        {
+            for (var round = 0; round < 5; round++)
+            {
+                Assert.True(await silos[index % 3].DeleteAsync(entry.Key, entry.Tag));
+                entry.Tag = await silos[index % 3].PutAsync(entry.Key, Data);
+            }
+        }));
+        Assert.Equal(120, (await _table.ReadRangeAsync(null, uint.MaxValue)).Count);
+    }
+
+    [Fact]
+    public async Task Entries_that_must_stay_do_not_affect_the_other_deletions_of_their_batch()
+    {
+        var entries = await PutAsync(9);
+        await _nodes.Client.CreateAsync(_table.PathOf(entries[5].Key) + "/child");
+        await _nodes.Client.SetDataAsync(_table.PathOf(entries[6].Key), "text"u8.ToArray());
+        Assert.True(await _table.DeleteAsync(entries[7].Key, entries[7].Tag));
+        await _table.PutAsync(entries[7].Key, Data);
+
+        var results = entries.Select(e => _table.DeleteAsync(e.Key, e.Tag)).ToArray();
+
+        await Assert.ThrowsAsync<GrainKeeperException>(() => results[5]);
+        await Assert.ThrowsAsync<FormatException>(() => results[6]);
+        Assert.False(await results[7]);
+        Assert.All(await Task.WhenAll(results[..5].Append(results[8])), Assert.True);
+        Assert.Equal(3, (await _nodes.Client.GetChildrenAsync(_table.BucketOf(entries[0].Key))).Names.Count);
+    }
+
+    [Fact]
+    public async Task Concurrent_writes_of_one_entry_all_succeed()
+    {
+        var key = new EntryKey(7, "entry");
+        var tags = await Task.WhenAll(Enumerable.Range(0, 100).Select(_ => _table.PutAsync(key, Data)));
+        Assert.Equal(Enumerable.Range(0, 100), tags.Select(t => t.Version).Order());
+    }
+
+    [Fact]
+    public async Task Reading_one_hash_lists_no_other_entries()
+    {
+        uint[] hashes = [0, 1, 0xfffff, 0x100000, 0x100001, uint.MaxValue];
+        await Task.WhenAll(hashes.Select(h => _table.PutAsync(new EntryKey(h, "entry"), Data)));
+        foreach (var hash in hashes)
+        {
+            var found = await _table.ReadRangeAsync(hash == 0 ? null : hash - 1, hash);
+            Assert.Equal(_table.PathOf(new EntryKey(hash, "entry")), Assert.Single(found).Path);
+            Assert.Single((await _observed.LastPage!).Paths);
+        }
+
+        Assert.Empty(await _table.ReadRangeAsync(0x500000, 0x500001));
+    }
+
+    [Theory]
+    [InlineData(int.MaxValue - 1)]
+    [InlineData(-3)]
+    public async Task Entries_and_buckets_keep_their_ETags_when_versions_wrap_around(int first)
+    {
+        var entries = await PutAsync(4);
+        _observed.Versions = [.. Enumerable.Range(0, 9).Select(i => unchecked(first + i)).Where(v => v != -1)];
+        foreach (var (key, _) in entries)
+        {
+            var tag = (await _table.ReadAsync(key))!.Tag;
+            for (var i = 0; i < 4; i++)
+            {
+                var written = (await _table.ReplaceAsync(key, tag, Data))!.Tag;
+                Assert.Null(await _table.ReplaceAsync(key, tag, Data));
+                Assert.Equal((await _table.ReadAsync(key))!.Tag, tag = EntryETag.Parse(written.ToString())!.Value);
+            }
+
+            Assert.True(await _table.DeleteAsync(key, tag));
+        }
+    }
+
+    private Task<(EntryKey Key, EntryETag Tag)[]> PutAsync(int count) => Task.WhenAll(
+        Enumerable.Range(0, count).Select(i => new EntryKey(7, $"entry{i}"))
+            .Select(async key => (key, await _table.PutAsync(key, Data))));
+}
+
+/// <summary>Observes the calls of a client, and can show the nodes with other versions.</summary>
+public class ObservedClient : DispatchProxy
+{
+    private int _writes;
+
+    internal IGrainKeeperClient Inner { get; set; } = null!;
+
+    /// <summary>The versions that stand for 0, 1 and so on; null to show the real ones.</summary>
+    internal int[]? Versions { get; set; }
+
+    internal int Writes => _writes;
+
+    internal Task<SubtreePage>? LastPage { get; private set; }
+
+    protected override object? Invoke(MethodInfo? targetMethod, object?[]? args)
+    {
+        if (args is [IEnumerable<TreeOperation> operations, ..])
+        {
+            Interlocked.Increment(ref _writes);
+            args[0] = Versions is null ? operations : operations.Select(ToReal).ToArray();
+        }
+
+        return targetMethod!.Invoke(Inner, args) switch
+        {
+            Task<SubtreePage> page => LastPage = page,
+            var other when Versions is null => other,
+            Task<NodeData> node => MapAsync(node, Show),
+            Task<IReadOnlyList<TreeReadResult>> reads =>
+                MapAsync(reads, all => [.. all.Select(r => r.Node is null ? r : r with { Node = Show(r.Node) })]),
+            Task<MultiResult> multi => MapAsync(multi, m => m with
+            {
+                Results = [.. m.Results.Select(r => r.Stat is { } stat ? r with { Stat = Show(stat) } : r)],
+            }),
+            var other => other,
+        };
+    }
+
+    private static async Task<T> MapAsync<T>(Task<T> task, Func<T, T> map) => map(await task);
+
+    private Stat Show(Stat stat) => stat with { Version = Versions![stat.Version] };
+
+    private NodeData Show(NodeData node) => node with { Stat = Show(node.Stat) };
+
+    private int ToReal(int version) => version == -1 ? -1 : Array.IndexOf(Versions!, version) & int.MaxValue;
+
+    private TreeOperation ToReal(TreeOperation operation) => operation switch
+    {
+        TreeOperation.Check o => o with { Version = ToReal(o.Version) },
+        TreeOperation.SetData o => o with { Version = ToReal(o.Version) },
+        TreeOperation.Delete o => o with { Version = ToReal(o.Version) },
+        _ => operation,
+    };
+}
