@@ -165,6 +165,49 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await using var later = await context.Database.BeginTransactionAsync();
     }
 
+    [Theory]
+    [Trait("Tier", "Full")]
+    [InlineData("context")]
+    [InlineData("connection")]
+    [InlineData("object")]
+    [InlineData("rollback")]
+    public async Task Cleanup_after_an_exception_of_the_program_throws_nothing_and_aborts(string ended)
+    {
+        await using var transaction = Begin(await ConnectAsync());
+        await using var context = new StockContext(_server.TextOf("stock"));
+        var stock = (MySqlConnection)context.Database.GetDbConnection();
+        var local = await transaction.EnlistWithTransactionAsync(stock);
+        await context.Database.UseTransactionAsync(local);
+        context.Add(new Order { Id = _order });
+        await context.SaveChangesAsync();
+
+        await (ended switch
+        {
+            "context" => context.DisposeAsync().AsTask(),
+            "connection" => Task.Run(stock.Dispose),
+            "object" => local.DisposeAsync().AsTask(),
+            _ => context.Database.RollbackTransactionAsync(),
+        });
+
+        await Eventually.Is(async () => await _server.CountUnfinishedAsync("stock") == 0, "the rollback");
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        Assert.False(await _server.IsTakenAsync(_order));
+    }
+
+    [Theory]
+    [Trait("Tier", "Full")]
+    [InlineData(IsolationLevel.Unspecified)]
+    [InlineData(IsolationLevel.Snapshot)]
+    public async Task First_statement_sees_what_was_committed_after_the_enlistment(IsolationLevel level)
+    {
+        await using var stock = _server.Stock.CreateConnection();
+        await using var transaction = Begin(await ConnectAsync(), TimeSpan.FromSeconds(9));
+        var local = await transaction.EnlistWithTransactionAsync(stock, level);
+        await _server.RunAsync($"INSERT INTO stock.taken VALUES ({_order})");
+        using var query = new MySqlCommand($"SELECT id FROM taken WHERE id = {_order}", stock, local);
+        Assert.Equal(_order, await query.ExecuteScalarAsync());
+    }
+
     [Fact]
     public async Task Connection_with_a_transaction_object_is_usable_after_it_was_closed_too_early()
     {
@@ -173,7 +216,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         var local = await transaction.EnlistWithTransactionAsync(stock);
         await XaCommands.RunAsync(stock, local, $"INSERT INTO taken VALUES ({_order})", default);
         await Assert.ThrowsAsync<MySqlException>(() => local.CommitAsync());
-        await Assert.ThrowsAsync<MySqlException>(stock.CloseAsync);
+        await stock.CloseAsync();
         Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
         await stock.OpenAsync();
         await TakeAsync(stock, _order);

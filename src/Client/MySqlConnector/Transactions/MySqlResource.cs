@@ -65,6 +65,7 @@ internal sealed class MySqlResource(
                 // The driver creates its object only with a local transaction, which the branch then replaces.
                 Local = await connection.BeginTransactionAsync(local, token).ConfigureAwait(false);
                 PooledContexts.Observe(Local, Reopening);
+                RollbackObserver.Attach(Local, RollBackForDriver);
                 begin = "ROLLBACK; " + begin;
             }
 
@@ -91,7 +92,7 @@ internal sealed class MySqlResource(
         {
             throw new InvalidOperationException(
                 "the connection was not enlisted, or was closed before the commit, which rolled back its changes: "
-                + "keep it open until the outcome is known");
+                + "keep it open, and do not end its MySqlTransaction, until the outcome is known");
         }
 
         (_marker, _isAttached) = (database.NewMarker(branch), true);
@@ -136,8 +137,8 @@ internal sealed class MySqlResource(
 
     public async Task RollbackAsync(string? branch, CancellationToken cancellationToken)
     {
-        if (!await TryInSessionAsync(() => RollbackInSessionAsync(cancellationToken)).ConfigureAwait(false)
-            && _marker is not null)
+        if (!await TryInSessionAsync(() => RollbackInSessionAsync(s => ExecuteAsync(s, cancellationToken)))
+            .ConfigureAwait(false) && _marker is not null)
         {
             var separate = new MySqlRecoverableDatabase(_template);
             await using var end = separate.ConfigureAwait(false);
@@ -190,6 +191,7 @@ internal sealed class MySqlResource(
         {
             if (_hasSession && Local is not null)
             {
+                _hasSession = false;
                 await Local.DisposeAsync().AsTask().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
 
@@ -197,18 +199,37 @@ internal sealed class MySqlResource(
         }
     }
 
-    private async Task RollbackInSessionAsync(CancellationToken token)
+    // Within a branch the driver's ROLLBACK fails with error 1399, which would replace the exception that the program
+    // is handling. The driver may be closing the connection synchronously, so this blocks.
+    private void RollBackForDriver()
+    {
+        if (_hasSession && _marker is null)
+        {
+            // The driver treats a lost connection here as it would in its own statement.
+            RollbackInSessionAsync(Execute).GetAwaiter().GetResult();
+            _hasSession = false;
+        }
+
+        Task Execute(string statements)
+        {
+            using var command = new MySqlCommand(statements, connection, Local);
+            command.ExecuteNonQuery();
+            return Task.CompletedTask;
+        }
+    }
+
+    private async Task RollbackInSessionAsync(Func<string, Task> execute)
     {
         // XA END fails if the branch is prepared, or after a deadlock. XA ROLLBACK is needed nevertheless.
         await RunAsync($"XA END {Xid}", XaCommands.WrongState).ConfigureAwait(false);
         await RunAsync($"XA ROLLBACK {Xid}", XaCommands.UnknownXid).ConfigureAwait(false);
-        await ExecuteAsync(Unlock + database.EndReplayMode + _restoreLimits, token).ConfigureAwait(false);
+        await execute(Unlock + database.EndReplayMode + _restoreLimits).ConfigureAwait(false);
 
         async Task RunAsync(string statement, int harmless)
         {
             try
             {
-                await ExecuteAsync(statement, token).ConfigureAwait(false);
+                await execute(statement).ConfigureAwait(false);
             }
             catch (MySqlException e) when (e.Number == harmless || XaCommands.IsRolledBack(e))
             {

@@ -42,11 +42,12 @@ public static class MySqlTransactionExtensions
 
     /// <summary>
     /// Like <see cref="EnlistAsync"/>, for libraries that need a <see cref="MySqlTransaction"/>, as EF Core does for
-    /// its savepoints. All commands on the connection need that object. Do not commit it, or dispose of it.
+    /// its savepoints. All commands on the connection need that object. Do not commit it. Rolling it back, or
+    /// disposing of it before the commit, aborts the transaction.
     /// </summary>
     /// <param name="transaction">The transaction.</param>
     /// <param name="connection">
-    /// The connection; opened if it is closed. Closing it before the outcome throws, and aborts the transaction.
+    /// The connection; opened if it is closed. Closing it before the commit aborts the transaction.
     /// </param>
     /// <param name="isolation">The isolation level; by default REPEATABLE READ, as in MySqlConnector.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
