@@ -1,6 +1,7 @@
 using System.Data;
 using System.Security.Cryptography;
 using System.Text;
+using GrainKeeper.Client.Transactions;
 using Npgsql;
 
 namespace GrainKeeper.Silo.Postgres;
@@ -8,16 +9,8 @@ namespace GrainKeeper.Silo.Postgres;
 /// <summary>The commands that the server sends to a database.</summary>
 internal static class PostgresCommands
 {
-    /// <summary>
-    /// Settings on which the durability of commits depends, for use in a SELECT. A commit must wait for the synchronous standby if there is
-    /// one, regardless of the settings of the role or the database. If that wait is interrupted, PostgreSQL only sends a warning.
-    /// </summary>
-    public const string Durability =
-        "set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false), set_config('client_min_messages', 'warning', false)";
-
-    // The name of PostgreSQL's function that waits for standbys. The warning about an interrupted wait is recognized by this name, because its text
-    // is localized and its error code is the generic one for warnings.
-    private const string StandbyWait = "SyncRepWaitForLSN";
+    /// <summary>The session's settings on which the durability of commits depends, for use in a SELECT.</summary>
+    public static readonly string Durability = PreparedTransactionCommands.DurableSettings(isLocal: false);
 
     private static readonly TimeSpan CleanUp = TimeSpan.FromSeconds(2);
 
@@ -45,22 +38,16 @@ internal static class PostgresCommands
     /// would then undo the commit.</returns>
     public static async Task<(int Rows, bool Kept)> CommitAsync(NpgsqlConnection connection, string text, int timeout, CancellationToken token, params object[] parameters)
     {
-        var interrupted = false;
-        void OnNotice(object sender, NpgsqlNoticeEventArgs e) => interrupted |= e.Notice.Routine == StandbyWait;
+        using var standby = new StandbyWaitObserver(connection);
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
         limit.CancelAfter(timeout);
-        connection.Notice += OnNotice;
         try
         {
-            return (await RunAsync(connection, text, limit.Token, parameters), !interrupted);
+            return (await RunAsync(connection, text, limit.Token, parameters), !standby.WasInterrupted);
         }
         catch (OperationCanceledException) when (!token.IsCancellationRequested)
         {
             return (0, false);
-        }
-        finally
-        {
-            connection.Notice -= OnNotice;
         }
     }
 
@@ -72,8 +59,19 @@ internal static class PostgresCommands
     /// prove nothing.</param>
     /// <param name="timeout">The maximum time to wait for a standby in ms.</param>
     /// <param name="token">Cancels the wait.</param>
-    public static async Task<bool> IsDurableAsync(NpgsqlConnection connection, int timeout, CancellationToken token) =>
-        (await CommitAsync(connection, "SELECT pg_logical_emit_message(true, 'grainkeeper', ''::text)", timeout, token)).Kept; // A transaction that writes nothing would not wait for the standby.
+    public static async Task<bool> IsDurableAsync(NpgsqlConnection connection, int timeout, CancellationToken token)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
+        limit.CancelAfter(timeout);
+        try
+        {
+            return await PreparedTransactionCommands.TryConfirmAsync(connection, limit.Token);
+        }
+        catch (OperationCanceledException) when (!token.IsCancellationRequested)
+        {
+            return false;
+        }
+    }
 
     public static async Task<T?> QueryScalarAsync<T>(NpgsqlConnection connection, string text, CancellationToken token, params object[] parameters)
     {

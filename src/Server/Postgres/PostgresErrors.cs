@@ -27,9 +27,6 @@ internal static class PostgresErrors
     /// <summary>Whether another session is committing or rolling back the prepared transaction.</summary>
     public static bool IsBusy(PostgresException e) => e.SqlState == PostgresErrorCodes.ObjectNotInPrerequisiteState;
 
-    /// <summary>Whether the database has not yet assigned the transaction's number.</summary>
-    public static bool IsInFuture(PostgresException e) => e.SqlState == PostgresErrorCodes.InvalidParameterValue;
-
     /// <summary>Whether there is no prepared transaction with this id.</summary>
     public static bool IsMissing(PostgresException e) => e.SqlState == PostgresErrorCodes.UndefinedObject;
 

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions.Postgres;
@@ -80,7 +81,9 @@ internal sealed class PostgresFinisher(PostgresOptions options, PrimaryConnectio
         {
             // A commit is invisible to readers until its wait for the standby ends. The wait is not interrupted, because readers could then see data
             // that a failover undoes. Only if too many sessions are waiting already may the wait be interrupted; the commit is then confirmed later.
-            var (_, kept) = await PostgresCommands.CommitAsync(connection, $"{(commit ? "COMMIT" : "ROLLBACK")} PREPARED '{mark.Gid}'", Timeout.Infinite, patient ? CancellationToken.None : token);
+            var statement = $"{(commit ? "COMMIT" : "ROLLBACK")} PREPARED '{mark.Gid}'";
+            var kept = await PreparedTransactionCommands.FinishAsync(
+                connection, mark.Gid, [statement], patient ? CancellationToken.None : token);
             await at(commit ? PostgresStep.Committed : PostgresStep.RolledBack, mark.Id);
             return kept;
         }
@@ -117,16 +120,7 @@ internal sealed class PostgresFinisher(PostgresOptions options, PrimaryConnectio
             return;
         }
 
-        string? status;
-        try
-        {
-            status = await PostgresCommands.QueryScalarAsync<string>(connection, "SELECT pg_xact_status($1::text::xid8)", token, mark.Xid);
-        }
-        catch (PostgresException e) when (PostgresErrors.IsInFuture(e))
-        {
-            status = "lost";
-        }
-
+        var status = await PreparedTransactionCommands.ReadStatusAsync(connection, mark.Xid, token);
         if (status == "in progress")
         {
             throw new DatabaseUnavailableException($"{options}: {mark.Gid} is being finished by another session");

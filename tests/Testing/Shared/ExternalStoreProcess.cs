@@ -77,7 +77,8 @@ public sealed class ExternalStoreProcess : IDisposable
     /// <summary>Starts PgBouncer, which pools transactions and logs in to PostgreSQL as <c>gk</c>.</summary>
     /// <param name="postgres">The port of the PostgreSQL server.</param>
     /// <param name="password">The password of its only user, <c>pooled</c>.</param>
-    public static async Task<ExternalStoreProcess> StartPgBouncerAsync(int postgres, string password)
+    /// <param name="size">The number of server connections for each database.</param>
+    public static async Task<ExternalStoreProcess> StartPgBouncerAsync(int postgres, string password, int size = 20)
     {
         var directory = new TemporaryDirectory();
         var port = LoopbackPorts.Take();
@@ -91,6 +92,7 @@ public sealed class ExternalStoreProcess : IDisposable
             listen_port = {port}
             unix_socket_dir =
             pool_mode = transaction
+            default_pool_size = {size}
             auth_type = md5
             auth_file = {directory.Below("users")}
 

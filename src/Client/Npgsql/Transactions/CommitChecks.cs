@@ -49,8 +49,8 @@ internal static class CommitChecks
                 + "WHERE pg_xact_status(x) = 'committed'";
             try
             {
-                var results = await observers
-                    .UseAsync(observer => PreparedTransactionCommands.QueryAsync(observer, [query], token), token)
+                var results = await PoolerReservation
+                    .UseAsync(observers, c => PreparedTransactionCommands.QueryAsync(c, [query], token), token)
                     .ConfigureAwait(false);
                 return [.. results[0].Select(row => (string)row[0])];
             }

@@ -171,7 +171,10 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
                 await CloseAsync().ConfigureAwait(false);
             }
 
-            throw e is OperationCanceledException && !cancellationToken.IsCancellationRequested ? new TimeoutException($"no answer within {Limit.TotalSeconds:0} s", e) : e;
+            throw e is OperationCanceledException && !cancellationToken.IsCancellationRequested
+                ? new TimeoutException(
+                    $"no answer within {Limit.TotalSeconds:0} s (behind a pooler, give the worker its own pool)", e)
+                : e;
         }
     }
 

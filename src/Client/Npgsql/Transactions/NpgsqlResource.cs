@@ -4,18 +4,24 @@ using Npgsql;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A PostgreSQL connection in a transaction.</summary>
-internal sealed class NpgsqlResource : ITransactionResource
+internal sealed class NpgsqlResource : ITransactionResource, IPoolerResource
 {
+    private const string Mark = "grainkeeper.transaction";
     private const int MaxAttempts = 20;
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
     private static readonly string _beforePrepare =
         $"SELECT pg_current_xact_id()::text, {PreparedTransactionCommands.TransactionStart}, "
+        + $"current_setting('{Mark}', true), "
         + $"{PreparedTransactionCommands.HasStandby}, {PreparedTransactionCommands.DurableSettings(isLocal: true)}";
 
     private readonly NpgsqlConnection _connection;
     private readonly NpgsqlTransaction _transaction;
     private readonly int _session;
+    private readonly bool _isBehindPooler;
+
+    // The start time of the enlisted transaction, or the value of its setting Mark.
     private readonly string _begun;
+    private volatile bool _holdsPlace;
     private string? _xid;
     private bool _hasStandby = true;
     private bool _mayBePrepared;
@@ -25,6 +31,7 @@ internal sealed class NpgsqlResource : ITransactionResource
     {
         (_connection, _transaction, DatabaseId, Server, _begun) = (connection, transaction, databaseId, server, begun);
         _session = connection.ProcessID;
+        _isBehindPooler = PreparedTransactionCommands.IsBehindPooler(connection);
         Name = PreparedTransactionCommands.NameOf(connection);
         connection.StateChange += Observe;
     }
@@ -35,6 +42,8 @@ internal sealed class NpgsqlResource : ITransactionResource
 
     public string? Server { get; }
 
+    public bool HoldsPlace => _holdsPlace;
+
     /// <summary>Decides which code may open the connection after it was closed.</summary>
     public ReopeningRule Reopening { get; set; } = new(null);
 
@@ -43,12 +52,23 @@ internal sealed class NpgsqlResource : ITransactionResource
         !_wasClosed && _connection.State == ConnectionState.Open && _connection.ProcessID == _session;
 
     /// <summary>Creates the resource. Queries the values that identify the database, its server and the connection's current transaction.</summary>
-    public static async Task<NpgsqlResource> BeginAsync(NpgsqlConnection connection, NpgsqlTransaction transaction, CancellationToken cancellationToken)
+    /// <remarks>The transaction must be new. It takes its snapshot only with the program's first statement.</remarks>
+    public static async Task<NpgsqlResource> BeginAsync(
+        NpgsqlConnection connection, NpgsqlTransaction transaction, CancellationToken token, TimeSpan? lockWait = null)
     {
+        // Above READ COMMITTED the query takes the snapshot, perhaps before the program has acquired its lock. So a
+        // second transaction follows. Reading its start time would take a snapshot too, but SET does not.
+        var mark = transaction.IsolationLevel is IsolationLevel.ReadCommitted ? null : Guid.NewGuid().ToString();
+        string[] further = mark is null ? [] : ["COMMIT AND CHAIN", $"SET LOCAL {Mark} = '{mark}'"];
+        if (lockWait is { } wait)
+        {
+            further = [.. further, $"SET LOCAL lock_timeout = {TransactionSettings.Milliseconds(wait)}"];
+        }
+
         var (databaseId, server, begun) = await PreparedTransactionCommands
-            .IdentifyAsync(connection, PreparedTransactionCommands.TransactionStart, cancellationToken)
+            .IdentifyAsync(connection, PreparedTransactionCommands.TransactionStart, token, further)
             .ConfigureAwait(false);
-        return new NpgsqlResource(connection, transaction, databaseId, server, begun);
+        return new NpgsqlResource(connection, transaction, databaseId, server, mark ?? begun);
     }
 
     /// <summary>Allows the program to open the connection again.</summary>
@@ -64,21 +84,23 @@ internal sealed class NpgsqlResource : ITransactionResource
 
         // PREPARE TRANSACTION reports success even if the transaction has failed or ended, and then prepares nothing. The preceding SELECT
         // detects both cases: it fails in a failed transaction, and its start time shows whether this is still the transaction that was enlisted.
-        string begun;
+        bool isEnlisted;
         using var standby = new StandbyWaitObserver(_connection);
-        _mayBePrepared = true;
+        (_mayBePrepared, _holdsPlace) = (true, _isBehindPooler);
         try
         {
+            string[] prepare = [_beforePrepare, $"PREPARE TRANSACTION '{branch}'"];
             var row = (await PreparedTransactionCommands.QueryAsync(
                 _connection,
-                [_beforePrepare, $"PREPARE TRANSACTION '{branch}'"],
+                _isBehindPooler ? [.. prepare, "BEGIN READ ONLY"] : prepare,
                 cancellationToken).ConfigureAwait(false))[0][0];
-            (_xid, begun, _hasStandby) = ((string)row[0], (string)row[1], (bool)row[2]);
+            (_xid, _hasStandby) = ((string)row[0], (bool)row[3]);
+            isEnlisted = _begun.Equals(row[1]) || _begun.Equals(row[2]);
         }
         catch (NpgsqlOperationInProgressException e)
         {
             // Nothing was sent. Disposing of the local transaction also closes the reader.
-            _mayBePrepared = false;
+            (_mayBePrepared, _holdsPlace) = (false, false);
             throw new InvalidOperationException("a reader or statement is still open: end it before the commit", e);
         }
         catch (NpgsqlException e)
@@ -86,7 +108,9 @@ internal sealed class NpgsqlResource : ITransactionResource
             throw new InvalidOperationException(PreparedTransactionCommands.Explain(e), e);
         }
 
-        return begun != _begun ? throw new InvalidOperationException("the transaction that was enlisted has already ended: the program, or a retry, has committed it or rolled it back itself. Earlier changes may be committed")
+        return !isEnlisted ? throw new InvalidOperationException(
+                "the transaction that was enlisted has already ended: the program, or a retry, has committed it or "
+                + "rolled it back itself. Earlier changes may be committed")
             : standby.WasInterrupted ? throw new InvalidOperationException(StandbyWaitObserver.Explanation)
             : _xid;
     }
@@ -130,8 +154,31 @@ internal sealed class NpgsqlResource : ITransactionResource
         }
 
         // ROLLBACK ends the transaction if it could not be prepared. If it was prepared, ROLLBACK only causes a warning.
-        await PreparedTransactionCommands.RunAsync(_connection, "ROLLBACK", cancellationToken).ConfigureAwait(false);
-        await PreparedTransactionCommands.RollbackAsync(_connection, branch, cancellationToken).ConfigureAwait(false);
+        var isHeld = TakePlace(cancellationToken);
+        if (!isHeld)
+        {
+            await PreparedTransactionCommands.RunAsync(_connection, "ROLLBACK", cancellationToken)
+                .ConfigureAwait(false);
+        }
+
+        await PreparedTransactionCommands.RollbackAsync(_connection, branch, cancellationToken, isHeld)
+            .ConfigureAwait(false);
+    }
+
+    public async Task YieldAsync()
+    {
+        if (TakePlace(CancellationToken.None) && IsSameSession)
+        {
+            await PreparedTransactionCommands.RunAsync(_connection, "ROLLBACK", CancellationToken.None)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    /// <summary>Returns whether the caller's next request must end the transaction that holds the place.</summary>
+    private bool TakePlace(CancellationToken token)
+    {
+        token.ThrowIfCancellationRequested();
+        return Interlocked.Exchange(ref _holdsPlace, false);
     }
 
     private async Task CommitOnAsync(NpgsqlConnection connection, string branch, CancellationToken token)
@@ -139,10 +186,11 @@ internal sealed class NpgsqlResource : ITransactionResource
         try
         {
             // PostgreSQL always flushes this commit. The session's settings affect only the wait for a standby.
+            var isHeld = TakePlace(token) && connection == _connection;
             await (_hasStandby
-                ? PreparedTransactionCommands.CommitAsync(connection, branch, token)
+                ? PreparedTransactionCommands.CommitAsync(connection, branch, token, isHeld)
                 : PreparedTransactionCommands.FinishAsync(
-                    connection, branch, [$"COMMIT PREPARED '{branch}'"], token)).ConfigureAwait(false);
+                    connection, branch, [$"COMMIT PREPARED '{branch}'"], token, isHeld)).ConfigureAwait(false);
         }
         catch (PostgresException e) when (e.SqlState == PostgresErrorCodes.UndefinedObject)
         {

@@ -199,6 +199,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 
         var resource = await NpgsqlScopeResource.CreateAsync(connection, _named, cancellationToken)
             .ConfigureAwait(false);
+        await resource.ReserveAsync(_transaction, cancellationToken).ConfigureAwait(false);
         if (await resource.HasNewPasswordsAsync(cancellationToken).ConfigureAwait(false))
         {
             _withNewPasswords.Enqueue(observed);

@@ -52,11 +52,15 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     public Task<bool> HasNewPasswordsAsync(CancellationToken cancellationToken) =>
         _observers.HasNewPasswordsAsync(cancellationToken);
 
+    /// <inheritdoc cref="PoolerReservation.KeepAsync"/>
+    public Task ReserveAsync(Transaction scope, CancellationToken token) =>
+        _database.IsBehindPooler ? PoolerReservation.KeepAsync(_observers, scope, token) : Task.CompletedTask;
+
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
     {
         var sessions = Connection?.Sessions ?? [];
         var listing = await _named
-            .ShareListingAsync(_database, () => _observers.UseAsync(ListAndConfirmAsync, cancellationToken))
+            .ShareListingAsync(_database, () => UseAsync(ListAndConfirmAsync, cancellationToken))
             .ConfigureAwait(false);
         if (listing.Prepared.FindIndex(p => !_named.Contains(_database, p.Database)) is >= 0 and var index)
         {
@@ -92,8 +96,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     {
         var query = $"SELECT 1 FROM pg_stat_activity WHERE starts_with(query, 'PREPARE TRANSACTION ''{id}/') "
             + "AND split_part(query, '''', 2) NOT IN (SELECT gid FROM pg_prepared_xacts)";
-        var results = await _observers
-            .UseAsync(observer => PreparedTransactionCommands.QueryAsync(observer, [query], token), token)
+        var results = await UseAsync(observer => PreparedTransactionCommands.QueryAsync(observer, [query], token), token)
             .ConfigureAwait(false);
         return results[0].Count > 0;
     }
@@ -123,14 +126,13 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
             await Task.Delay(Pause, cancellationToken).ConfigureAwait(false);
         }
         else if (await IsCommittedAsync(cancellationToken).ConfigureAwait(false)
-            || await IsCommittedAsync(cancellationToken).ConfigureAwait(false))
+            || (!_database.IsBehindPooler && await IsCommittedAsync(cancellationToken).ConfigureAwait(false)))
         {
             return;
         }
 
-        await FinishAsync(branch, PreparedTransactionCommands.CommitAsync, began, cancellationToken)
-            .ConfigureAwait(false);
-        await _observers.UseAsync(
+        await FinishAsync(branch, commits: true, began, cancellationToken).ConfigureAwait(false);
+        await UseAsync(
             async observer =>
             {
                 await ConfirmAsync(observer, cancellationToken).ConfigureAwait(false);
@@ -144,7 +146,10 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => branch is null
         ? Task.CompletedTask
-        : FinishAsync(branch, PreparedTransactionCommands.RollbackAsync, Stopwatch.GetTimestamp(), cancellationToken);
+        : FinishAsync(branch, commits: false, Stopwatch.GetTimestamp(), cancellationToken);
+
+    private Task<T> UseAsync<T>(Func<NpgsqlConnection, Task<T>> use, CancellationToken token) =>
+        PoolerReservation.UseAsync(_observers, use, token);
 
     private Task<bool> IsCommittedAsync(CancellationToken cancellationToken) =>
         CommitChecks.AreCommittedAsync(_observers, _database, _xids, cancellationToken);
@@ -158,13 +163,11 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     /// Waits until the scope has no prepared transaction in this database, and finishes those that Npgsql leaves. It
     /// needs another connection for each open one, which may wait for the pool, or lack a certificate or a role.
     /// </summary>
-    private async Task FinishAsync(
-        string branch,
-        Func<NpgsqlConnection, string, CancellationToken, Task> finish,
-        long began,
-        CancellationToken token)
+    private async Task FinishAsync(string branch, bool commits, long began, CancellationToken token)
     {
-        while (!await _observers.UseAsync(TryAsync, token).ConfigureAwait(false))
+        // In a full pooler, Npgsql's request waits behind those that wait for this scope's locks.
+        var headStart = _database.IsBehindPooler ? Pause : HeadStart;
+        while (!await UseAsync(TryAsync, token).ConfigureAwait(false))
         {
             await Task.Delay(Pause, token).ConfigureAwait(false);
         }
@@ -172,7 +175,7 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
         async Task<bool> TryAsync(NpgsqlConnection observer)
         {
             var prepared = (await ListAsync(observer, branch, token).ConfigureAwait(false)).Of(_database);
-            if (!_named.Statements.Ended.IsCompleted && Stopwatch.GetElapsedTime(began) < HeadStart)
+            if (!_named.Statements.Ended.IsCompleted && Stopwatch.GetElapsedTime(began) < headStart)
             {
                 return prepared.Count == 0;
             }
@@ -182,7 +185,9 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
                 foreach (var session in prepared.Keys)
                 {
                     var name = PrefixOf(branch) + session.ToString(CultureInfo.InvariantCulture);
-                    await finish(observer, name, token).ConfigureAwait(false);
+                    await (commits
+                        ? PreparedTransactionCommands.CommitAsync(observer, name, token)
+                        : PreparedTransactionCommands.RollbackAsync(observer, name, token)).ConfigureAwait(false);
                 }
 
                 return true;

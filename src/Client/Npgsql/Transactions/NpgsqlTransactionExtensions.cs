@@ -45,13 +45,8 @@ public static class NpgsqlTransactionExtensions
                 transaction.Announce(PreparedTransactionCommands.NameOf(connection), known);
             }
 
-            if (transaction.LockWait is { } wait)
-            {
-                var limit = $"SET LOCAL lock_timeout = {TransactionSettings.Milliseconds(wait)}";
-                await PreparedTransactionCommands.RunAsync(connection, limit, cancellationToken).ConfigureAwait(false);
-            }
-
-            resource = await NpgsqlResource.BeginAsync(connection, local, cancellationToken).ConfigureAwait(false);
+            resource = await NpgsqlResource.BeginAsync(connection, local, cancellationToken, transaction.LockWait)
+                .ConfigureAwait(false);
             resource.Reopening = new ReopeningRule(transaction.Flow);
             PooledContexts.Observe(local, resource.Reopening);
             transaction.Enlist(resource);

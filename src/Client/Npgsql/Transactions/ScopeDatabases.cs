@@ -62,6 +62,9 @@ internal sealed record ObservedDatabase(string Name, string Id, string Server, s
     /// <summary>Identifies the running server: its system identifier and its start time.</summary>
     public string Instance { get; } = $"{Id.Split('/')[0]}/{Server}";
 
+    /// <summary>Whether connections lead through a pooler.</summary>
+    public bool IsBehindPooler { get; private init; }
+
     /// <summary>Returns the database that connections reach.</summary>
     public static async Task<ObservedDatabase> IdentifyAsync(SeparateConnections observers, CancellationToken token)
     {
@@ -81,7 +84,10 @@ internal sealed record ObservedDatabase(string Name, string Id, string Server, s
             var (id, server, name) = await PreparedTransactionCommands
                 .IdentifyAsync(observer, "current_database()::text", token).ConfigureAwait(false);
             var address = ScopeStatements.AddressOf(observer.Host, observer.Port, observer.Database);
-            return new ObservedDatabase(PreparedTransactionCommands.NameOf(observer), id, server, address, name);
+            return new ObservedDatabase(PreparedTransactionCommands.NameOf(observer), id, server, address, name)
+            {
+                IsBehindPooler = PreparedTransactionCommands.IsBehindPooler(observer),
+            };
         }
     }
 }

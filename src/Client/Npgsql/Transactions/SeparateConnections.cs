@@ -34,6 +34,9 @@ internal sealed class SeparateConnections(NpgsqlConnection original, string sett
     /// <summary>The connection string, without the password.</summary>
     public string Settings { get; } = settings;
 
+    /// <summary>Whether connections come from the program's pool, because the server has refused others.</summary>
+    public bool UsesOriginal => _templates.GetValueOrDefault(Settings)?.IsRefused == true;
+
     /// <summary>
     /// Returns whether the password has ever changed twice within ten minutes, as with a token for each login.
     /// </summary>
