@@ -1,5 +1,7 @@
 using System.Text.Json.Nodes;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Console.Tests;
 
@@ -35,6 +37,19 @@ public sealed class InspectionCommandTests(SharedSilo silo) : IClassFixture<Shar
                 silo.Options(servers) with { Credentials = [.. logins] }, token);
             await other.ExistsAsync("/n", cancellationToken: token);
         });
+    }
+
+    [Fact]
+    public async Task Locks_names_an_election_and_warns_of_a_kazoo_client_in_it()
+    {
+        var servers = await silo.NewChrootAsync();
+        await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(servers));
+        await using var leadership = await new LeaderElection(client, "/e").CampaignAsync("web");
+        await client.CreateAsync("/e/1__lock__", mode: CreateMode.EphemeralSequential);
+
+        Assert.Matches(
+            @"warning: kazoo .*extra_lock_patterns.*\n  holds \(leader\) .*\n  may hold ",
+            (await SharedSilo.RunAsync(servers, ["locks", "/e"])).Output);
     }
 
     [Theory]

@@ -43,7 +43,7 @@ internal sealed class InspectionText(InspectionReport report, int width)
 
         var shown = Array.ConvertAll(locks, l => l.Entries
             .Select((entry, i) => (Entry: entry, State: StateOf(entry, i + 1 - l.Entries.Count(e => e.Holds))))
-            .Where((row, i) => i < FirstEntries || row.Entry.InCycle || locks.Length == 1).ToList());
+            .Where((row, i) => i < FirstEntries || row.Entry.InCycle || row.Entry.MayHold || locks.Length == 1).ToList());
         var rows = new Queue<string>(new ResponsiveTable<(LockEntry Entry, string State)>()
             .Add("state", 0, false, r => r.State)
             .Add("age", 0, true, r => Duration(r.Entry.AgeMs))
@@ -55,6 +55,7 @@ internal sealed class InspectionText(InspectionReport report, int width)
         foreach (var (found, entries) in locks.Zip(shown))
         {
             lines.Add(found.Path + (found.Waiters > 0 ? $"  ({Count(found.Waiters, "waiter")})" : null));
+            lines.AddRange(found.Warning is { } warning ? [$"  warning: {warning}"] : []);
             lines.AddRange(entries.Select(_ => rows.Dequeue()));
             var rest = found.Holders + found.Waiters - entries.Count;
             lines.AddRange(rest > 0 ? [$"  and {Number(rest)} more"] : []);
@@ -141,7 +142,7 @@ internal sealed class InspectionText(InspectionReport report, int width)
     {
         foreach (var cycle in locks.Where(l => l.Cycle is not null).GroupBy(l => l.Cycle))
         {
-            yield return "CYCLE: these sessions wait for each other";
+            yield return "CYCLE: these sessions wait for each other. This may be a deadlock, or independent tasks";
             foreach (var found in cycle)
             {
                 yield return $"  {Name(found, holds: false)} waits for {found.Path}, "
@@ -156,7 +157,8 @@ internal sealed class InspectionText(InspectionReport report, int width)
             && entry.Client?.Claimed.Application is { } application ? application : Id(entry.Session);
     }
 
-    private static string StateOf(LockEntry entry, int place) => (entry.Holds ? "holds" : $"waits {place}")
+    private static string StateOf(LockEntry entry, int place) =>
+        (entry.Holds ? "holds" : entry.MayHold ? "may hold" : $"waits {place}")
         + (entry.Mode == LockEntryMode.Exclusive ? null : $" ({entry.Mode.ToString().ToLowerInvariant()})")
         + (entry.InCycle ? " CYCLE" : null);
 

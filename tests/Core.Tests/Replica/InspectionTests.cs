@@ -37,10 +37,29 @@ public class InspectionTests
     [InlineData("a/x/1-latch- b/y/1-latch- a/y/2-latch- b/x/2-latch-", "/x Ab, /y Ba")]
     [InlineData("a/s/leases/1-lease- b/x/lock- b/s/queue/lock- a/x/lock-", "/s A!b!, /x B!a!")]
     [InlineData("a/s/leases/1-lease- c/s/leases/2-lease- b/x/lock- b/s/queue/lock- a/x/lock-", "/s ACb, /x Ba")]
+    [InlineData("a/x/1-leader-lock- b/y/1-leader-lock- a/y/2-leader-lock- b/x/2-leader-lock-", "/x Ab, /y Ba")]
+    [InlineData("a/x/1-lock- b/y/1-lock- a/y/2-lock- b/x/2-lock- c/x/3-leader-lock-", "/x Abc, /y Ba")]
+    [InlineData("a/x/takers/lock- b/y/takers/lock- a/y/takers/lock- b/x/takers/lock-", "/x/takers Ab, /y/takers Ba")]
     public void Locks_show_holders_waiters_and_cycles(string entries, string expected)
     {
         Enter(entries);
         Assert.Equal(expected, Locks());
+        Assert.All(Scan(), found => Assert.Null(found.Warning));
+    }
+
+    // "?" marks an entry that may hold the lock.
+    [Theory]
+    [InlineData("a/l/1-lock- b/l/2-lock- c/l/3__lock__ d/l/4__lock__", "/l Abc?d", "extra_lock_patterns")]
+    [InlineData("a/l/1-__WRIT__ b/l/2__rlock__ c/l/3__rlock__ d/l/4__lock__", "/l Ab?c?d", "extra_lock_patterns")]
+    [InlineData("a/l/1__lock__ b/l/2-leader-lock-", "/l Ab?", "Curator also ignores")]
+    [InlineData("a/l/1-leader-lock- b/l/2-latch-", "/l Ab?", "the same recipe")]
+    [InlineData("a/l/1-lock- b/l/2-__READ__", "/l Ab?", "the same recipe")]
+    [InlineData($"a/s/leases/1-lease- b/s/{KazooId}1 c/s-__lock__/2__lock__", "/s Bc, /s A", "the same recipe")]
+    public void Mixed_recipes_get_a_warning_with_the_remedy(string entries, string expected, string remedy)
+    {
+        Enter(entries);
+        Assert.Equal(expected, Locks());
+        Assert.All(Scan(), found => Assert.Contains(remedy, found.Warning, StringComparison.Ordinal));
     }
 
     [Fact]
@@ -175,13 +194,15 @@ public class InspectionTests
         }
     }
 
+    private LockReport[] Scan(string path = "/") =>
+        Run(Inspect().ScanLocks(Encoding.UTF8.GetBytes(path), 5, _ensemble.Now)).GetResult();
+
     private string Locks(string path = "/")
     {
-        var locks = Run(Inspect().ScanLocks(Encoding.UTF8.GetBytes(path), 5, _ensemble.Now)).GetResult();
-        return string.Join(", ", locks.Select(l => $"{l.Path} {string.Concat(l.Entries.Select(Letter))}"));
+        return string.Join(", ", Scan(path).Select(l => $"{l.Path} {string.Concat(l.Entries.Select(Letter))}"));
 
         string Letter(LockEntry entry) =>
             (entry.Holds ? "ABCD" : "abcd")[Array.FindIndex(_clients, c => c.SessionId == entry.Session)]
-            + (entry.InCycle ? "!" : string.Empty);
+            + (entry.InCycle ? "!" : entry.MayHold ? "?" : string.Empty);
     }
 }

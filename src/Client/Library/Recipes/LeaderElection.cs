@@ -36,7 +36,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     /// <returns>The leadership, until it is disposed of or lost.</returns>
     /// <exception cref="LockLostException">The candidacy was lost.</exception>
     public Task<Holding> CampaignAsync(ReadOnlyMemory<byte> name, CancellationToken cancellationToken = default) =>
-        new DistributedLock(client, _path).AcquireAsync(name, cancellationToken);
+        RecipeCall.RunAsync(client, "Lock.Acquire", _path, call => EnterAsync(call, name), cancellationToken);
 
     /// <summary>Campaigns repeatedly and leads whenever elected, until cancelled. For a background service.</summary>
     /// <param name="name">Data about the candidate that other clients can read.</param>
@@ -72,7 +72,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
             {
                 call.OutlastsOutages = true;
                 await (hasFailed ? call.PauseAsync(Pause) : Task.CompletedTask);
-                return await new Contender(call, _path) { Data = name }.AcquireAsync();
+                return await EnterAsync(call, name);
             }
         }
     }
@@ -105,6 +105,10 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
             }
         }
     }
+
+    // The name tells 'gk locks' that this is an election. Its end lets Curator and kazoo treat it as a lock's entry.
+    private Task<Holding> EnterAsync(RecipeCall call, ReadOnlyMemory<byte> name) =>
+        new Contender(call, _path, "leader-lock-") { Data = name }.AcquireAsync();
 
     private CachedNode? FindLeader(SubtreeSnapshot snapshot)
     {

@@ -12,9 +12,9 @@ internal static class LockCycles
         var sessions = new Dictionary<long, Vertex>();
         var vertices =
             Array.ConvertAll(locks, l => new Vertex { NeedsAny = l.Entries[0].Mode == LockEntryMode.Permit });
-        foreach (var (report, vertex) in locks.Zip(vertices))
+        foreach (var (report, vertex) in locks.Zip(vertices).Where(pair => CanDeadlock(pair.First)))
         {
-            foreach (var entry in report.Entries.Where(e => e.Mode != LockEntryMode.Leader).DistinctBy(e => e.Session))
+            foreach (var entry in report.Entries.DistinctBy(e => e.Session))
             {
                 var session = sessions.GetValueOrDefault(entry.Session) ?? (sessions[entry.Session] = new());
                 var (from, to) = entry.Holds ? (vertex, session) : (session, vertex);
@@ -33,6 +33,14 @@ internal static class LockCycles
                 report.Entries, e => e with { InCycle = sessions.GetValueOrDefault(e.Session)?.Cycle == cycle }),
         });
     }
+
+    /// <summary>
+    /// Candidates and the consumers of a queue wait indefinitely in a healthy program. One candidate identifies an
+    /// election, because those of other libraries and versions look like the waiters of a lock.
+    /// </summary>
+    private static bool CanDeadlock(LockReport report) =>
+        report.Entries.All(e => e.Mode != LockEntryMode.Leader)
+        && !report.Path.EndsWith("/takers", StringComparison.Ordinal);
 
     /// <summary>Removes what can continue. For a semaphore, one holder that can continue is enough.</summary>
     private static void RemoveUnblocked(Vertex[] all)

@@ -91,11 +91,11 @@ internal readonly record struct LockLayout(int Top, int Queue, int Leases = Node
     }
 
     private static LockEntryMode? ModeOfPrefix(ReadOnlySpan<byte> prefix) =>
-        prefix.EndsWith("-lock-"u8) || prefix.SequenceEqual("lock-"u8) || prefix.EndsWith("__lock__"u8)
+        prefix.EndsWith("-leader-lock-"u8) || prefix.EndsWith("-latch-"u8) ? LockEntryMode.Leader
+        : prefix.EndsWith("-lock-"u8) || prefix.SequenceEqual("lock-"u8) || prefix.EndsWith("__lock__"u8)
             ? LockEntryMode.Exclusive
         : prefix.EndsWith("__WRIT__"u8) ? LockEntryMode.Write
         : prefix.EndsWith("__READ__"u8) || prefix.EndsWith("__rlock__"u8) ? LockEntryMode.Read
         : prefix.EndsWith("-lease-"u8) ? LockEntryMode.Permit
-        : prefix.EndsWith("-latch-"u8) ? LockEntryMode.Leader
         : null;
 }

@@ -42,19 +42,22 @@ public sealed class LockScan : TreeScan
     /// <summary>Whether there were too many waiters to search all of them for cycles.</summary>
     public bool MayMissCycles { get; private set; }
 
-    /// <summary>Returns the locks: first those in cycles, then by their waiters, then by age.</summary>
+    /// <summary>Returns the locks: first mixed ones and those in cycles, then by waiters, then by age.</summary>
     public LockReport[] GetResult()
     {
-        var selected = LockCycles.Mark([.. _locks.Select(l => l.Lock)])
+        var selected = LockCycles.Mark(MixedRecipes.Mark([.. _locks.Select(l => l.Lock)]))
             .Where((l, i) => _locks[i].IsSelected && (Session == 0 || l.Entries.Any(e => e.Session == Session)))
-            .OrderBy(l => l.Cycle ?? int.MaxValue)
+            .OrderBy(l => l.Warning is null)
+            .ThenBy(l => l.Cycle ?? int.MaxValue)
             .ThenByDescending(l => l.Waiters)
             .ThenByDescending(l => l.Entries[0].AgeMs)
             .ThenBy(l => l.Path, StringComparer.Ordinal)
             .Take(_limit)
             .ToList();
         var share = MaxReportedEntries / Math.Max(selected.Count, 1);
-        return [.. selected.Select(l => l with { Entries = [.. l.Entries.Where((e, i) => i < share || e.InCycle)] })];
+        return [.. selected.Select(l => l with { Entries = [.. l.Entries.Where(IsShown)] })];
+
+        bool IsShown(LockEntry entry, int place) => place < share || entry.InCycle || entry.MayHold;
     }
 
     private protected override IEnumerable<int> Run()
@@ -283,7 +286,11 @@ public sealed class LockScan : TreeScan
 /// <param name="Waiters">The number of waiters.</param>
 /// <param name="Entries">The holders, then the waiters in their order. A long queue is cut.</param>
 /// <param name="Cycle">The number of the cycle in which sessions wait for each other, from 1; or null.</param>
-public sealed record LockReport(string Path, int Holders, int Waiters, LockEntry[] Entries, int? Cycle = null);
+public sealed record LockReport(string Path, int Holders, int Waiters, LockEntry[] Entries, int? Cycle = null)
+{
+    /// <summary>Why the lock may not exclude other holders, with the remedy; or null.</summary>
+    public string? Warning { get; init; }
+}
 
 /// <summary>A holder of a lock, or a waiter.</summary>
 /// <param name="Node">The name of its node.</param>
@@ -302,12 +309,17 @@ public sealed record LockEntry(
     bool Holds = false,
     bool InCycle = false,
     string? Data = null,
-    SessionClient? Client = null);
+    SessionClient? Client = null)
+{
+    /// <summary>Whether only entries of other recipes block it, which its client may ignore.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool MayHold { get; init; }
+}
 
 /// <summary>What the entry of a lock requests.</summary>
 public enum LockEntryMode
 {
-    /// <summary>A lock. Most elections use the same names.</summary>
+    /// <summary>A lock. kazoo's Election and Curator's LeaderSelector use the same names.</summary>
     Exclusive,
 
     /// <summary>A read-write lock, for reading.</summary>
@@ -319,6 +331,6 @@ public enum LockEntryMode
     /// <summary>A permit of a semaphore.</summary>
     Permit,
 
-    /// <summary>Curator's LeaderLatch.</summary>
+    /// <summary>An election of the .NET client, or Curator's LeaderLatch.</summary>
     Leader,
 }

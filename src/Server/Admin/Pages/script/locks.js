@@ -25,13 +25,14 @@ export function render() {
 export const list = (tree, locks) => locks.map(lock => {
   const holders = lock.entries.filter(e => e.holds).length;
   const entries = lock.entries.map((e, i) => ({ ...e, place: i + 1 - holders }))
-    .filter((e, i) => i < firstEntries || e.inCycle || locks.length === 1);
+    .filter((e, i) => i < firstEntries || e.inCycle || e.mayHold || locks.length === 1);
   const rest = lock.holders + lock.waiters - entries.length;
   return h("section", { class: "part lock", key: lock.path },
     h("header", null,
       h("h2", null, h("a", { href: link("locks", tree, { path: lock.path }) }, said(lock.path))),
       h("span", { class: "soft" }, counted(lock.waiters, "waiter")),
-      lock.cycle && h("b", { class: "cycle" }, `Cycle ${lock.cycle}: sessions wait for each other`)),
+      lock.cycle && h("b", { class: "cycle" }, `Possible deadlock ${lock.cycle}: sessions wait for each other`)),
+    lock.warning && h("p", { class: "problem" }, `Warning: ${lock.warning}.`),
     table(lock.path, [
       ["state", stateOf],
       ["age", e => duration(e.ageMs)],
@@ -43,7 +44,7 @@ export const list = (tree, locks) => locks.map(lock => {
 });
 
 const stateOf = entry => [
-  entry.holds ? h("b", null, "holds") : `waits ${entry.place}`,
+  entry.holds ? h("b", null, "holds") : entry.mayHold ? h("b", null, "may hold") : `waits ${entry.place}`,
   entry.mode !== "Exclusive" && ` (${entry.mode.toLowerCase()})`,
   entry.inCycle && h("small", { class: "cycle" }, "in the cycle"),
 ];
