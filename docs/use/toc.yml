@@ -43,6 +43,7 @@
   - { name: Combinations, href: combinations.md }
   - { name: Backup, href: backup.md }
   - { name: Security, href: security.md }
+  - { name: Sharing, href: sharing.md }
   - { name: Configuration, href: configuration.md }
   - { name: Console, href: console.md }
 - name: Migrate from ZooKeeper

@@ -23,7 +23,7 @@ public static class ClientText
     /// <param name="path">Its path; the server appends a number to the path of a sequential node.</param>
     /// <param name="text">Its data.</param>
     /// <param name="mode">The kind of node.</param>
-    /// <param name="acl">Its ACL; null for an open ACL, which grants everyone all permissions.</param>
+    /// <param name="acl">Its ACL; null for <see cref="GrainKeeperClientOptions.DefaultAcl"/>.</param>
     /// <param name="timeToLive">For TTL nodes: how long a node without children is kept after its last change.</param>
     /// <param name="cancellationToken">Cancels the wait; the node may still be created.</param>
     public static Task<CreatedNode> CreateAsync(

@@ -76,7 +76,7 @@ public sealed partial class GrainKeeperClient
         const int FieldsOfEntry = 9;
         var (path, data, acl) = operation switch
         {
-            TreeOperation.Create c => (c.Path, c.Data.Length, c.Acl ?? AclList.Open),
+            TreeOperation.Create c => (c.Path, c.Data.Length, c.Acl ?? DefaultAcl),
             TreeOperation.SetData s => (s.Path, s.Data.Length, null),
             TreeOperation.Delete d => (d.Path, 0, (AclList?)null),
             _ => throw new ArgumentException($"{operation.GetType().Name} restores nothing", nameof(operation)),
@@ -135,7 +135,7 @@ public sealed partial class GrainKeeperClient
         switch (change)
         {
             case TreeOperation.Create c:
-                var (acl, ttl) = (c.Acl ?? AclList.Open, (long)(c.TimeToLive?.TotalMilliseconds ?? 0));
+                var (acl, ttl) = (c.Acl ?? DefaultAcl, (long)(c.TimeToLive?.TotalMilliseconds ?? 0));
                 var node = new CopiedNode(chroot.ToServer(c.Path), c.Data, c.DataIsNull, acl, c.Mode, ttl);
 
                 // One request is better than steps, because the node's ACL may forbid the later ones.

@@ -39,6 +39,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         _session = session;
         _options = options;
         _dialer = dialer;
+        OpenNodes = new OpenNodeWarning(session);
         TransactionCleaner = new EnlistedTransactionCleaner(this);
         EnlistedTransactions = new EnlistedTransactionStore(this, TransactionCleaner);
         var servers = new RpcClientPool(options.Servers, dialer);
@@ -153,11 +154,8 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         CreateMode mode = CreateMode.Persistent,
         AclList? acl = null,
         TimeSpan? timeToLive = null,
-        CancellationToken cancellationToken = default)
-    {
-        var body = RequestBodies.Create(_session.Chroot.ToServer(path, RequestBodies.IsSequential(mode)), data.Span, mode, acl ?? AclList.Open, timeToLive);
-        return SendAsync(RequestBodies.TypeOf(mode), body, path, (ref JuteReader r) => ReplyBodies.Created(ref r, _session.Chroot), cancellationToken);
-    }
+        CancellationToken cancellationToken = default) =>
+        _session.SendAsync(CreateRequest(path, data.Span, mode, acl, timeToLive), cancellationToken)!;
 
     /// <inheritdoc/>
     public Task<CreatedNode?> CreateIfMissingAsync(
@@ -168,10 +166,8 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
             throw new ArgumentException("a sequential node always gets a new name: use CreateAsync", nameof(mode));
         }
 
-        var body = RequestBodies.Create(_session.Chroot.ToServer(path), data.Span, mode, acl ?? AclList.Open, timeToLive);
-        return _session.SendAsync(
-            new PendingRequest<CreatedNode?>(RequestBodies.TypeOf(mode), body, path, (ref JuteReader r) => ReplyBodies.Created(ref r, _session.Chroot)) { Accepted = ErrorCode.NodeExists },
-            cancellationToken);
+        var request = CreateRequest(path, data.Span, mode, acl, timeToLive, ErrorCode.NodeExists);
+        return _session.SendAsync(request, cancellationToken);
     }
 
     /// <inheritdoc/>
@@ -337,6 +333,11 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     internal ClientSession Session => _session;
 
+    /// <summary>The ACL of a create that names none.</summary>
+    internal AclList DefaultAcl => _options.DefaultAcl ?? AclList.Open;
+
+    internal OpenNodeWarning OpenNodes { get; }
+
     internal RecipeState Recipes { get; } = new();
 
     /// <inheritdoc cref="SessionScheduler.KeepsContext"/>
@@ -399,13 +400,58 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     internal TimeProvider Time => _options.TimeProvider;
 
-    internal PendingRequest<MultiResult> MultiRequest(IReadOnlyList<TreeOperation> operations) =>
-        new(OpCode.Multi, RequestBodies.Multi(operations, _session.Chroot), null, DecodeMulti)
+    /// <summary>Builds every create outside a multi, so that all get the default ACL.</summary>
+    internal PendingRequest<CreatedNode?> CreateRequest(
+        string path,
+        ReadOnlySpan<byte> data,
+        CreateMode mode,
+        AclList? acl = null,
+        TimeSpan? timeToLive = null,
+        ErrorCode? accepted = null,
+        bool isInternal = false)
+    {
+        var onServer = _session.Chroot.ToServer(path, RequestBodies.IsSequential(mode));
+        var body = RequestBodies.Create(onServer, data, mode, acl ?? DefaultAcl, timeToLive);
+        return new(RequestBodies.TypeOf(mode), body, path, acl is null ? DecodeCreatedByDefault : DecodeCreated)
+        {
+            Accepted = accepted, IsInternal = isInternal,
+        };
+    }
+
+    internal PendingRequest<MultiResult> MultiRequest(IReadOnlyList<TreeOperation> operations)
+    {
+        var body = RequestBodies.Multi(operations, _session.Chroot, DefaultAcl);
+        return new(OpCode.Multi, body, null, OpenNodes.IsActive ? ReportingCreates(operations) : DecodeMulti)
         {
             Paths = [.. operations.Select(operation => operation.NodePath)],
         };
+    }
+
+    private CreatedNode DecodeCreated(ref JuteReader reader) => ReplyBodies.Created(ref reader, _session.Chroot);
+
+    private CreatedNode DecodeCreatedByDefault(ref JuteReader reader)
+    {
+        var created = DecodeCreated(ref reader);
+        OpenNodes.OnCreated(created.Path);
+        return created;
+    }
 
     private MultiResult DecodeMulti(ref JuteReader reader) => ReplyBodies.Multi(ref reader, _session.Chroot);
+
+    private ReplyDecoder<MultiResult> ReportingCreates(IReadOnlyList<TreeOperation> operations)
+    {
+        var paths = operations.OfType<TreeOperation.Create>().Where(c => c.Acl is null).Select(c => c.Path).ToList();
+        return (ref JuteReader reader) =>
+        {
+            var result = DecodeMulti(ref reader);
+            if (result.Succeeded)
+            {
+                paths.ForEach(OpenNodes.OnCreated);
+            }
+
+            return result;
+        };
+    }
 
     private Task<T> SendAsync<T>(OpCode type, ReadOnlyMemory<byte> body, string? path, ReplyDecoder<T> decoder, CancellationToken cancellationToken) =>
         _session.SendAsync(new PendingRequest<T>(type, body, path, decoder), cancellationToken);

@@ -72,6 +72,14 @@ public sealed record GrainKeeperClientOptions
     public IReadOnlyList<ClientCredentials> Credentials { get; init; } = [];
 
     /// <summary>
+    /// The ACL of every node that the client creates without an explicit one, including those of recipes, transactions,
+    /// schedules and registrations: for example <see cref="AclList.Inherited"/> or <see cref="AclList.Creator"/>.
+    /// With null (default) these nodes are open to all clients, and a client with credentials logs one warning if it
+    /// creates one below a protected node.
+    /// </summary>
+    public AclList? DefaultAcl { get; init; }
+
+    /// <summary>
     /// Whether the client starts a new session after the servers have ended the old one. Requests in flight then fail with an expired session, and ephemeral nodes no longer exist. Watches are set
     /// again and receive the events that they have missed, as after a lost connection. Default false: the client then stays expired, like ZooKeeper's.
     /// </summary>
@@ -122,6 +130,7 @@ public sealed record GrainKeeperClientOptions
         Require(MaxPendingEvents is >= 1 and <= 10_000_000, nameof(MaxPendingEvents), MaxPendingEvents, "1 to 10,000,000");
         Require(Enum.IsDefined(ReadConsistency), nameof(ReadConsistency), ReadConsistency, "Eventual, Sequential or Linearizable");
         Require(Credentials.Count <= 16, nameof(Credentials), Credentials.Count, "at most 16");
+        Require(DefaultAcl is not [], nameof(DefaultAcl), "empty", "at least one entry, or null");
         Require(MaxFrame >= 1_024 && MaxFrame <= MaxFrameLimit, nameof(MaxFrame), MaxFrame, $"1,024 to {MaxFrameLimit}");
 
         void Require<T>(bool holds, string name, T value, string range)

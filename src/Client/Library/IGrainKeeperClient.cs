@@ -59,7 +59,7 @@ public interface IGrainKeeperClient : IAsyncDisposable
     /// <param name="path">Its path; the server appends a number to the path of a sequential node.</param>
     /// <param name="data">Its data.</param>
     /// <param name="mode">The kind of node.</param>
-    /// <param name="acl">Its ACL; null for an open ACL, which grants everyone all permissions.</param>
+    /// <param name="acl">Its ACL; null for <see cref="GrainKeeperClientOptions.DefaultAcl"/>.</param>
     /// <param name="timeToLive">For TTL nodes: how long a node without children is kept after its last change.</param>
     /// <param name="cancellationToken">Cancels the wait; the node may still be created.</param>
     /// <exception cref="NodeExistsException">The node exists already.</exception>
@@ -76,7 +76,7 @@ public interface IGrainKeeperClient : IAsyncDisposable
     /// <param name="path">Its path.</param>
     /// <param name="data">Its data.</param>
     /// <param name="mode">The kind of node, not sequential.</param>
-    /// <param name="acl">Its ACL; null for an open ACL, which grants everyone all permissions.</param>
+    /// <param name="acl">Its ACL; null for <see cref="GrainKeeperClientOptions.DefaultAcl"/>.</param>
     /// <param name="timeToLive">For TTL nodes: how long a node without children is kept after its last change.</param>
     /// <param name="cancellationToken">Cancels the wait; the node may still be created.</param>
     /// <returns>The new node; null if a node existed, which is unchanged.</returns>

@@ -22,7 +22,7 @@ public abstract record TreeOperation
     /// <param name="Path">Its path.</param>
     /// <param name="Data">Its data.</param>
     /// <param name="Mode">The kind of node.</param>
-    /// <param name="Acl">Its ACL; null for an open ACL.</param>
+    /// <param name="Acl">Its ACL; null for <see cref="GrainKeeperClientOptions.DefaultAcl"/>.</param>
     /// <param name="TimeToLive">Only for TTL nodes.</param>
     public sealed record Create(
         string Path,

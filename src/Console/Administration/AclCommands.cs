@@ -147,50 +147,19 @@ internal static class AclCommands
 /// <summary>ACLs in the format of ZooKeeper's shell: <c>scheme:id:permissions</c>, separated by commas.</summary>
 internal static class AclText
 {
-    private const int DigestBytes = 20;
-
-    /// <summary>Parses a list. An entry ends at the first comma that follows permissions, because the names of certificates contain commas.</summary>
     /// <exception cref="UsageException">The text is not an ACL; the message names the invalid entry.</exception>
     internal static AclList Parse(string text)
     {
-        var entries = new List<AclEntry>();
-        var begun = string.Empty;
-        foreach (var part in text.Split(','))
+        try
         {
-            begun = begun.Length == 0 ? part.Trim() : $"{begun},{part}";
-            if (TryRead(begun) is { } entry)
-            {
-                entries.Add(entry);
-                begun = string.Empty;
-            }
+            return AclParser.Parse(text);
         }
-
-        return begun.Length == 0 && entries.Count > 0
-            ? new AclList(entries)
-            : throw new UsageException($"'{begun}' is not a valid ACL entry: write scheme:id:permissions with some of the letters cdrwa, for example world:anyone:r or auth::cdrwa");
+        catch (FormatException e)
+        {
+            throw new UsageException($"'{text}': {e.Message}");
+        }
     }
 
     /// <summary>Formats an entry so that <see cref="Parse"/> can read it.</summary>
     internal static string Of(AclEntry entry) => $"{entry.Scheme}:{entry.Id}:{ExportAclEntry.Of(entry).Perms}";
-
-    private static AclEntry? TryRead(string text)
-    {
-        var (first, last) = (text.IndexOf(':', StringComparison.Ordinal), text.LastIndexOf(':'));
-        if (first < 1 || last == first || last == text.Length - 1 || text.AsSpan(last + 1).ContainsAnyExcept("cdrwa"))
-        {
-            return null;
-        }
-
-        var entry = new ExportAclEntry(text[(last + 1)..], text[..first], text[(first + 1)..last]).ToEntry();
-        return entry.Scheme != "digest" || IsDigest(entry.Id)
-            ? entry
-            : throw new UsageException(
-                $"'{text}' would match no client: an entry digest:user:… contains a digest, not the password; 'gk digest USER' computes it. Write auth::{text[(last + 1)..]} for the identities of your own session");
-    }
-
-    private static bool IsDigest(string id)
-    {
-        Span<byte> digest = stackalloc byte[DigestBytes + 1];
-        return Convert.TryFromBase64String(id[(id.IndexOf(':', StringComparison.Ordinal) + 1)..], digest, out var length) && length == DigestBytes;
-    }
 }

@@ -8,6 +8,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Shell;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Contracts;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Commands;
 
@@ -163,6 +164,7 @@ internal sealed class CommandContext
                 QueueTimeout = timeout,
                 MaxFrame = Value(parsed, _maxFrame),
                 Description = "gk",
+                DefaultAcl = AclList.Open,
                 Tls = _tls.Read(o => Value(parsed, o), o => Value(parsed, o)),
             };
             options.Validate();

@@ -5,6 +5,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Administration;
 using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Commands;
 
@@ -19,9 +20,18 @@ internal static class NodeCommands
     {
         var path = context.PathArgument();
         var data = DataArgument("The data, as UTF-8 text; omit it for an empty node");
-        var acl = new Argument<string?>("acl") { Description = "The ACL in the format of 'gk setAcl'. Default: all permissions for all clients", Arity = ArgumentArity.ZeroOrOne };
+        var acl = new Argument<string?>("acl")
+        {
+            Description = "The ACL in the format of 'gk setAcl', or 'inherit' for a copy of the parent's. "
+                + "Default: all permissions for all clients",
+            Arity = ArgumentArity.ZeroOrOne,
+        };
         var file = FileOption();
-        var parents = new Option<bool>("--parents", "-p") { Description = "Also create missing parents: persistent, without data, with all permissions for all clients" };
+        var parents = new Option<bool>("--parents", "-p")
+        {
+            Description = "Also create missing parents: persistent, without data, and with all permissions for all "
+                + "clients unless the ACL is 'inherit'",
+        };
         var ephemeral = new Option<bool>("--ephemeral", "-e") { Description = "Create an ephemeral node. The command keeps its session open until Ctrl-C" };
         var sequential = new Option<bool>("--sequential", "-s") { Description = "Append a number to the name" };
         var container = new Option<bool>("--container", "-c") { Description = "Create a container: the servers delete it some time after its last child" };
@@ -48,6 +58,7 @@ internal static class NodeCommands
                     await context.LimitAsync(
                         parsed,
                         async limited => created = await CreateAsync(
+                            context.Terminal,
                             client,
                             new TreeOperation.Create(context.NewPathOf(parsed, path), bytes, mode, nodeAcl, timeToLive),
                             parsed.GetValue(parents),
@@ -71,13 +82,30 @@ internal static class NodeCommands
         return command;
     }
 
-    private static async Task<CreatedNode> CreateAsync(GrainKeeperClient client, TreeOperation.Create node, bool withParents, bool ifMissing, CancellationToken token)
+    private static async Task<CreatedNode> CreateAsync(
+        Terminal terminal,
+        GrainKeeperClient client,
+        TreeOperation.Create node,
+        bool withParents,
+        bool ifMissing,
+        CancellationToken token)
     {
+        var parentAcl = AclList.Inherited.Equals(node.Acl) ? node.Acl : null;
         for (var isFirst = true; ; isFirst = false)
         {
             try
             {
-                return await client.CreateAsync(node.Path, node.Data, node.Mode, node.Acl, node.TimeToLive, token);
+                var created =
+                    await client.CreateAsync(node.Path, node.Data, node.Mode, node.Acl, node.TimeToLive, token);
+                if (node.Acl is null && client.Session.HasCredentials
+                    && await client.OpenNodes.FindProtectedAncestorAsync(created.Path).WaitAsync(token) is { } above)
+                {
+                    await terminal.Error.WriteLineAsync(
+                        $"gk: warning: {created.Path} is open to all clients, although {above} is protected: change "
+                            + "that with 'gk setAcl', and create nodes with the ACL 'inherit'");
+                }
+
+                return created;
             }
             catch (NodeExistsException) when (ifMissing)
             {
@@ -90,13 +118,13 @@ internal static class NodeCommands
             {
                 for (var slash = node.Path.IndexOf('/', 1); slash > 0; slash = node.Path.IndexOf('/', slash + 1))
                 {
-                    await EnsureAsync(client, node.Path[..slash], token);
+                    await EnsureAsync(client, node.Path[..slash], parentAcl, token);
                 }
             }
         }
     }
 
-    private static async Task EnsureAsync(GrainKeeperClient client, string path, CancellationToken token)
+    private static async Task EnsureAsync(GrainKeeperClient client, string path, AclList? acl, CancellationToken token)
     {
         try
         {
@@ -111,7 +139,7 @@ internal static class NodeCommands
             return;
         }
 
-        await client.CreateIfMissingAsync(path, cancellationToken: token);
+        await client.CreateIfMissingAsync(path, acl: acl, cancellationToken: token);
     }
 
     private static Command Set(CommandContext context)

@@ -58,8 +58,10 @@ internal sealed partial class RequestPreparer
     /// <param name="zxid">Any zxid.</param>
     /// <param name="wall">Milliseconds since the Unix epoch.</param>
     /// <param name="part">The operation that fails.</param>
+    /// <param name="inherited">Receives the ACL of each create that asks for its parent's.</param>
     /// <returns>Its error; <see cref="ErrorCode.Ok"/> when all succeed.</returns>
-    public ErrorCode DryRun(in WriteRequest request, Zxid zxid, long wall, out int part)
+    public ErrorCode DryRun(
+        in WriteRequest request, Zxid zxid, long wall, out int part, Queue<AclList>? inherited = null)
     {
         // FinishPrepared will write a header and a key before the operations, and it must not fail. So the dry run counts their maximum size towards
         // the size limit of the transaction.
@@ -69,6 +71,7 @@ internal sealed partial class RequestPreparer
         _scratch.Advance(MaxFinishPrefix);
         var reader = new JuteReader(request.Body.Span);
         part = -1;
+        _inheritedInDryRun = inherited;
         try
         {
             return RunList(request, ref reader, new TxnWriter(_scratch), zxid, wall, keep: false, out part, out _);
@@ -76,6 +79,10 @@ internal sealed partial class RequestPreparer
         catch (JuteFormatException)
         {
             return ErrorCode.MarshallingError;
+        }
+        finally
+        {
+            _inheritedInDryRun = null;
         }
     }
 

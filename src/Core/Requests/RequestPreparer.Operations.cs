@@ -70,7 +70,8 @@ internal sealed partial class RequestPreparer
             return ErrorCode.BadArguments;
         }
 
-        var acl = _acls.Resolve(record.Acl, request.Who);
+        var inherits = restoreFlag != RestoreFlags.AnyAcl && AclResolver.IsInherited(record.Acl);
+        var acl = inherits ? AclList.Inherited : _acls.Resolve(record.Acl, request.Who);
         if (acl is null && (restoreFlag != RestoreFlags.AnyAcl || !request.Who.IsSuper))
         {
             return ErrorCode.InvalidAcl;
@@ -81,6 +82,12 @@ internal sealed partial class RequestPreparer
         if (!changes.TryGet(parentPath.Span, out var parent))
         {
             return ErrorCode.NoNode;
+        }
+
+        if (inherits)
+        {
+            acl = parent.Acl;
+            _inheritedInDryRun?.Enqueue(acl);
         }
 
         if (isTemporary)

@@ -23,6 +23,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
 {
     private const long MaxTtl = (1L << 40) - 1;
     private readonly AclResolver _acls = new(seed);
+    private Queue<AclList>? _inheritedInDryRun;
     private readonly ByteBuffer _scratch = new();
     private readonly SlabAllocator _slabAllocator = new();
     private readonly List<ReadOnlyMemory<byte>> _paths = [];

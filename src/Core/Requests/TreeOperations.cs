@@ -1,5 +1,6 @@
 using System.Buffers;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Requests;
@@ -61,6 +62,37 @@ public sealed class TreeOperations
 
     /// <summary>Returns the operations as a request without a session.</summary>
     internal WriteRequest ToRequest() => new(0, 0, OpCode.Multi, Who, List);
+
+    /// <summary>Encodes a payload in which each <see cref="AclList.Inherited"/> is replaced by the next ACL.</summary>
+    internal byte[] EncodeWith(Queue<AclList> inherited)
+    {
+        var output = new ArrayBufferWriter<byte>(List.Length);
+        var writer = new JuteWriter(output);
+        var reader = new JuteReader(List.Span);
+        var copied = 0;
+        while (MultiHeader.Read(ref reader) is { Done: false, Type: var type })
+        {
+            var start = reader.Position;
+            if (type is not (OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl))
+            {
+                WriteRequestFormat.Skip(type, ref reader);
+                continue;
+            }
+
+            var create = CreateRequest.Read(ref reader, type);
+            if (AclResolver.IsInherited(create.Acl))
+            {
+                var acl = AclJuteConverter.ToVector(inherited.Dequeue());
+                writer.WriteRaw(List.Span[copied..start]);
+                new CreateRequest(create.Path, create.Data, create.DataIsNull, acl, create.Flags, create.Ttl)
+                    .Write(writer, type);
+                copied = reader.Position;
+            }
+        }
+
+        writer.WriteRaw(List.Span[copied..]);
+        return Encode(Who, output.WrittenSpan);
+    }
 
     private static int CountOf(ReadOnlySpan<byte> list)
     {

@@ -62,6 +62,14 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
     /// <summary>Grants the read permission to <c>world:anyone</c> (READ_ACL_UNSAFE).</summary>
     public static AclList ReadOnly { get; } = new([new AclEntry(Permissions.Read, "world", "anyone")]);
 
+    /// <summary>Grants all permissions to the client's authenticated identities (CREATOR_ALL_ACL).</summary>
+    public static AclList Creator { get; } = new([new AclEntry(Permissions.All, "auth", string.Empty)]);
+
+    /// <summary>
+    /// Gives a new node a copy of its parent's ACL. It is valid only in a create, and needs servers of 0.6.0 or later.
+    /// </summary>
+    public static AclList Inherited { get; } = new([new AclEntry(Permissions.All, "inherit", string.Empty)]);
+
     /// <inheritdoc/>
     public int Count => _entries.Length;
 

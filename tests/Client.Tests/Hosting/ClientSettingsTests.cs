@@ -19,7 +19,7 @@ public sealed class ClientSettingsTests
             ["Servers"] = "a:1/app", ["Tree"] = "orders", ["ClusterId"] = "shop", ["SessionTimeout"] = "8s", ["AttemptTimeout"] = "2s", ["ConnectTimeout"] = "1m", ["QueueTimeout"] = "5s",
             ["MaxOutstanding"] = "7", ["MaxQueueDelay"] = "1h", ["MaxPendingEvents"] = "8", ["MaxFrame"] = "0x10000", ["ReadConsistency"] = "linearizable", ["GrowThreadPool"] = "no", ["Tls"] = "yes",
             ["TlsServerName"] = "keeper", ["TlsTrustFile"] = "trust", ["TlsTrustPassword"] = "1", ["TlsCertificateFile"] = "own", ["TlsCertificatePassword"] = "2", ["Credentials"] = "digest:alice:pw",
-            ["ConnectAtStart"] = "off", ["RenewSession"] = "false",
+            ["ConnectAtStart"] = "off", ["RenewSession"] = "false", ["DefaultAcl"] = "inherit",
         };
         Assert.Equal(typeof(GrainKeeperClientSettings).GetProperties().Select(p => p.Name).Order(StringComparer.Ordinal), values.Keys.Order(StringComparer.Ordinal));
         var read = Read(values);
@@ -32,6 +32,7 @@ public sealed class ClientSettingsTests
             },
             read);
         Assert.Equal(["digest:alice:pw"], read.Credentials);
+        Assert.Equal("inherit", read.DefaultAcl);
         Assert.False(Read(new() { ["Servers"] = "a:1", ["RenewSession"] = "false" }).ToOptions().RenewSession);
     }
 

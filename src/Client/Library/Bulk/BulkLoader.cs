@@ -271,9 +271,16 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
                 ErrorCode.NodeExists, $"{node.Path} exists with other data ({there.Data.Length} bytes, version {there.Stat.Version}, not {node.Data.Length} bytes as given)", node.Path);
     }
 
+    /// <summary>A default or inherited ACL is only for new nodes. An existing node must not become open.</summary>
+    private BulkNode WithoutAclChange(BulkNode node, NodeDetails there) =>
+        node.Acl?.Equals(AclList.Inherited) ?? !client.DefaultAcl.Equals(AclList.Open)
+            ? node with { Acl = there.Acl }
+            : node;
+
     private async Task<ExistingNodeOutcome> ReplaceAsync(BulkNode node, CancellationToken token)
     {
         var there = await client.GetNodeAsync(node.Path, cancellationToken: token).ConfigureAwait(false);
+        node = WithoutAclChange(node, there);
         var acl = node.Acl ?? AclList.Open;
         var difference = NodeDifference.Of(node.Content, there.Content);
         if (difference.Kind)

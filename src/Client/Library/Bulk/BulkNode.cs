@@ -6,7 +6,7 @@ namespace GrainKeeper.Client.Bulk;
 /// <summary>A node to load.</summary>
 /// <param name="Path">Its path. Its parent must exist or come earlier in the load.</param>
 /// <param name="Data">Its data.</param>
-/// <param name="Acl">Its ACL; null for an open ACL, which grants everyone all permissions.</param>
+/// <param name="Acl">Its ACL; null for <see cref="GrainKeeperClientOptions.DefaultAcl"/>.</param>
 /// <param name="Kind">The kind of node; not <see cref="NodeKind.Ephemeral"/>.</param>
 /// <param name="TimeToLive">Only for TTL nodes: how long a node without children is kept after its last change.</param>
 public sealed record BulkNode(

@@ -72,7 +72,8 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
         ErrorCode.NotEmpty => "the node has children; delete them first",
         ErrorCode.NoAuth => "not allowed for this session's identities",
         ErrorCode.NoChildrenForEphemerals => "the parent is ephemeral, and ephemeral nodes have no children",
-        ErrorCode.InvalidAcl => "the ACL is empty or not valid",
+        ErrorCode.InvalidAcl => "the ACL is empty or not valid: 'auth' needs credentials, and 'inherit' needs a new "
+            + "node and servers of 0.6.0 or later",
         ErrorCode.AuthFailed => "the credentials were not accepted",
         ErrorCode.ConnectionLoss => "the connection was lost before the answer arrived; the operation may or may not have been carried out",
         ErrorCode.SessionExpired => "the session has expired; open a new one",

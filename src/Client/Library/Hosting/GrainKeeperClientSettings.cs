@@ -74,6 +74,12 @@ public sealed class GrainKeeperClientSettings
     public IList<string> Credentials { get; } = [];
 
     /// <summary>
+    /// See <see cref="GrainKeeperClientOptions.DefaultAcl"/>: <c>inherit</c>, or entries as for <c>gk setAcl</c>, such
+    /// as <c>auth::cdrwa,world:anyone:r</c>.
+    /// </summary>
+    public string? DefaultAcl { get; set; }
+
+    /// <summary>
     /// Whether the host waits for the first connection when it starts, and fails to start if it cannot connect within <see cref="ConnectTimeout"/>. If false, the host starts immediately and operations wait for the connection. Default true.
     /// </summary>
     public bool ConnectAtStart { get; set; } = true;
@@ -120,6 +126,7 @@ public sealed class GrainKeeperClientSettings
         TlsCertificateFile = values.Text(nameof(TlsCertificateFile)) ?? TlsCertificateFile;
         TlsCertificatePassword = values.Text(nameof(TlsCertificatePassword)) ?? TlsCertificatePassword;
         ConnectAtStart = values.Switch(nameof(ConnectAtStart)) ?? ConnectAtStart;
+        DefaultAcl = values.List(nameof(DefaultAcl)) is { Count: > 0 } acl ? string.Join(',', acl) : DefaultAcl;
         foreach (var credentials in values.List(nameof(Credentials)))
         {
             if (credentials.Contains(",digest:", StringComparison.Ordinal) || credentials.Contains(";digest:", StringComparison.Ordinal))
@@ -152,6 +159,7 @@ public sealed class GrainKeeperClientSettings
             ReadConsistency = ReadConsistency,
             GrowThreadPool = GrowThreadPool,
             Credentials = [.. Credentials.Select(c => Read(nameof(Credentials), () => ClientCredentials.Parse(c)))],
+            DefaultAcl = DefaultAcl is [_, ..] acl ? Read(nameof(DefaultAcl), () => AclParser.Parse(acl)) : null,
             RenewSession = RenewSession,
             Tls = Tls || (TlsServerName ?? TlsTrustFile ?? TlsCertificateFile) is not null
                 ? new ClientTls { ServerName = TlsServerName, TrustFile = TlsTrustFile, TrustPassword = TlsTrustPassword, CertificateFile = TlsCertificateFile, CertificatePassword = TlsCertificatePassword }

@@ -1,7 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -63,16 +62,8 @@ internal static class RecipeRequests
         call.Read<NodeChildren?>(OpCode.GetChildren2, path, watch, ReplyBodies.Children);
 
     internal static PendingRequest<CreatedNode?> Create(
-        this RecipeCall call, string path, CreateMode mode, ReadOnlyMemory<byte> data = default)
-    {
-        var chroot = call.Session.Chroot;
-        var onServer = chroot.ToServer(path, RequestBodies.IsSequential(mode));
-        var body = RequestBodies.Create(onServer, data.Span, mode, AclList.Open, null);
-        return new(RequestBodies.TypeOf(mode), body, path, (ref JuteReader r) => ReplyBodies.Created(ref r, chroot))
-        {
-            IsInternal = true,
-        };
-    }
+        this RecipeCall call, string path, CreateMode mode, ReadOnlyMemory<byte> data = default) =>
+        call.Client.CreateRequest(path, data.Span, mode, isInternal: true);
 
     internal static PendingRequest<bool> Set(this RecipeCall call, string path, ReadOnlySpan<byte> data, int version) =>
         Write(OpCode.SetData, path, RequestBodies.SetData(call.Session.Chroot.ToServer(path), data, version));

@@ -106,6 +106,11 @@ internal sealed partial class ClientSession : IAsyncDisposable
 
     internal QueuedLogger Log => _log;
 
+    /// <summary>The number of requests that wait or are in flight.</summary>
+    internal int Outstanding => _requests.Count;
+
+    internal bool HasCredentials => !_identities.IsEmpty || Options.Tls?.CertificateFile is not null;
+
     internal Chroot Chroot { get; }
 
     internal WatchRegistry Watches { get; } = new();

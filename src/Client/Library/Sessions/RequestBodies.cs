@@ -133,7 +133,8 @@ internal static class RequestBodies
         return body.WrittenMemory;
     }
 
-    internal static ReadOnlyMemory<byte> Multi(IReadOnlyList<TreeOperation> operations, Chroot chroot)
+    internal static ReadOnlyMemory<byte> Multi(
+        IReadOnlyList<TreeOperation> operations, Chroot chroot, AclList? defaultAcl = null)
     {
         var body = new ArrayBufferWriter<byte>(256);
         var writer = new JuteWriter(body);
@@ -144,7 +145,7 @@ internal static class RequestBodies
                 case TreeOperation.Create create:
                     MultiHeader.Request(TypeOf(create.Mode)).Write(writer);
                     var path = chroot.ToServer(create.Path, IsSequential(create.Mode));
-                    var acl = create.Acl ?? AclList.Open;
+                    var acl = create.Acl ?? defaultAcl ?? AclList.Open;
                     WriteCreate(writer, path, create.Data.Span, create.Mode, acl, create.TimeToLive, create);
                     break;
                 case TreeOperation.Delete delete:

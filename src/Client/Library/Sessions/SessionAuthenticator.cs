@@ -50,6 +50,9 @@ internal sealed class SessionAuthenticator
         }
     }
 
+    /// <summary>Whether the session has no credentials. It may lag behind another thread.</summary>
+    internal bool IsEmpty => _authData.Count == 0;
+
     /// <summary>Writes all identities, for a new connection.</summary>
     internal void WriteAll(FrameWriter frames)
     {

@@ -6,6 +6,7 @@ using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Requests.Locks;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Transactions;
 
@@ -32,6 +33,7 @@ internal sealed class TreeResourceManager
     private readonly List<Effect> _effects;
     private List<WaitingPrepare> _waiting = [];
     private long _numbers;
+    private readonly Queue<AclList> _inherited = [];
     private bool _freed;
 
     /// <param name="tree">The tree's name.</param>
@@ -375,10 +377,18 @@ internal sealed class TreeResourceManager
         }
 
         var request = waitingPrepare.PreparedOperations.Operations.ToRequest();
-        var code = _validatingPreparer.DryRun(request, _leader.LastProposed, _leader.Now.Wall, out var failed);
+        _inherited.Clear();
+        var code = _validatingPreparer.DryRun(
+            request, _leader.LastProposed, _leader.Now.Wall, out var failed, _inherited);
         if (code != ErrorCode.Ok)
         {
             Vote(waitingPrepare.Ticket, TransactionVote.No($"operation {failed + 1}{PathOf(waitingPrepare.PreparedOperations.Needs, failed)}: {code}"));
+            return;
+        }
+
+        if (_inherited.Count > 0)
+        {
+            TryWithInheritedAcls(waitingPrepare);
             return;
         }
 
@@ -387,6 +397,28 @@ internal sealed class TreeResourceManager
         waitingPrepare.PreparedOperations.Number = ++_numbers;
         _tentative.Enqueue((_leader.Now.Monotonic + TentativeLimit, waitingPrepare.Id, _numbers));
         Report(new TransactionLogEvent.Prepared(waitingPrepare.Ticket, TransactionVote.Yes, waitingPrepare.PreparedOperations.Payload));
+    }
+
+    /// <summary>The redo record names the ACLs, because a leader of an earlier version may have to apply it.</summary>
+    private void TryWithInheritedAcls(in WaitingPrepare waiting)
+    {
+        if (_inherited.Contains(AclList.Inherited))
+        {
+            Vote(waiting.Ticket, TransactionVote.No("a parent's restored ACL cannot be inherited: replace it"));
+            return;
+        }
+
+        const int Limit = TransactionRequest.MaxPayload;
+        if (_inherited.Sum(acl => (long)acl.Encoded.Length) > Limit
+            || waiting.PreparedOperations.Operations.EncodeWith(_inherited) is not { Length: <= Limit } payload)
+        {
+            Vote(waiting.Ticket, TransactionVote.No(
+                $"with their inherited ACLs the operations exceed {Limit} bytes: create fewer nodes at once"));
+            return;
+        }
+
+        var named = new PreparedOperations(TreeOperations.Decode(payload), waiting.PreparedOperations.Needs, payload);
+        Try(new WaitingPrepare(waiting.Ticket, waiting.Id, named, waiting.Until));
     }
 
     private string? GiveUpWaiting(TransactionId id)

@@ -1,0 +1,18 @@
+namespace GrainKeeper.Console.Tests;
+
+public sealed class CreateAclTests(SharedSilo silo) : IClassFixture<SharedSilo>
+{
+    [Fact]
+    public async Task Create_inherits_through_new_parents_and_warns_of_an_open_node_below_a_protected_one()
+    {
+        var servers = await silo.NewChrootAsync();
+        Assert.Equal((0, "/open\n", string.Empty), await RunAsync("create /open"));
+        await RunAsync("create /s x auth::cdrwa");
+        Assert.Equal((0, "/s/a/b\n", string.Empty), await RunAsync("create -p /s/a/b x inherit"));
+        Assert.Equal(await RunAsync("getAcl /s"), await RunAsync("getAcl /s/a/b"));
+        Assert.Matches("^gk: warning: /s/c is open .* /s is protected", (await RunAsync("create /s/c")).Error);
+
+        Task<(int Code, string Output, string Error)> RunAsync(string command) =>
+            SharedSilo.RunAsync(servers, ["--auth", "digest:ann:pw", .. command.Split(' ')]);
+    }
+}
