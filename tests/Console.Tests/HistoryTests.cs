@@ -34,6 +34,15 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
     }
 
     [Fact]
+    public async Task History_shows_each_changed_member_of_long_JSON()
+    {
+        await GkAsync("create", "/j", """{"Logging":{"Default":"Information"},"Limit":2500,"Open":true}""");
+        await GkAsync("set", "/j", """{"Logging":{"Default":"Information"},"Limit":7777,"Open":false}""");
+        Assert.Matches(
+            @"Limit.:2500.*Limit.:7777.*\n.*Open.:true.*Open.:false", (await GkAsync("history", "/j")).Output);
+    }
+
+    [Fact]
     public async Task History_omits_changes_that_were_unreadable_at_that_time()
     {
         var owner = new[] { "--auth", "digest:ann:pw" };

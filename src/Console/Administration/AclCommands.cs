@@ -40,7 +40,7 @@ internal static class AclCommands
 
                 if (parsed.GetValue(stat))
                 {
-                    context.Terminal.Line(string.Join('\n', ReadCommands.Describe(found.Stat)));
+                    context.Terminal.Lines(ReadCommands.Describe(found.Stat));
                 }
             },
             token));
@@ -84,7 +84,9 @@ internal static class AclCommands
                     }
                     else
                     {
-                        context.Terminal.Line(parsed.GetValue(stat) ? string.Join('\n', ReadCommands.Describe(changed)) : $"ACL version {changed.AVersion}");
+                        context.Terminal.Lines(parsed.GetValue(stat)
+                            ? ReadCommands.Describe(changed)
+                            : [$"ACL version {changed.AVersion}"]);
                     }
                 },
                 token);

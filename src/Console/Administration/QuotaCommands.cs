@@ -126,7 +126,7 @@ internal static class QuotaCommands
         foreach (var quota in quotas)
         {
             table.AddRow(
-                Markup.Escape(PathOf(quota)),
+                TerminalText.Cell(PathOf(quota)),
                 Text(quota.Used?.Count),
                 Text(Limited(quota.Limits.Count)),
                 Text(Limited(quota.Limits.CountHard)),

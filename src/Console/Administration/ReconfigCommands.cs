@@ -188,10 +188,10 @@ internal static class ReconfigCommands
     {
         if (!json)
         {
-            context.Terminal.Line(Encoding.UTF8.GetString(found.Data.Span));
+            context.Terminal.Text(Encoding.UTF8.GetString(found.Data.Span));
             if (withStat)
             {
-                context.Terminal.Line(string.Join('\n', ReadCommands.Describe(found.Stat)));
+                context.Terminal.Lines(ReadCommands.Describe(found.Stat));
             }
 
             return;

@@ -177,7 +177,9 @@ internal static class CertsCommand
         foreach (var row in rows)
         {
             table.AddRow(
-                Markup.Escape(row.File), row.For, Markup.Escape(row.Subject), Markup.Escape(string.Join(' ', row.Hosts ?? [])), row.Date, row.Days.ToString(CultureInfo.InvariantCulture));
+                TerminalText.Cell(row.File), row.For, TerminalText.Cell(row.Subject),
+                TerminalText.Cell(string.Join(' ', row.Hosts ?? [])), row.Date,
+                row.Days.ToString(CultureInfo.InvariantCulture));
         }
 
         context.Terminal.Table(table, $"no certificate expires within {SoonDays} days");

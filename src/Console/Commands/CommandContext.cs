@@ -446,6 +446,7 @@ internal static class PathCompletion
     {
         var path = folder.Length > 1 ? folder.TrimEnd('/') : folder;
         var names = (await client.GetChildrenPageAsync(path, limit: MaxCompletions, prefix: begin.Length == 0 ? null : begin, cancellationToken: token)).Names.Where(n => !n.Any(IsUnfit)).ToList();
+        names.RemoveAll(name => TerminalText.Escape(name) != name);
         var stats = await Task.WhenAll(names.Select(n => client.ExistsAsync(path == "/" ? "/" + n : $"{path}/{n}", cancellationToken: token)));
         return names.Zip(stats, (name, stat) => stat is { NumChildren: > 0 } ? name + "/" : name);
     }

@@ -122,12 +122,12 @@ internal static class LabCommand
     {
         if (json)
         {
-            terminal.Line(JsonTraceRenderer.Render(scenarioTrace));
+            terminal.Text(JsonTraceRenderer.Render(scenarioTrace));
             return;
         }
 
         using var input = new StreamReader(stepwise ? terminal.In() : Stream.Null);
-        terminal.Line(TextTraceRenderer.Head(scenarioTrace));
+        terminal.Text(TextTraceRenderer.Head(scenarioTrace));
         foreach (var step in TextTraceRenderer.Steps(scenarioTrace))
         {
             terminal.Styled(step, StyleOf);
@@ -138,7 +138,7 @@ internal static class LabCommand
             }
         }
 
-        terminal.Line("\n" + TextTraceRenderer.End(scenarioTrace).TrimEnd());
+        terminal.Text("\n" + TextTraceRenderer.End(scenarioTrace).TrimEnd());
     }
 
     private static string StyleOf(string line) => line switch

@@ -172,7 +172,8 @@ internal static class NodeCommands
                     }
                     else
                     {
-                        context.Terminal.Line(parsed.GetValue(showStat) ? string.Join('\n', ReadCommands.Describe(stat)) : $"version {stat.Version}");
+                        context.Terminal.Lines(
+                            parsed.GetValue(showStat) ? ReadCommands.Describe(stat) : [$"version {stat.Version}"]);
                     }
                 },
                 token);

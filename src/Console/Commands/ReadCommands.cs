@@ -61,7 +61,7 @@ internal static class ReadCommands
 
                 if (parsed.GetValue(stat))
                 {
-                    context.Terminal.Line(string.Join('\n', Describe(node.Stat)));
+                    context.Terminal.Lines(Describe(node.Stat));
                 }
             },
             token,
@@ -128,7 +128,7 @@ internal static class ReadCommands
                     names.ForEach(context.Terminal.Line);
                     if (parsed.GetValue(own))
                     {
-                        context.Terminal.Line(string.Join('\n', Describe(children.Stat)));
+                        context.Terminal.Lines(Describe(children.Stat));
                     }
                 }
             },
@@ -148,7 +148,9 @@ internal static class ReadCommands
         }
 
         var table = new Table().Border(TableBorder.Simple).AddColumns("name", "data");
-        children.ForEach(c => table.AddRow(Markup.Escape(c.Name), Markup.Escape(TextOf(c.Data.Span) ?? $"({c.Data.Length} bytes that are not text)")));
+        children.ForEach(c => table.AddRow(
+            TerminalText.Cell(c.Name),
+            TerminalText.Cell(TextOf(c.Data.Span) ?? $"({c.Data.Length} bytes that are not text)")));
         context.Terminal.Table(table, $"{node} has no children");
     }
 
@@ -163,7 +165,7 @@ internal static class ReadCommands
             unprinted.AddRange(page!.Paths);
             if (!json && unprinted.Count > 0)
             {
-                context.Terminal.Line(string.Join('\n', unprinted));
+                context.Terminal.Lines(unprinted);
                 unprinted.Clear();
             }
         }
@@ -198,7 +200,7 @@ internal static class ReadCommands
                 }
                 else
                 {
-                    context.Terminal.Line(string.Join('\n', Describe(stat)));
+                    context.Terminal.Lines(Describe(stat));
                 }
             },
             token,
@@ -299,7 +301,7 @@ internal static class ReadCommands
         foreach (var (name, stat) in children)
         {
             table.AddRow(
-                Markup.Escape(name),
+                TerminalText.Cell(name),
                 stat.Version.ToString(CultureInfo.InvariantCulture),
                 stat.DataLength.ToString(CultureInfo.InvariantCulture),
                 stat.NumChildren.ToString(CultureInfo.InvariantCulture),

@@ -54,7 +54,9 @@ internal static class StatusCommand
         terminal.Render(new Markup($"trees: {string.Join(", ", report.Trees.Select(Name))}\n"));
         foreach (var obstacle in rows.Select(r => r.KeeperFeaturesObstacle).OfType<string>().Distinct(StringComparer.Ordinal))
         {
-            terminal.Render(new Markup(Markup.Escape($"ClickHouse gets only ZooKeeper's operations, not the extensions of ClickHouse Keeper: {obstacle}") + "\n"));
+            terminal.Render(new Markup(TerminalText.Cell(
+                $"ClickHouse gets only ZooKeeper's operations, not the extensions of ClickHouse Keeper: {obstacle}")
+                + "\n"));
         }
 
         string Name(string tree)
@@ -68,8 +70,8 @@ internal static class StatusCommand
                 .Order(StringComparer.Ordinal)
                 .ToList();
             return notes.Count > 0
-                ? $"[red]{Markup.Escape(tree)} ({string.Join("; ", notes)})[/]"
-                : Markup.Escape(tree);
+                ? $"[red]{TerminalText.Cell(tree)} ({string.Join("; ", notes)})[/]"
+                : TerminalText.Cell(tree);
         }
     }
 

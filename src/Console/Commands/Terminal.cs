@@ -9,12 +9,12 @@ using Spectre.Console.Rendering;
 
 namespace GrainKeeper.Console.Commands;
 
-/// <summary>The input and output of a command.</summary>
+/// <summary>The input and output of a command. All text passes through <see cref="TerminalText"/>.</summary>
 /// <param name="In">Standard input, for data.</param>
 /// <param name="Out">Standard output, for results. It takes bytes, because the data of nodes may not be text.</param>
-/// <param name="Error">Standard error, for errors and remarks.</param>
+/// <param name="RawError">Standard error without the filter, for the progress bar.</param>
 /// <param name="Interactive">Whether the results go to a screen.</param>
-internal sealed record Terminal(Func<Stream> In, Stream Out, TextWriter Error, bool Interactive)
+internal sealed record Terminal(Func<Stream> In, Stream Out, TextWriter RawError, bool Interactive)
 {
     /// <summary>Wide enough that tables for scripts never wrap.</summary>
     private const int WidthForScripts = 400;
@@ -31,6 +31,9 @@ internal sealed record Terminal(Func<Stream> In, Stream Out, TextWriter Error, b
         Ask = System.Console.IsInputRedirected || System.Console.IsOutputRedirected ? null : TerminalLineReader.AskAsync,
         AskSecret = System.Console.IsInputRedirected ? null : TerminalLineReader.AskSecretAsync,
     };
+
+    /// <summary>Standard error, for errors and remarks.</summary>
+    internal TextWriter Error { get; } = TerminalText.Filter(RawError);
 
     /// <summary>Returns whether the output is a pipe that its reader has closed.</summary>
     internal Func<bool> IsOutputClosed { get; init; } = static () => false;
@@ -59,20 +62,32 @@ internal sealed record Terminal(Func<Stream> In, Stream Out, TextWriter Error, b
     /// <summary>Characters per line.</summary>
     internal int Width => Interactive ? AnsiConsole.Profile.Width : WidthForScripts;
 
-    internal void Line(string text)
+    /// <summary>Prints exactly one line.</summary>
+    internal void Line(string text) => Lines([text]);
+
+    /// <summary>Prints one line for each text. Scripts get paths exactly: those have no control characters.</summary>
+    internal void Lines(IEnumerable<string> lines)
     {
         using var writer = new StreamWriter(Out, leaveOpen: true) { NewLine = "\n" };
-        writer.WriteLine(text);
+        foreach (var line in lines)
+        {
+            writer.WriteLine(TerminalText.Escape(line, Interactive ? null : static rune => !Rune.IsControl(rune)));
+        }
     }
 
+    /// <summary>Prints a text of several lines.</summary>
+    internal void Text(string text) => Lines(text.Split(["\r\n", "\n"], StringSplitOptions.None));
+
+    /// <summary>Prints data: as text on a screen, and unchanged to a pipe or a file.</summary>
     internal void Bytes(ReadOnlySpan<byte> bytes)
     {
-        Out.Write(bytes);
+        var utf8 = Encoding.UTF8;
+        Out.Write(Interactive ? utf8.GetBytes(TerminalText.EscapeLines(utf8.GetString(bytes))) : bytes);
         Out.Flush();
     }
 
     /// <summary>Prints a result as JSON.</summary>
-    internal void Json(object result) => Line(ResultJson.Write(result, OutputFormat.Json));
+    internal void Json(object result) => Text(ResultJson.Write(result, OutputFormat.Json));
 
     /// <summary>Prints a table, or a single line when the table has no rows.</summary>
     internal void Table(Table table, string empty)
@@ -87,13 +102,14 @@ internal sealed record Terminal(Func<Stream> In, Stream Out, TextWriter Error, b
         }
     }
 
-    internal void Render(IRenderable what) => OnConsole(console => console.Write(what));
+    internal void Render(IRenderable what) => OnConsole(console => console.Write(TerminalText.Filter(what)));
 
     /// <summary>Prints lines with colours on a screen, and without them otherwise.</summary>
     /// <param name="text">The lines, each with a line feed, including the last one.</param>
     /// <param name="styleOf">Returns the style of a line in Spectre's notation.</param>
     internal void Styled(string text, Func<string, string> styleOf)
     {
+        text = TerminalText.EscapeLines(text);
         if (!Interactive)
         {
             Bytes(Encoding.UTF8.GetBytes(text));

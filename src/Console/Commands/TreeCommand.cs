@@ -130,7 +130,8 @@ internal static class TreeCommand
             facts.Add($"{branch.NumChildren.ToString(CultureInfo.InvariantCulture)} below");
         }
 
-        return Markup.Escape(branch.Name) + (facts.Count == 0 ? string.Empty : $" [grey]({string.Join(", ", facts)})[/]");
+        return TerminalText.Cell(branch.Name)
+            + (facts.Count == 0 ? string.Empty : $" [grey]({string.Join(", ", facts)})[/]");
     }
 
     private sealed record Limits(int Depth, int Each, int Most);

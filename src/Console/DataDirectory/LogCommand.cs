@@ -86,7 +86,7 @@ internal static class LogCommand
         foreach (var file in files)
         {
             table.AddRow(
-                Markup.Escape(Path.GetFileName(file.File)),
+                TerminalText.Cell(Path.GetFileName(file.File)),
                 file.Holds,
                 file.From ?? "-",
                 file.To ?? "-",
@@ -103,7 +103,9 @@ internal static class LogCommand
         var table = new Table().Border(TableBorder.Simple).AddColumns("zxid", "time (UTC)", "session", "operation", "bytes", "paths");
         foreach (var row in rows)
         {
-            table.AddRow(row.Zxid, row.Time, row.Session, row.Operation, row.Bytes.ToString(CultureInfo.InvariantCulture), Markup.Escape(string.Join(' ', row.Paths)));
+            table.AddRow(
+                row.Zxid, row.Time, row.Session, row.Operation, row.Bytes.ToString(CultureInfo.InvariantCulture),
+                TerminalText.Cell(string.Join(' ', row.Paths)));
         }
 
         return table;
@@ -176,10 +178,7 @@ internal sealed record LogRow(string Zxid, string Time, string Session, string O
             $"0x{summary.SessionId:x}",
             (entry.Kind == TxnKind.Reconfiguration ? "reconfiguration " : string.Empty) + char.ToLowerInvariant(operation[0]) + operation[1..],
             entry.Length,
-            [.. summary.Paths.Select(OneLine)],
+            [.. summary.Paths],
             summary.Text);
     }
-
-    // Paths come from clients; control characters must not break the line.
-    private static string OneLine(string path) => string.Concat(path.Select(c => char.IsControl(c) ? '?' : c));
 }

@@ -3,7 +3,6 @@ using System.Globalization;
 using System.Runtime.CompilerServices;
 using System.Text;
 using System.Text.Json;
-using System.Text.Unicode;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
@@ -11,7 +10,6 @@ using GrainKeeper.Console.Inspection;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Inspection;
 using Spectre.Console;
 
@@ -20,8 +18,6 @@ namespace GrainKeeper.Console.History;
 /// <summary>The command that lists the changes of a node: session, time, old and new data.</summary>
 internal static class HistoryCommand
 {
-    private const int MaxTextLength = 32;
-
     internal static Command Make(CommandContext context)
     {
         var path = context.PathArgument("The node's path; the node may have been deleted");
@@ -119,10 +115,10 @@ internal static class HistoryCommand
             warnings.Add($"the clients of the sessions are not shown: {e.Message}");
         }
 
-        await InspectionCommands.WarnAsync(context.Terminal, warnings.Distinct());
+        await context.Terminal.WarnAsync(warnings.Distinct());
     }
 
-    /// <summary>Creates the table. A narrow screen omits the session first, then the old data, which are also in the row of the previous change.</summary>
+    /// <summary>Creates the table. A narrow screen omits the session first, then the old data.</summary>
     private static Table Table(IReadOnlyList<HistoryRow> rows, bool recursive, int width)
     {
         var table = new ResponsiveTable<HistoryRow>()
@@ -130,12 +126,9 @@ internal static class HistoryCommand
             .Add("time (UTC)", 0, false, r => r.Change.Time.UtcDateTime.ToString("yyyy-MM-dd HH:mm:ss", CultureInfo.InvariantCulture))
             .Add("session", 4, false, r => OutputFormat.Zxid(r.Change.Session))
             .Add("change", 0, false, r => NameOf(r.Change.Type))
-            .Add("from", 3, false, r =>
-                r.Change.Type == NodeChangeType.AclChanged ? string.Empty : Markup.Escape(TextOf(r.Before)))
-            .Add("to", 0, false, r => Markup.Escape(r.Change.Type switch { NodeChangeType.AclChanged => r.Change.Acl!.ToString(), NodeChangeType.Deleted => string.Empty, _ => TextOf(r.Change.Data) }));
-        table = recursive
-            ? table.Add("path", 0, false, r => Markup.Escape(ClientName.Printable(r.Change.Path, int.MaxValue)!))
-            : table;
+            .Add("from", 3, false, r => string.Join('\n', r.Excerpts.Select(e => TerminalText.Cell(e.From))))
+            .Add("to", 0, false, r => string.Join('\n', r.Excerpts.Select(e => TerminalText.Cell(e.To))));
+        table = recursive ? table.Add("path", 0, false, r => TerminalText.Cell(r.Change.Path)) : table;
         var needsAddress = rows.Any(r => r.Client is { Claimed.Application: null, Identities: [] });
         AddIfKnown("client (claimed)", 0, ClientColumns.Claim);
         AddIfKnown("address", needsAddress ? 0 : 5, c => c?.Address ?? string.Empty);
@@ -146,26 +139,9 @@ internal static class HistoryCommand
         {
             if (rows.Any(r => text(r.Client).Length > 0))
             {
-                table.Add(name, rank, false, r => Markup.Escape(text(r.Client)));
+                table.Add(name, rank, false, r => TerminalText.Cell(text(r.Client)));
             }
         }
-    }
-
-    private static string TextOf(ReadOnlyMemory<byte>? data)
-    {
-        if (data is not { } known)
-        {
-            return string.Empty;
-        }
-
-        if (!Utf8.IsValid(known.Span))
-        {
-            return string.Create(CultureInfo.InvariantCulture, $"({known.Length} bytes)");
-        }
-
-        // Data comes from clients; control characters must not break the line.
-        var text = string.Concat(Encoding.UTF8.GetString(known.Span[..Math.Min(known.Length, 4 * MaxTextLength)]).Select(c => char.IsControl(c) ? ' ' : c));
-        return text.Length <= MaxTextLength && known.Length <= 4 * MaxTextLength ? $"'{text}'" : $"'{text[..Math.Min(text.Length, MaxTextLength)]}…'";
     }
 
     private static string NameOf(NodeChangeType type) => type switch
@@ -194,6 +170,13 @@ internal static class HistoryCommand
     private sealed record HistoryRow(NodeChange Change, ReadOnlyMemory<byte>? Before)
     {
         public SessionClient? Client { get; set; }
+
+        public List<(string From, string To)> Excerpts => field ??= Change.Type switch
+        {
+            NodeChangeType.AclChanged => [(string.Empty, Change.Acl!.ToString())],
+            NodeChangeType.Deleted => DataExcerpts.Of(Before, null),
+            _ => DataExcerpts.Of(Before, Change.Data),
+        };
     }
 }
 

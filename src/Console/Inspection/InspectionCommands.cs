@@ -37,19 +37,11 @@ internal static class InspectionCommands
         }
         else
         {
-            terminal.Line(string.Join('\n', format(new InspectionText(report, terminal.Width))));
+            terminal.Lines(format(new InspectionText(report, terminal.Width)));
         }
 
-        await WarnAsync(terminal, report.Warnings ?? []);
+        await terminal.WarnAsync(report.Warnings ?? []);
         return ExitCode.Ok;
-    }
-
-    internal static async Task WarnAsync(Terminal terminal, IEnumerable<string> warnings)
-    {
-        foreach (var warning in warnings)
-        {
-            await terminal.Error.WriteLineAsync($"gk: warning: {warning}");
-        }
     }
 
     private static Command Locks(CommandContext context)

@@ -1,3 +1,4 @@
+using GrainKeeper.Console.Commands;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.Live;
@@ -33,7 +34,7 @@ internal sealed class ResponsiveTable<T>
     {
         var columns = (
             from column in _columns
-            let cells = rows.Select(column.Cell).Prepend(column.Name).ToList()
+            let cells = rows.Select(row => TerminalText.Escape(column.Cell(row))).Prepend(column.Name).ToList()
             where cells.Skip(1).Any(cell => cell.Length > 0)
             let isNeeded = _needed.TryGetValue(column.Name, out var needs) && rows.Any(needs)
             select (Rank: isNeeded ? 0 : column.Rank, column.IsNumber, cells, Width: cells.Max(c => c.Length)))
@@ -73,5 +74,6 @@ internal sealed class ResponsiveTable<T>
         return table;
     }
 
-    private static int Width(string name, List<string> cells) => cells.Select(c => Markup.Remove(c).Length).Append(name.Length).Max() + 1;
+    private static int Width(string name, List<string> cells) =>
+        cells.SelectMany(c => Markup.Remove(c).Split('\n')).Select(line => line.Length).Append(name.Length).Max() + 1;
 }

@@ -12,6 +12,7 @@ using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Inspection;
 using Spectre.Console;
+using Spectre.Console.Rendering;
 
 namespace GrainKeeper.Console.Live;
 
@@ -83,7 +84,7 @@ internal static class TopCommand
         else
         {
             context.Terminal.Render(TopTable.Make(sample, context.Terminal.Width));
-            context.Terminal.Line(await sampler.DescribeTrafficAsync(sample, context.Terminal.Width));
+            context.Terminal.Text(await sampler.DescribeTrafficAsync(sample, context.Terminal.Width));
         }
 
         return sample.AllTreesServe ? ExitCode.Ok : ExitCode.Failed;
@@ -100,10 +101,11 @@ internal static class TopCommand
         });
         return ExitCode.Ok;
 
-        async Task<Rows> DrawAsync()
+        async Task<IRenderable> DrawAsync()
         {
             var (sample, width) = (await sampler.SampleAsync(token), AnsiConsole.Profile.Width);
-            return new Rows(TopTable.Make(sample, width), new Text(await sampler.DescribeTrafficAsync(sample, width)));
+            var traffic = new Text(await sampler.DescribeTrafficAsync(sample, width));
+            return TerminalText.Filter(new Rows(TopTable.Make(sample, width), traffic));
         }
     }
 
@@ -282,7 +284,7 @@ internal sealed class TopSampler(GrainKeeperClientOptions options, bool allTrees
 internal static class TopTable
 {
     private static readonly ResponsiveTable<TopRow> _table = new ResponsiveTable<TopRow>()
-        .Add("tree", 4, false, r => Markup.Escape(r.Server.Tree))
+        .Add("tree", 4, false, r => TerminalText.Cell(r.Server.Tree))
         .Add("server", 0, false, r => r.Server.Server.ToString(CultureInfo.InvariantCulture))
         .Add("role", 0, false, r => r.Server.StyledRole)
         .Add("zxid", 3, true, r => r.Server.Zxid ?? "-")
@@ -302,8 +304,9 @@ internal static class TopTable
     {
         var time = sample.At.ToString("HH:mm:ss", CultureInfo.InvariantCulture);
         return _table.Make(sample.Rows, width).Caption((sample.Problem ?? sample.Rows.Select(r => r.Server.LeadershipProblem).FirstOrDefault(p => p is not null)) is { } problem
-            ? $"[red]{time} UTC: {Markup.Escape(problem)}[/]"
-            : $"{time} UTC, via server {sample.AnsweredBy}{(sample.AllTreesServe ? string.Empty : "; [red]not every tree has a leader that serves[/]")}");
+            ? $"[red]{time} UTC: {TerminalText.Cell(problem)}[/]"
+            : $"{time} UTC, via server {sample.AnsweredBy}"
+                + (sample.AllTreesServe ? null : "; [red]not every tree has exactly one leader that serves[/]"));
     }
 
     private static string Number(double? value, string format) => value?.ToString(format, CultureInfo.InvariantCulture) ?? "-";

@@ -259,10 +259,9 @@ internal sealed class CheckReport
             return;
         }
 
-        // Paths come from clients; control characters must not break the line.
         foreach (var (result, text) in _lines)
         {
-            terminal.Line($"{result,-8} {string.Concat(text.Select(c => char.IsControl(c) ? '?' : c))}");
+            terminal.Line($"{result,-8} {text}");
         }
 
         if (ConnectString is not null)

@@ -1,5 +1,6 @@
 using System.Text;
 using GrainKeeper.Client;
+using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Completion;
 
 namespace GrainKeeper.Console.Shell;
@@ -78,7 +79,7 @@ internal sealed class TerminalLineReader(ShellHistory history, Func<string> prom
             {
                 if (notifications() is { Count: > 0 } lines)
                 {
-                    System.Console.Out.Write("\r\x1b[K" + string.Join('\n', lines) + "\n");
+                    System.Console.Out.Write("\r\x1b[K" + TerminalText.EscapeLines(string.Join('\n', lines)) + "\n");
                     Show(line);
                 }
 
@@ -140,14 +141,14 @@ internal sealed class TerminalLineReader(ShellHistory history, Func<string> prom
         {
             Show(line);
             var listed = string.Join("  ", found.Words.Take(MaxShown)) + (found.Words.Count > MaxShown ? $"  … {found.Words.Count - MaxShown} more" : string.Empty);
-            System.Console.Out.Write($"\n{listed}\n");
+            System.Console.Out.Write($"\n{TerminalText.Escape(listed)}\n");
         }
     }
 
     /// <summary>Draws the prompt and the line in one row of the screen. Of a longer line only the part around the cursor is visible.</summary>
     private void Show(LineEditor line)
     {
-        var before = prompt();
+        var before = TerminalText.Escape(prompt());
         var width = Math.Max(10, System.Console.WindowWidth - before.Length - 2);
         var from = Math.Max(0, line.Cursor - width);
         var seen = line.Text.Substring(from, Math.Min(width, line.Text.Length - from));

@@ -17,11 +17,12 @@ internal sealed class ConsoleProgressBar
             return await work(new ConsoleProgressBar(null));
         }
 
-        var console = AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(terminal.Error) });
+        var console = AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(terminal.RawError) });
         return await console.Progress()
             .AutoClear(false)
             .Columns(new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn(), new SpinnerColumn())
-            .StartAsync(progress => work(new ConsoleProgressBar(progress.AddTask(Markup.Escape(title), maxValue: 1))));
+            .StartAsync(progress =>
+                work(new ConsoleProgressBar(progress.AddTask(TerminalText.Cell(title), maxValue: 1))));
     }
 
     /// <summary>Reports the progress.</summary>

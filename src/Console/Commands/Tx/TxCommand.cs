@@ -70,14 +70,17 @@ internal static class TxDatabasesCommand
         foreach (var database in databases)
         {
             table.AddRow(
-                Markup.Escape(database.Participant),
-                Markup.Escape(database.LogTree),
+                TerminalText.Cell(database.Participant),
+                TerminalText.Cell(database.LogTree),
                 NumberOf(database.Server),
                 NumberOf(database.Prepared.Count),
                 NumberOf(database.MaxPrepared),
-                database.OldestAge is { } age ? Markup.Escape($"{AgeOf(age)} {database.Prepared[0].Transaction} {database.Prepared[0].State}") : "-",
+                database.OldestAge is { } age
+                    ? TerminalText.Cell(
+                        $"{AgeOf(age)} {database.Prepared[0].Transaction} {database.Prepared[0].State}")
+                    : "-",
                 database.LookedAt is { } looked ? TxOutput.Date(looked) : "never",
-                Markup.Escape(database.Problem ?? "takes part"));
+                TerminalText.Cell(database.Problem ?? "takes part"));
         }
 
         return table;

@@ -107,12 +107,16 @@ internal static class TxListCommand
         table.AddColumns("parties", "locked");
         foreach (var transaction in transactions)
         {
-            string[] first = [Markup.Escape(transaction.Id), StateOf(transaction)];
-            string[] wide = [TxOutput.NameOf(transaction.Protocol), TxOutput.Date(transaction.Since), Markup.Escape(string.Join(' ', transaction.Participants))];
+            string[] first = [TerminalText.Cell(transaction.Id), StateOf(transaction)];
+            string[] wide =
+            [
+                TxOutput.NameOf(transaction.Protocol), TxOutput.Date(transaction.Since),
+                TerminalText.Cell(string.Join(' ', transaction.Participants)),
+            ];
             string[] last =
             [
-                Markup.Escape(string.Join("; ", transaction.Parties.Select(Describe))),
-                Markup.Escape(string.Join("; ", transaction.Parties.Where(p => p.LockCount > 0).Select(Locks))),
+                TerminalText.Cell(string.Join("; ", transaction.Parties.Select(Describe))),
+                TerminalText.Cell(string.Join("; ", transaction.Parties.Where(p => p.LockCount > 0).Select(Locks))),
             ];
             table.AddRow([.. first, .. isNarrow ? [] : wide, .. last]);
         }

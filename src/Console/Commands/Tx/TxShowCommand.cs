@@ -132,7 +132,9 @@ internal static class TxShowCommand
         var table = new Table().Border(TableBorder.Simple).AddColumns("time (UTC)", "server", "party", "what");
         foreach (var line in timeline.Lines)
         {
-            table.AddRow(TxOutput.Time(line.At), line.Server >= 0 ? line.Server.ToString(CultureInfo.InvariantCulture) : "-", Markup.Escape(line.Party), Markup.Escape(line.What));
+            table.AddRow(
+                TxOutput.Time(line.At), line.Server >= 0 ? line.Server.ToString(CultureInfo.InvariantCulture) : "-",
+                TerminalText.Cell(line.Party), TerminalText.Cell(line.What));
         }
 
         return table;
