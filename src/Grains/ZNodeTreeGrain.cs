@@ -105,6 +105,7 @@ internal sealed class ZNodeTreeGrain(
             DamagedTrees = trees.Damaged,
             IncompleteTrees = trees.Incomplete,
             EncodedSummary = summary.Encode(),
+            EncodedProblems = LocalProblems.Encode(ServiceProvider),
             SecurityWarning = options.SecurityWarning,
             ServerListWarning = options.FindServerListWarning?.Invoke(),
             SetAsideWarning = trees.SetAsideWarning,

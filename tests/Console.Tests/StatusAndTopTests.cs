@@ -1,6 +1,9 @@
+using System.Text.Json.Nodes;
 using GrainKeeper.Client.Status;
+using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Silo.Configuration;
 using Spectre.Console;
 using Spectre.Console.Rendering;
 
@@ -49,6 +52,49 @@ public sealed class StatusAndTopTests
 
         row = Assert.Single(ServerRow.Of(new EnsembleReport(1, ["root"], [report with { Status = report.Status! with { LeadershipObstacle = "its log is too old" } }])));
         Assert.Equal("server 1 cannot lead tree root: its log is too old", row.LeadershipProblem);
+    }
+
+    [Theory]
+    [InlineData(ServerRole.Following, true, "^$")]
+    [InlineData(ServerRole.Leading, false, "^gk: tree root has several leaders: servers 1 and 2. .*gk recover")]
+    public async Task Status_fails_with_two_leaders(ServerRole second, bool isHealthy, string message)
+    {
+        await using var error = new StringWriter();
+        var terminal = new Terminal(() => Stream.Null, Stream.Null, error, Interactive: false);
+        var report = new EnsembleReport(1, ["root"], [Report(1, ServerRole.Leading), Report(2, second)]);
+        Assert.Equal(isHealthy, await StatusCommand.DiagnoseAsync(terminal, report, pair: null));
+        Assert.Matches(message, error.ToString());
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Status_dashboard_and_readiness_report_the_same_problems()
+    {
+        using var files = new TemporaryDirectory();
+        using var authority = new CertificateAuthority("CN=authority");
+        var (certificate, port) = (files.Below("server.pem"), LoopbackPorts.Take());
+        await File.WriteAllTextAsync(certificate, authority.IssuePem("CN=localhost"));
+        await using var silo = await TestSilo.StartNewAsync(
+            tls: new ClientTlsOptions(certificate, null, null, null, ClientCertificateRule.None),
+            change: c => c with
+            {
+                Clients = c.Clients with { AdminPort = port },
+                Warnings = [new(false, "gateway.portUnification", null, null, "is not set", "set it")],
+            });
+        using var http = new HttpClient { BaseAddress = new Uri($"http://127.0.0.1:{port}") };
+        var (status, dashboard) = (string.Empty, string.Empty);
+        await Eventually.Is(
+            async () =>
+            {
+                status = (await Gk.RunAsync(silo.Address("status", "-a"))).Error;
+                dashboard = string.Concat(JsonNode.Parse(await http.GetStringAsync("api/ensemble"))!["findings"]!
+                    .AsArray().Select(f => $"gk: warning: {f!["what"]} {f["remedy"]}\n"));
+                return dashboard.Contains("expires", StringComparison.Ordinal)
+                    && status.EndsWith(dashboard, StringComparison.OrdinalIgnoreCase);
+            },
+            () => $"{status}differs from\n{dashboard}");
+        string[] reports = [status, dashboard, await http.GetStringAsync("readyz")];
+        Assert.All(reports, text => Assert.Matches("(?s)expires.*gateway.portUnification: is not set. Set it", text));
     }
 
     [Fact]

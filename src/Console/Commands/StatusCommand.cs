@@ -1,8 +1,13 @@
 using System.CommandLine;
+using GrainKeeper.Client.Administration;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Console.Standby;
-using GrainKeeper.Core.Zab;
+using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.Commands;
@@ -18,7 +23,10 @@ internal static class StatusCommand
         var command = new Command(
             "status",
             "Show every server: role, epoch, zxid, lag, leader, sessions, trees. "
-            + "Exits with 1 if a tree shown accepts no writes, or has two histories") { all, json, output };
+            + "Exits with 1 if a tree shown accepts no writes, or has two leaders or two histories")
+        {
+            all, json, output,
+        };
         command.SetAction(async (parsed, token) =>
         {
             var standby = await context.SelectActiveAsync(parsed, token, asksSingleServer: true);
@@ -33,13 +41,55 @@ internal static class StatusCommand
                 await ExplainAsync(context, report);
             }
 
-            await WarnAsync(context.Terminal, report);
+            var isPaired = standby is not null || report.Servers.Any(s => s.Status?.Summary.HasStandby == true);
+            var pair = isPaired ? await FindPairAsync(context, parsed, token) : null;
+            var isHealthy = await DiagnoseAsync(context.Terminal, report, pair);
             var isWritable = standby is null || await CheckStandbyAsync(context, parsed, standby, token);
-            isWritable &= await CheckPermissionAsync(context.Terminal, report);
-            var isUnited = await CheckHistoriesAsync(context.Terminal, report);
-            return report.AllTreesServe && isWritable && isUnited ? ExitCode.Ok : ExitCode.Failed;
+            return isHealthy && isWritable ? ExitCode.Ok : ExitCode.Failed;
         });
         return command;
+    }
+
+    /// <summary>Prints the problems that the dashboard shows too.</summary>
+    /// <returns>Whether each tree has one history, and one leader that serves.</returns>
+    internal static async Task<bool> DiagnoseAsync(Terminal terminal, EnsembleReport report, StandbyReport? pair)
+    {
+        var trees = report.Servers
+            .GroupBy(s => s.Tree, s => new ObservedServer(new(s.Server.Id), s.Status, 0, s.Status is null ? 0 : null))
+            .Select(tree => new ObservedTree(tree.Key, [.. tree]))
+            .ToList();
+        var findings = trees is [] ? [] : EnsembleDiagnostics.Diagnose(trees, QuorumOf(report), pair).Findings;
+        foreach (var finding in findings)
+        {
+            var level = finding is { IsFailure: false, Condition: not HealthLevel.Down } ? "warning: " : null;
+            var what = char.ToLowerInvariant(finding.What[0]) + finding.What[1..].ReplaceLineEndings(" ").TrimEnd('.');
+            await terminal.Error.WriteLineAsync($"gk: {level}{what}. {finding.Remedy}");
+        }
+
+        return report.AllTreesServe && !findings.Any(f => f.IsFailure);
+    }
+
+    /// <summary>Returns the voters of the server that has answered. Up to 0.4.0 it reports no weights.</summary>
+    private static QuorumConfiguration QuorumOf(EnsembleReport report) =>
+        report.Servers.FirstOrDefault(s => s.Server.Id == report.AnsweredBy)?.Status?.Summary.Configuration
+        ?? new(Zxid.Zero, report.Servers.Select(s => s.Server).DistinctBy(s => s.Id)
+            .Select(s => new Member(new(s.Id), s.Observer ? MemberRole.Observer : MemberRole.Participant)));
+
+    private static async Task<StandbyReport?> FindPairAsync(
+        CommandContext context, ParseResult parsed, CancellationToken token)
+    {
+        try
+        {
+            await using var client = new StandbyClient(context.ClientOptions(parsed), []);
+            return (await client.GetReportsAsync(token)).Select(s => s.Report)
+                .Where(r => r is { Leads: true, Pair: not 0 } or { Leads: true, Role: PairRole.Detached })
+                .MaxBy(r => r!.HighestEpoch);
+        }
+        catch (ConnectionLossException e)
+        {
+            await context.Terminal.WarnAsync([$"the state of the pair is unknown: {e.Message}"]);
+            return null;
+        }
     }
 
     private static void Show(Terminal terminal, EnsembleReport report)
@@ -86,75 +136,11 @@ internal static class StatusCommand
         return runs;
     }
 
-    /// <returns>Whether no leader waits for the standby.</returns>
-    private static async Task<bool> CheckPermissionAsync(Terminal terminal, EnsembleReport report)
-    {
-        var waiting = report.Servers.Where(s => s.Status is { AwaitsPermission: true }).ToList();
-        foreach (var leader in waiting)
-        {
-            await terminal.Error.WriteLineAsync(
-                $"gk: tree {leader.Tree} waits until the standby permits it to serve: see 'gk standby status'");
-        }
-
-        return waiting.Count == 0;
-    }
-
-    /// <returns>Whether each tree has only one history.</returns>
-    private static async Task<bool> CheckHistoriesAsync(Terminal terminal, EnsembleReport report)
-    {
-        var split = report.Servers.Where(s => s.Status is not null).GroupBy(s => s.Tree, s => s.Status!.Summary)
-            .Where(tree => RecoveryPlan.For([.. tree]) is { HasSeveralHistories: true })
-            .ToList();
-        foreach (var tree in split)
-        {
-            await terminal.Error.WriteLineAsync($"gk: tree {tree.Key} has two histories: run 'gk recover'");
-        }
-
-        return split.Count == 0;
-    }
-
-    private static async Task WarnAsync(Terminal terminal, EnsembleReport report)
-    {
-        var warnings = report.Servers.GroupBy(s => s.Status?.SecurityWarning, s => s.Server.Id)
-            .Concat(report.Servers.GroupBy(s => s.Status?.SetAsideWarning, s => s.Server.Id))
-            .Concat(report.Servers.GroupBy(s => s.Status?.ServerListWarning, s => s.Server.Id));
-        foreach (var servers in warnings.Where(w => w.Key is not null))
-        {
-            var ids = string.Join(", ", servers.Distinct());
-            await terminal.Error.WriteLineAsync($"gk: warning: server {ids}: {servers.Key}");
-        }
-    }
-
     private static async Task ExplainAsync(CommandContext context, EnsembleReport report)
     {
         foreach (var server in report.Servers.Where(s => s.Problem is not null))
         {
             await context.Terminal.Error.WriteLineAsync($"gk: server {server.Server.Id}, tree {server.Tree}: {server.Problem}");
-        }
-
-        foreach (var server in report.Servers.Where(s => s.Status?.Damage is not null))
-        {
-            if (server.Status!.Summary.Condition == ReplicaCondition.Foreign)
-            {
-                await context.Terminal.Error.WriteLineAsync(
-                    $"gk: server {server.Server.Id} cannot join tree {server.Tree}: {server.Status.Damage}");
-                continue;
-            }
-
-            await context.Terminal.Error.WriteLineAsync(
-                $"gk: server {server.Server.Id}, tree {server.Tree}: the replica is damaged and excluded from the quorum until it has received a copy from a leader: {server.Status!.Damage!.ReplaceLineEndings(" ")}");
-        }
-
-        foreach (var problem in ServerRow.Of(report).Select(r => r.LeadershipProblem).OfType<string>())
-        {
-            await context.Terminal.Error.WriteLineAsync($"gk: {problem}");
-        }
-
-        if (!report.AllTreesServe && report.Servers.All(s => s.Status?.LeadershipObstacle is null))
-        {
-            await context.Terminal.Error.WriteLineAsync(
-                "gk: not every tree has a leader that serves: start more servers until a majority runs, or wait for "
-                + "the election to end. If too many have lost their data, run 'gk recover'");
         }
     }
 }

@@ -7,7 +7,6 @@ using GrainKeeper.Client.Status;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Inspection;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Core.Quorum;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.Live;
@@ -67,16 +66,8 @@ internal sealed record ServerRow(
 
     /// <summary>Returns how many committed transactions a server has not received yet. The servers are polled one after another, so a server that is polled later may appear to be ahead; its lag is 0.</summary>
     /// <returns>The lag; null when there is no leader, or when the server is not in the leader's epoch, because zxids of different epochs cannot be compared.</returns>
-    internal static long? LagOf(ServerStatus? status, ServerStatus? leader)
-    {
-        if (status is null || leader is null)
-        {
-            return null;
-        }
-
-        var (mine, its) = (new Zxid(status.LastCommitted), new Zxid(leader.LastCommitted));
-        return mine.Epoch == its.Epoch ? Math.Max(0, its.Value - mine.Value) : null;
-    }
+    internal static long? LagOf(ServerStatus? status, ServerStatus? leader) =>
+        EnsembleDiagnostics.LagOf(status, leader);
 
     /// <summary>Describes why no server can lead, or why none will when the present leader fails; null if there is no such problem.</summary>
     private static string? LeadershipProblemOf(ServerReport report) => report.Status switch

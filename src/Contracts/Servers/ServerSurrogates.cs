@@ -93,6 +93,7 @@ internal struct ServerStatusSurrogate
     [Id(33)] public long DataSize;
     [Id(34)] public long DataCapacity;
     [Id(35)] public bool AwaitsPermission;
+    [Id(36)] public byte[]? EncodedProblems;
 }
 
 [RegisterConverter]
@@ -136,6 +137,7 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         DataSize = surrogate.DataSize,
         DataCapacity = surrogate.DataCapacity,
         AwaitsPermission = surrogate.AwaitsPermission,
+        EncodedProblems = surrogate.EncodedProblems,
     };
 
     public ServerStatusSurrogate ConvertToSurrogate(in ServerStatus value) => new()
@@ -176,5 +178,6 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         DataSize = value.DataSize,
         DataCapacity = value.DataCapacity,
         AwaitsPermission = value.AwaitsPermission,
+        EncodedProblems = value.EncodedProblems,
     };
 }

@@ -70,6 +70,7 @@ public static class ServerCallCodec
         writer.Long(status.DataSize);
         writer.Long(status.DataCapacity);
         writer.Bool(status.AwaitsPermission);
+        writer.Bytes(status.EncodedProblems);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -111,5 +112,6 @@ public static class ServerCallCodec
         DataSize = reader.Long(),
         DataCapacity = reader.Long(),
         AwaitsPermission = reader.Bool(),
+        EncodedProblems = reader.Bytes(),
     };
 }

@@ -118,6 +118,14 @@ public sealed record ServerStatus
     /// <summary>Whether it leads, but refuses clients until the standby permits it to serve.</summary>
     internal bool AwaitsPermission { get; init; }
 
+    /// <summary>The encoded <see cref="Problems"/>. Servers of 0.5.0 or earlier send none.</summary>
+    internal byte[]? EncodedProblems { get; init; }
+
+    /// <summary>The problems that the server has found itself; the same in every tree's status.</summary>
+    internal IEnumerable<ServerProblem> Problems => EncodedProblems is { Length: > 0 } bytes
+        ? ServerProblem.Decode(bytes)
+        : ServerProblem.OfWarnings(SecurityWarning, ServerListWarning, SetAsideWarning);
+
     /// <summary>The encoded <see cref="Summary"/>. Servers of 0.4.0 or earlier send none.</summary>
     internal byte[]? EncodedSummary { get; init; }
 

@@ -4,7 +4,7 @@ using GrainKeeper.Grains.Hosting;
 namespace GrainKeeper.Silo.Admin;
 
 /// <summary>Serves health probes: <c>/livez</c> reports whether the process is alive, and <c>/readyz</c> whether the server serves.</summary>
-internal sealed class HealthRoutes(HealthProbe probe, IMachineMonitor machine) : IAdminRoutes
+internal sealed class HealthRoutes(HealthProbe probe, IServiceProvider services) : IAdminRoutes
 {
     private const string Roles = "leader, follower, observer or participant";
 
@@ -38,7 +38,7 @@ internal sealed class HealthRoutes(HealthProbe probe, IMachineMonitor machine) :
         // A standby server counts as ready although it serves no clients. Otherwise a rolling restart of the standby ensemble would be impossible.
         var good = (report.Health == ServerHealth.Ready && Has(report.Role, role)) || (report.Health == ServerHealth.Standby && role.Length == 0);
         var text = $"{report.Name}: {report.Reason}" + (report.Health == ServerHealth.Ready && !good ? $", and its role is not {role}" : string.Empty)
-            + (machine.Problem is { } problems ? $"\nwarning: {problems.Replace("\n", "\nwarning: ", StringComparison.Ordinal)}" : string.Empty);
+            + string.Concat(LocalProblems.Find(services).Select(problem => $"\nwarning: {problem}"));
         await AdminResponse.TextAsync(context, good ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable, text);
     }
 

@@ -133,7 +133,9 @@ public sealed class DashboardTests
 
         using var ensemble = JsonDocument.Parse((await port.GetAsync("api/ensemble")).Text);
 
-        Assert.Matches(finding, Assert.Single(ensemble.RootElement.GetProperty("findings").EnumerateArray()).GetProperty("what").GetString());
+        var findings = ensemble.RootElement.GetProperty("findings").EnumerateArray()
+            .Select(f => f.GetProperty("what").GetString());
+        Assert.Matches(finding, Assert.Single(findings, f => f!.Contains("leader", StringComparison.Ordinal)));
     }
 
     [Fact]
@@ -171,8 +173,11 @@ public sealed class DashboardTests
             (200, """{"trees":[{"name":"root","condition":"well","leader":2,"epoch":1,"serving":[1,2,3],"damaged":[],"nodes":5,"sessions":0,"watches":6,"waiting":0},{"name":"shop","condition":"down","epoch":1,"serving":[],"damaged":[1],"nodes":0,"sessions":0,"watches":0,"waiting":0}],"problems":{"3":"the disk is nearly full. Free some"},"silent":[]}"""),
             await port.GetAsync("api/trees"));
         using var ensemble = JsonDocument.Parse((await port.GetAsync("api/ensemble")).Text);
-        Assert.Equal(
-            """[{"condition":"weakened","what":"Server 3: the disk is nearly full.","remedy":"Free some."}]""", ensemble.RootElement.GetProperty("findings").ToString());
+        Assert.Collection(
+            ensemble.RootElement.GetProperty("findings").EnumerateArray().Select(f => f.ToString()),
+            f => Assert.Equal(
+                """{"condition":"weakened","what":"Server 3: the disk is nearly full.","remedy":"Free some."}""", f),
+            f => Assert.Contains("Tree shop: The data of server 1 is damaged", f, StringComparison.Ordinal));
     }
 
     [Theory]

@@ -13,7 +13,8 @@ public sealed class EnsembleDiagnosticsTests
         Assert.Equal("Server 2 leads. 3 of 3 servers serve.", Report(3, Serving(1), Serving(2), Serving(3)));
 
     [Fact]
-    public void Summary_of_standalone_server_mentions_no_leader() => Assert.Equal("Server 2 serves as a standalone server.", EnsembleDiagnostics.Evaluate([Serving(2)], Voters(2, 2), 0).Summary);
+    public void Summary_of_standalone_server_mentions_no_leader() =>
+        Assert.Equal("Server 2 serves as a standalone server.", Evaluate([Serving(2)], Voters(2, 2), 0).Summary);
 
     [Fact]
     public void Lost_quorum_finding_names_missing_servers_and_which_to_start() => Assert.Equal(
@@ -37,9 +38,9 @@ public sealed class EnsembleDiagnosticsTests
     public void Election_finding_changes_from_transient_to_down_when_it_lasts_too_long()
     {
         ObservedServer[] servers = [Looking(1), Looking(2), Away(3)];
-        var passing = Assert.Single(EnsembleDiagnostics.Evaluate(servers, Voters(1, 3), leaderlessFor: 900).Findings);
+        var passing = Assert.Single(Evaluate(servers, Voters(1, 3), leaderlessFor: 900).Findings);
         Assert.Equal(new Finding(HealthLevel.Passing, "The servers are electing a leader.", "No action is needed: an election takes about a second."), passing);
-        var lasting = Assert.Single(EnsembleDiagnostics.Evaluate(servers, Voters(1, 3), leaderlessFor: 60_000).Findings);
+        var lasting = Assert.Single(Evaluate(servers, Voters(1, 3), leaderlessFor: 60_000).Findings);
         Assert.Equal((HealthLevel.Down, "Enough servers are available, but there has been no leader for 60 s."), (lasting.Condition, lasting.What));
     }
 
@@ -126,6 +127,44 @@ public sealed class EnsembleDiagnosticsTests
         Assert.Equal(shown, ServerView.Of(server, new ServerEntry(server.Id, "localhost", 11_111, 30_000), clientPort: null, leader: null).Nodes);
     }
 
+    [Theory]
+    [InlineData(false, 0, true)]
+    [InlineData(true, 1_000, false)]
+    [InlineData(true, 20_000, true)]
+    public void Two_leaders_are_a_failure_unless_old_samples_explain_them(bool isSampled, long time, bool isFailure)
+    {
+        var second = Serving(3) with { Status = FakeServerQueries.StatusOf(3, leader: 3) };
+        var root = new ObservedTree("root", [Serving(1), Serving(2), Serving(3)]);
+        var orders = new ObservedTree("orders", [Serving(1), Serving(2), second], time, isSampled);
+        Assert.Equal(
+            isFailure ? ["Down True Tree orders has several leaders: servers 2 and 3."] : [],
+            EnsembleDiagnostics.Diagnose([root, orders], Voters(1, 3)).Findings
+                .Select(f => $"{f.Condition} {f.IsFailure} {f.What}"));
+    }
+
+    [Fact]
+    public void Problems_of_servers_of_all_versions_are_reported_once()
+    {
+        ServerProblem[] problems = [new("Security", "plaintext", "Set TLS"), new("OfLaterVersion", "hot", "Cool it")];
+        var old = Serving(1) with
+        {
+            Status = Serving(1).Status! with { SecurityWarning = "plaintext; set TLS" },
+            MachineProblems = [new("DiskSpace", "full", "Free some")],
+        };
+        var current = Serving(2) with
+        {
+            Status = Serving(2).Status! with { EncodedProblems = ServerProblem.Encode(problems) },
+            MachineProblems = problems,
+        };
+        Assert.Equal(
+            ["Server 1, 2: plaintext. Set TLS.", "Server 1: full. Free some.", "Server 2: hot. Cool it."],
+            Evaluate([old, current], Voters(1, 2), 0).Findings.Select(f => $"{f.What} {f.Remedy}"));
+    }
+
+    private static (string Summary, IReadOnlyList<Finding> Findings) Evaluate(
+        ObservedServer[] servers, QuorumConfiguration quorum, long leaderlessFor) =>
+        EnsembleDiagnostics.Diagnose([new("root", servers, leaderlessFor)], quorum);
+
     private static ObservedServer Serving(int server) => new(new ServerId(server), FakeServerQueries.StatusOf(server, leader: 2), 5, null);
 
     private static ObservedServer Looking(int server) => new(new ServerId(server), FakeServerQueries.StatusOf(server, leader: null), 5, null);
@@ -136,7 +175,7 @@ public sealed class EnsembleDiagnosticsTests
 
     private static string Report(int voters, params ObservedServer[] servers)
     {
-        var (summary, findings) = EnsembleDiagnostics.Evaluate(servers, Voters(1, voters), leaderlessFor: 0);
+        var (summary, findings) = Evaluate(servers, Voters(1, voters), leaderlessFor: 0);
         return string.Join('\n', findings.Select(f => $"{f.Condition}: {f.What}\n→ {f.Remedy}").Prepend(summary));
     }
 }

@@ -8,7 +8,7 @@ namespace GrainKeeper.Client.Status;
 /// <param name="Servers">One report for each requested tree and each server: trees in their order, servers by id.</param>
 public sealed record EnsembleReport(int AnsweredBy, IReadOnlyList<string> Trees, IReadOnlyList<ServerReport> Servers)
 {
-    /// <summary>Whether each requested tree has a leader that serves clients.</summary>
+    /// <summary>Whether each requested tree has exactly one leader that serves clients.</summary>
     public bool AllTreesServe => Servers.Count > 0 && Servers.GroupBy(s => s.Tree, StringComparer.Ordinal)
-        .All(tree => tree.Any(s => s.Status is { Role: ServerRole.Leading, Phase: ServerPhase.Broadcast }));
+        .All(tree => tree.Count(s => s.Status is { Role: ServerRole.Leading, Phase: ServerPhase.Broadcast }) == 1);
 }

@@ -1,9 +1,11 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Grains.Trees;
@@ -56,24 +58,16 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
         var rest = trees.GetAsync();
         var pair = services.GetService<StandbyService>()?.FindReportAsync() ?? Task.FromResult<StandbyReport?>(null);
         await Task.WhenAny(Task.WhenAll(asked, rest, pair), Task.Delay(_timeout));
-        var servers = entries.Select(e => StateOf(e.Id)).ToArray();
+        var answers = rest.IsCompletedSuccessfully ? rest.Result.Answers : [];
+        var servers = entries.Select(e => StateOf(e.Id, answers.GetValueOrDefault(e.Id.Value))).ToArray();
         var leader = servers.Where(s => s.Leads).MaxBy(s => s.Current!.CurrentEpoch);
         var now = Environment.TickCount64;
         LedAt = leader is null ? LedAt : now;
-        var (summary, findings) = EnsembleDiagnostics.Evaluate(servers, ensemble.Quorum, Math.Min(now - LedAt, LeaderlessHereFor()));
-        if (leader is not null && rest.IsCompletedSuccessfully)
-        {
-            var further = EnsembleDiagnostics.EvaluateTreesAndMachines(trees.Leaderless, rest.Result.OfMachines);
-            findings = [.. findings.Concat(further).OrderByDescending(f => f.Condition)];
-        }
-
-        if (leader is not null && pair is { IsCompletedSuccessfully: true, Result: { } report })
-        {
-            var (sentence, finding) = EnsembleDiagnostics.EvaluateStandby(report);
-            summary += sentence;
-            findings = finding is null ? findings : [.. findings.Append(finding).OrderByDescending(f => f.Condition)];
-        }
-
+        var root = new ObservedTree(HealthProbe.Root, servers, Math.Min(now - LedAt, LeaderlessHereFor()));
+        var (summary, findings) = EnsembleDiagnostics.Diagnose(
+            [root, .. OtherTrees(servers, answers.Values)],
+            ensemble.Quorum,
+            leader is not null && pair.IsCompletedSuccessfully ? pair.Result : null);
         return new EnsembleView(
             DateTimeOffset.UtcNow.ToUnixTimeMilliseconds(),
             configuration.Self.Value,
@@ -97,10 +91,22 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
         _ => long.MaxValue,
     };
 
-    private ObservedServer StateOf(ServerId server)
+    private IEnumerable<ObservedTree> OtherTrees(ObservedServer[] servers, IEnumerable<ServerTrees> answers) =>
+        answers.SelectMany(a => a.Trees).Where(s => s.Tree != HealthProbe.Root)
+            .GroupBy(s => s.Tree).OrderBy(tree => tree.Key, StringComparer.Ordinal)
+            .Select(tree => new ObservedTree(
+                tree.Key,
+                [.. servers.Select(s => s with { Status = tree.FirstOrDefault(t => t.Server == s.Id.Value) })],
+                trees.UnsettledFor(tree.Key),
+                IsSampled: true));
+
+    private ObservedServer StateOf(ServerId server, ServerTrees? answer)
     {
         var (status, age) = GetPoller(server).Last;
-        return new ObservedServer(server, status, age, downtime.Of(server));
+        return new ObservedServer(server, status, age, downtime.Of(server))
+        {
+            MachineProblems = answer is null ? [] : LocalProblems.Of(answer),
+        };
     }
 
     private ServerStatusPoller GetPoller(ServerId server) => _pollers.GetOrAdd(server, id => new ServerStatusPoller(id, questions));

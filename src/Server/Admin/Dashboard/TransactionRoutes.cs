@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Requests;
 

@@ -149,8 +149,8 @@ internal sealed record TreeView(
 internal sealed record TreesView(
     IReadOnlyList<TreeView> Trees, IReadOnlyDictionary<int, string> Problems, IReadOnlyList<int> Silent)
 {
-    /// <summary>The same problems as values, which the route does not send.</summary>
-    internal IReadOnlyList<(int Server, Problem Problem)> OfMachines { get; init; } = [];
+    /// <summary>The servers' answers, which the route does not send.</summary>
+    internal Dictionary<int, ServerTrees> Answers { get; init; } = [];
 }
 
 /// <summary>Queries the trees of all servers when a page requests them. Concurrent requests share one query. Thread-safe.</summary>
@@ -162,7 +162,7 @@ internal sealed class TreeMonitor(ServerFanOut round, IServerQueries queries)
     private const long MaxAge = 2_000;
 
     private readonly Lock _gate = new();
-    private readonly ConcurrentDictionary<string, long> _leaderlessSince = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, long> _unsettledSince = new(StringComparer.Ordinal);
     private Task<TreesView>? _query;
     private long _queriedAt;
 
@@ -181,29 +181,33 @@ internal sealed class TreeMonitor(ServerFanOut round, IServerQueries queries)
         }
     }
 
-    /// <summary>The trees without a leader in the last queries, and for how long, in ms.</summary>
-    public IReadOnlyList<(string Tree, long For)> Leaderless => [.. _leaderlessSince.Select(t => (t.Key, Environment.TickCount64 - t.Value)).OrderBy(t => t.Key, StringComparer.Ordinal)];
+    /// <summary>Returns the time in ms for which the queries have found no leader of a tree, or several.</summary>
+    public long UnsettledFor(string tree) =>
+        _unsettledSince.TryGetValue(tree, out var since) ? Environment.TickCount64 - since : 0;
 
     private async Task<TreesView> QueryAsync()
     {
         var (answers, silent) = await round.QueryAllAsync(async server => await queries.TreesAsync(server, Credentials.None) is { } reported ? (object)(server.Value, reported) : null);
         var servers = answers.Cast<(int Id, ServerTrees Status)>().ToArray();
         var trees = TreeStatusAggregator.Of(servers.SelectMany(s => s.Status.Trees));
-        var leaderless = trees.Where(t => t.Leader is null).Select(t => t.Name).ToHashSet(StringComparer.Ordinal);
-        foreach (var tree in leaderless)
+        var unsettled = servers.SelectMany(s => s.Status.Trees)
+            .Where(s => s is { Role: ServerRole.Leading, Phase: ServerPhase.Broadcast })
+            .CountBy(s => s.Tree).Where(leaders => leaders.Value > 1).Select(leaders => leaders.Key)
+            .Concat(trees.Where(t => t.Leader is null).Select(t => t.Name)).ToHashSet(StringComparer.Ordinal);
+        foreach (var tree in unsettled)
         {
-            _leaderlessSince.TryAdd(tree, Environment.TickCount64);
+            _unsettledSince.TryAdd(tree, Environment.TickCount64);
         }
 
-        foreach (var tree in _leaderlessSince.Keys.Where(t => !leaderless.Contains(t)))
+        foreach (var tree in _unsettledSince.Keys.Where(t => !unsettled.Contains(t)))
         {
-            _leaderlessSince.TryRemove(tree, out _);
+            _unsettledSince.TryRemove(tree, out _);
         }
 
         var texts = servers.Where(s => s.Status.Problem is not null).ToDictionary(s => s.Id, s => s.Status.Problem!);
         return new TreesView(trees, texts, silent)
         {
-            OfMachines = [.. servers.SelectMany(s => s.Status.ReadProblems(), (s, problem) => (s.Id, problem))],
+            Answers = servers.ToDictionary(),
         };
     }
 }

@@ -1,15 +1,16 @@
 using System.Globalization;
 using System.Text.Json.Serialization;
-using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
-namespace GrainKeeper.Silo.Admin.Dashboard;
+namespace GrainKeeper.Contracts.Servers;
 
-/// <summary>Determines the health of the ensemble, its problems and their remedies from the state of the servers.</summary>
+/// <summary>
+/// Determines the problems of an ensemble and their remedies from the status of its servers. <c>gk status</c> and the
+/// dashboard only show the result.
+/// </summary>
 internal static class EnsembleDiagnostics
 {
     /// <summary>
@@ -18,23 +19,80 @@ internal static class EnsembleDiagnostics
     /// </summary>
     private const long UsualLag = 10_000;
 
+    /// <summary>The same for samples, which may be a second apart.</summary>
+    private const long UsualLagOfSamples = 500_000;
+
     /// <summary>The time in ms without a leader after which an election counts as too long. An election usually takes about a second.</summary>
-    private const long LongElection = 15_000;
+    internal const long LongElection = 15_000;
 
     /// <summary>The time in ms without a response from the active ensemble after which a standby reports a problem.</summary>
     private const long LongSilence = 5_000;
 
     private const int MaxNamed = 5;
 
-    /// <param name="servers">All servers.</param>
+    /// <param name="trees">The trees. The first one has the summary, and the problems of whole servers.</param>
     /// <param name="quorum">The voting configuration.</param>
-    /// <param name="leaderlessFor">The time without a leader in ms; 0 while there is one.</param>
-    /// <returns>A summary of the ensemble in one sentence, and the problems, the most severe first.</returns>
-    public static (string Summary, IReadOnlyList<Finding> Findings) Evaluate(IReadOnlyList<ObservedServer> servers, QuorumConfiguration quorum, long leaderlessFor)
+    /// <param name="pair">The report of the root tree's leader; null outside a pair, or if it is unknown.</param>
+    /// <returns>A summary of the ensemble, and the problems, the most severe first.</returns>
+    public static (string Summary, IReadOnlyList<Finding> Findings) Diagnose(
+        IReadOnlyList<ObservedTree> trees, QuorumConfiguration quorum, StandbyReport? pair = null)
     {
+        var (summary, findings) = EvaluateTree(trees[0], quorum, isFirst: true);
+        findings.AddRange(
+            from server in trees[0].Servers
+            from problem in server.Problems
+            group server.Id by problem into same
+            select new Finding(
+                same.Key.Severity, $"Server {string.Join(", ", same)}: {same.Key.Text}.", $"{same.Key.Remedy}."));
+
+        // Many trees usually have the same problem.
+        var known = findings.ToHashSet();
+        findings.AddRange(
+            from tree in trees.Skip(1)
+            from finding in EvaluateTree(tree, quorum, isFirst: false).Findings
+            where !known.Contains(finding)
+            group tree.Name by finding into same
+            select InTrees(same.Key, [.. same]));
+        if (pair is not null && EvaluateStandby(pair) is var (sentence, ofPair))
+        {
+            summary += sentence;
+            findings.AddRange(ofPair is null ? [] : [ofPair]);
+        }
+
+        return (summary, [.. findings.OrderByDescending(f => f.Condition)]);
+    }
+
+    /// <summary>Names the trees of a finding. The outage of a further tree leaves the ensemble serving.</summary>
+    private static Finding InTrees(Finding finding, string[] trees) => finding with
+    {
+        Condition = finding is { Condition: HealthLevel.Down, IsFailure: false }
+            ? HealthLevel.Weakened
+            : finding.Condition,
+        What = finding.IsFailure ? finding.What
+            : $"Tree {string.Join(", ", trees.Take(MaxNamed))}"
+                + (trees.Length > MaxNamed ? $" and {trees.Length - MaxNamed} more" : null) + $": {finding.What}",
+    };
+
+    private static (string Summary, List<Finding> Findings) EvaluateTree(
+        ObservedTree tree, QuorumConfiguration quorum, bool isFirst)
+    {
+        var (servers, findings) = (tree.Servers, FindFailures(tree).ToList());
         var leader = servers.Where(s => s.Leads).MaxBy(s => s.Current!.CurrentEpoch);
-        var findings = new List<Finding>();
-        var summary = leader is null ? WithoutLeader(servers, quorum, leaderlessFor, findings) : WithLeader(leader, servers, quorum, findings);
+        var summary = leader is not null ? WithLeader(leader, tree, quorum, isFirst, findings)
+            : tree.MayBeChanging ? string.Empty
+            : WithoutLeader(servers, quorum, tree.UnsettledFor, findings);
+        foreach (var server in servers)
+        {
+            if (server.Current?.LeadershipObstacle is { } obstacle
+                && !findings.Exists(f => f.What.Contains(obstacle, StringComparison.Ordinal)))
+            {
+                findings.Add(new Finding(
+                    HealthLevel.Weakened,
+                    $"Server {server.Id} cannot lead: {obstacle}.",
+                    "Start all servers that have their disks."));
+            }
+        }
+
         foreach (var server in servers.Where(s => s.Current?.Damage is not null))
         {
             if (server.Current!.Summary.Condition == ReplicaCondition.Foreign)
@@ -52,37 +110,34 @@ internal static class EnsembleDiagnostics
                 "It is restored from the other servers automatically while a majority of them serves. Check the server's disk."));
         }
 
-        foreach (var server in servers.Where(s => s.Current?.ServerListWarning is not null))
-        {
-            var problem = Problem.FromLine(ProblemKind.ServerList, server.Current!.ServerListWarning!);
-            findings.Add(FindingOf(server.Id.Value, problem));
-        }
-
-        findings.AddRange(servers.Where(s => s.Current?.SetAsideWarning is not null).Select(server => new Finding(
-            HealthLevel.Weakened,
-            $"Server {server.Id}: {server.Current!.SetAsideWarning}.",
-            "Apply the writes that you need again. The option --remove ends this warning.")));
-        return (summary, [.. findings.OrderByDescending(f => f.Condition)]);
+        return (summary, findings);
     }
 
-    /// <summary>Reports problems of trees other than the root tree, and of the servers' machines.</summary>
-    /// <param name="leaderless">The trees without a leader, and for how long, in ms.</param>
-    /// <param name="problems">The problems of the servers' machines.</param>
-    public static IEnumerable<Finding> EvaluateTreesAndMachines(
-        IReadOnlyList<(string Tree, long For)> leaderless, IEnumerable<(int Server, Problem Problem)> problems)
+    private static IEnumerable<Finding> FindFailures(ObservedTree tree)
     {
-        var lasting = leaderless.Where(t => t.Tree != HealthProbe.Root && t.For > LongElection).Select(t => t.Tree).ToArray();
-        if (lasting.Length > 0)
+        var leaders = tree.Servers.Where(s => s.Leads).Select(s => s.Id).ToArray();
+        if (leaders.Length > 1 && !tree.MayBeChanging)
         {
             yield return new Finding(
-                HealthLevel.Weakened,
-                $"There is no leader for {(lasting.Length == 1 ? "tree" : "trees")} {string.Join(", ", lasting.Take(MaxNamed))}{(lasting.Length > MaxNamed ? $" and {lasting.Length - MaxNamed} more" : string.Empty)}: writes are not possible there.",
-                "Search the servers' logs for the name of the tree: its data may be damaged on too many servers.");
+                HealthLevel.Down,
+                $"Tree {tree.Name} has several leaders: servers {Names(leaders, "and")}.",
+                "A replaced leader steps down within seconds. If this lasts, each may accept writes and grant locks: "
+                    + "stop the clients, and compare the copies with 'gk recover --dry-run'.") { IsFailure = true };
         }
 
-        foreach (var (server, problem) in problems.OrderBy(p => p.Server))
+        var statuses = tree.Servers.Select(s => s.Current).OfType<ServerStatus>().ToList();
+        if (RecoveryPlan.For(statuses.ConvertAll(s => s.Summary)) is { HasSeveralHistories: true })
         {
-            yield return FindingOf(server, problem);
+            yield return new Finding(
+                HealthLevel.Weakened, $"Tree {tree.Name} has two histories.", "Run 'gk recover'.") { IsFailure = true };
+        }
+
+        if (statuses.Exists(s => s.AwaitsPermission))
+        {
+            yield return new Finding(
+                tree.IsSampled ? HealthLevel.Weakened : HealthLevel.Down,
+                $"Tree {tree.Name} waits until the standby permits it to serve.",
+                "See 'gk standby status'.") { IsFailure = true };
         }
     }
 
@@ -117,10 +172,8 @@ internal static class EnsembleDiagnostics
         return (summary, finding);
     }
 
-    private static Finding FindingOf(int server, Problem problem) =>
-        new(HealthLevel.Weakened, $"Server {server}: {problem.Text}.", $"{problem.Remedy}.");
-
-    private static string WithoutLeader(IReadOnlyList<ObservedServer> servers, QuorumConfiguration quorum, long leaderlessFor, List<Finding> findings)
+    private static string WithoutLeader(
+        IReadOnlyList<ObservedServer> servers, QuorumConfiguration quorum, long? leaderlessFor, List<Finding> findings)
     {
         var there = Voters(servers, quorum).Where(s => s.Current is { Damage: null }).Select(s => s.Id).ToArray();
         var missing = Voters(servers, quorum).Where(s => !there.Contains(s.Id)).ToArray();
@@ -149,6 +202,12 @@ internal static class EnsembleDiagnostics
                 HealthLevel.Down,
                 $"Enough servers are available, but server {unable.Id} cannot lead: {unable.Current!.LeadershipObstacle}.",
                 "Start the server that led last. Until then writes are not possible; no data is lost.")
+            : leaderlessFor is null
+            ? new Finding(
+                HealthLevel.Down,
+                "Enough servers are available, but none leads.",
+                "Wait for the election to end. If it does not, see the servers' logs; if too many have lost their "
+                    + "data, run 'gk recover'.")
             : leaderlessFor > LongElection
             ? new Finding(
                 HealthLevel.Down,
@@ -158,11 +217,13 @@ internal static class EnsembleDiagnostics
         return "No leader yet: the election is in progress.";
     }
 
-    private static string WithLeader(ObservedServer leader, IReadOnlyList<ObservedServer> servers, QuorumConfiguration quorum, List<Finding> findings)
+    private static string WithLeader(
+        ObservedServer leader, ObservedTree tree, QuorumConfiguration quorum, bool isFirst, List<Finding> findings)
     {
+        var (servers, maxLag) = (tree.Servers, tree.IsSampled ? UsualLagOfSamples : UsualLag);
         var serving = Voters(servers, quorum).Where(s => s.Serves).Select(s => s.Id).ToArray();
         var last = serving.Length > 1 && serving.Any(s => s != leader.Id && !quorum.IsQuorum([.. serving.Where(o => o != s)]));
-        foreach (var server in servers.Where(s => s.IsSilent))
+        foreach (var server in servers.Where(s => s.IsSilent && isFirst))
         {
             var votes = quorum.WeightOf(server.Id) > 0;
             findings.Add(new Finding(
@@ -176,7 +237,7 @@ internal static class EnsembleDiagnostics
             findings.Add(new Finding(HealthLevel.Passing, $"Server {server.Id} does not serve yet: it is {server.Name}.", "No action is needed: it synchronizes with the leader."));
         }
 
-        foreach (var server in servers.Where(s => s.Serves && LagOf(s.Current, leader.Current) > UsualLag))
+        foreach (var server in servers.Where(s => s.Serves && LagOf(s.Current, leader.Current) > maxLag))
         {
             findings.Add(new Finding(
                 HealthLevel.Weakened,
@@ -204,7 +265,7 @@ internal static class EnsembleDiagnostics
     private static string Names(IEnumerable<ServerId> ids, string word)
     {
         var all = ids.ToArray();
-        return all.Length == 1 ? all[0].ToString() : $"{string.Join(", ", all[..^1])} {word} {all[^1]}";
+        return all.Length <= 1 ? string.Concat(all) : $"{string.Join(", ", all[..^1])} {word} {all[^1]}";
     }
 }
 
@@ -232,7 +293,23 @@ internal enum HealthLevel
 /// <param name="Condition">Its effect on the ensemble.</param>
 /// <param name="What">The problem in one sentence.</param>
 /// <param name="Remedy">The remedy in one or two sentences.</param>
-internal sealed record Finding(HealthLevel Condition, string What, string Remedy);
+internal sealed record Finding(HealthLevel Condition, string What, string Remedy)
+{
+    /// <summary>Whether it fails <c>gk status</c> even if every tree has a leader. Its text names its tree.</summary>
+    internal bool IsFailure { get; init; }
+}
+
+/// <summary>The observed state of a tree.</summary>
+/// <param name="Name">The tree.</param>
+/// <param name="Servers">All servers.</param>
+/// <param name="UnsettledFor">The time in ms since it had exactly one leader; null if that is unknown.</param>
+/// <param name="IsSampled">Whether each status may be a second old.</param>
+internal sealed record ObservedTree(
+    string Name, IReadOnlyList<ObservedServer> Servers, long? UnsettledFor = null, bool IsSampled = false)
+{
+    /// <summary>Whether an ordinary change of the leader would explain samples with no leader, or with two.</summary>
+    public bool MayBeChanging => IsSampled && UnsettledFor <= EnsembleDiagnostics.LongElection;
+}
 
 /// <summary>The observed state of a server of the ensemble.</summary>
 /// <param name="Id">The server.</param>
@@ -243,6 +320,13 @@ internal sealed record ObservedServer(ServerId Id, ServerStatus? Status, long Ag
 {
     /// <summary>The age in ms of the last status above which a server counts as not responding. A response usually takes milliseconds.</summary>
     private const long Silent = 3_000;
+
+    /// <summary>The problems of its machine, which the status of a server of 0.5.0 or earlier lacks.</summary>
+    public IEnumerable<ServerProblem> MachineProblems { get; init; } = [];
+
+    /// <summary>The problems that the server has found itself.</summary>
+    public IEnumerable<ServerProblem> Problems =>
+        (Current?.Problems ?? []).Concat(Current?.EncodedProblems is [_, ..] ? [] : MachineProblems);
 
     /// <summary>Whether the server does not respond. Its process may still run.</summary>
     public bool IsSilent => DisconnectedFor is not null || Status is null || Age > Silent;

@@ -1,0 +1,35 @@
+using GrainKeeper.Contracts.Monitoring;
+using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Grains.Trees;
+using Microsoft.Extensions.DependencyInjection;
+
+namespace GrainKeeper.Grains.Hosting;
+
+/// <summary>The one list of this server's problems, for <c>/readyz</c>, <c>gk status</c> and the dashboard.</summary>
+internal static class LocalProblems
+{
+    private static readonly ServerProblem Overload = new(
+        nameof(ProblemKind.Overload),
+        "clients send more requests than the server can process",
+        "Find them with 'gk top' and reduce their load, or find out why the servers are slow (docs/use/overload.md)");
+
+    /// <summary>Returns the present problems.</summary>
+    public static IEnumerable<ServerProblem> Find(IServiceProvider services)
+    {
+        var options = services.GetService<GrainKeeperServerOptions>();
+        var machine = services.GetService<IMachineMonitor>();
+        return Of(new ServerTrees([], machine?.Problem) { Problems = machine?.Problems })
+            .Concat(ServerProblem.OfWarnings(
+                options?.SecurityWarning,
+                options?.FindServerListWarning?.Invoke(),
+                services.GetService<TreeHosts>()?.SetAsideWarning));
+    }
+
+    /// <summary>Encodes them for the status. It names no client, because it needs no authentication.</summary>
+    public static byte[] Encode(IServiceProvider services) =>
+        ServerProblem.Encode([.. Find(services).Select(p => p.Kind == Overload.Kind ? Overload : p)]);
+
+    /// <summary>Returns the problems of a machine.</summary>
+    public static IEnumerable<ServerProblem> Of(ServerTrees report) =>
+        report.ReadProblems().Select(p => new ServerProblem(p.Kind.ToString(), p.Text, p.Remedy));
+}
