@@ -43,7 +43,8 @@ internal sealed class InspectionText(InspectionReport report, int width)
 
         var shown = Array.ConvertAll(locks, l => l.Entries
             .Select((entry, i) => (Entry: entry, State: StateOf(entry, i + 1 - l.Entries.Count(e => e.Holds))))
-            .Where((row, i) => i < FirstEntries || row.Entry.InCycle || row.Entry.MayHold || locks.Length == 1).ToList());
+            .Where((row, i) => i < FirstEntries || row.Entry.InCycle || row.Entry.MayHold || locks.Length == 1)
+            .ToList());
         var rows = new Queue<string>(new ResponsiveTable<(LockEntry Entry, string State)>()
             .Add("state", 0, false, r => r.State)
             .Add("age", 0, true, r => Duration(r.Entry.AgeMs))
