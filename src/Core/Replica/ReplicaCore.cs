@@ -139,7 +139,7 @@ public sealed class ReplicaCore : IZabApplication
             _connections.Watches, _connections.FirstContender, _listsTrees, _quotas, _audit);
         _features = new KeeperFeatures(state, _host, options.TtlNodes);
         _clients = new ClientRequestProcessor(self, options, state, _peer.History.RecentLog, _connections, _features, _audit, firstChannel << SessionBits);
-        _reports = new ReplicaReportBuilder(options.Tree, state, _connections);
+        _reports = new ReplicaReportBuilder(options.Tree, state, _connections, options.SkipAcl);
         Queries = new ReplicaQueries(state, _connections, options.SkipAcl);
         _followsZooKeeper = options.Standby;
         _clients.Service = Service;
@@ -619,7 +619,7 @@ public sealed class ReplicaCore : IZabApplication
             case ReplicaInput.RevokeSession(var session, var needsLeader):
                 if (_leader is not null || !needsLeader)
                 {
-                    _connections.Revoke(session, _state.Sessions);
+                    _connections.Revoke(session, _state.Sessions, _now.Monotonic);
                 }
 
                 break;

@@ -33,8 +33,9 @@ public sealed class SessionTracker(int tick)
     /// <summary>
     /// The sessions that the administrator has ended. They get no requests and no new connections, so they expire.
     /// Their clients' activity still counts, because a server that answers a ping extends the client's lease.
+    /// The value is the monotonic time in ms of the revocation.
     /// </summary>
-    internal HashSet<long> Revoked { get; set; } = [];
+    internal Dictionary<long, long> Revoked { get; set; } = [];
 
     /// <summary>Whether a server owns sessions.</summary>
     public bool IsAnyAt(ServerId server) => _owned.ContainsKey(server);
@@ -141,6 +142,25 @@ public sealed class SessionTracker(int tick)
         return true;
     }
 
+    /// <summary>
+    /// Advances the expiry of a revoked session whose ZooKeeper client asks to attach it, and so knows that it is
+    /// disconnected. One timeout after the disconnection, Curator opens a new session by itself, in which it must not
+    /// find its old nodes. The .NET client, which numbers its writes, waits instead, and still relies on its lease.
+    /// </summary>
+    internal void HastenRevoked(long sessionId, long now)
+    {
+        if (Revoked.TryGetValue(sessionId, out var revoked)
+            && _sessions.GetValueOrDefault(sessionId) is { Closing: false, LastWrite: null } entry)
+        {
+            var due = Math.Max(revoked + (3L * entry.Timeout / 4), now + (entry.Timeout / 10));
+            entry.PostponedTo = entry.Expires = Math.Min(entry.Expires, due);
+            if (entry.Expires < entry.Bucket)
+            {
+                Enqueue(entry);
+            }
+        }
+    }
+
     /// <summary>Marks a session as closing, because its end is requested. From now on it accepts no requests and does not expire.</summary>
     /// <param name="sessionId">The session.</param>
     /// <returns>False when it is unknown or was closing already.</returns>
@@ -206,7 +226,7 @@ public sealed class SessionTracker(int tick)
         expired.Sort(first, expired.Count - first, null);
     }
 
-    private bool IsRevoked(long sessionId) => Revoked.Count > 0 && Revoked.Contains(sessionId);
+    private bool IsRevoked(long sessionId) => Revoked.Count > 0 && Revoked.ContainsKey(sessionId);
 
     private void SetOwner(Entry entry, ServerId? owner)
     {

@@ -300,6 +300,9 @@ public interface ITreeChangeListener
     /// <param name="node">The node.</param>
     void NodeAclChanged(Zxid zxid, NodeRef node);
 
+    /// <summary>The same, for a listener that needs the replaced ACL.</summary>
+    internal void NodeAclChanged(Zxid zxid, NodeRef node, AclList former) => NodeAclChanged(zxid, node);
+
     /// <summary>A version was checked within a multi.</summary>
     /// <param name="zxid">The transaction.</param>
     /// <param name="path">The node's path.</param>

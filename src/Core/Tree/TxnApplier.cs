@@ -311,11 +311,12 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
 
         _store.Hash?.Remove(index);
         _store.Digest?.RemoveContent(index);
+        var former = _store.AclOf(index);
         _store.SetAcl(index, _store.Acls.Intern(operation.Acl));
         _store.GetOrAddExtension(index).AVersion = operation.Version;
         _store.Digest?.AddContent(index, _store.DataOf(index));
         _store.Hash?.Add(index);
-        step.Listener?.NodeAclChanged(step.Zxid, new NodeRef(_store, index));
+        step.Listener?.NodeAclChanged(step.Zxid, new NodeRef(_store, index), former);
     }
 
     private void Check(in Step step, in TxnOperation operation)

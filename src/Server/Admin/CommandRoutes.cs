@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Text;
 using System.Text.Json;
+using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;
@@ -52,7 +53,7 @@ internal sealed class CommandRoutes(
             error = reason;
         }
 
-        var view = error is null && command!.NeedsReplica ? await QueryReplicaAsync(command, context.RequestAborted) : null;
+        var view = error is null && command!.NeedsReplica ? await QueryReplicaAsync(command, context) : null;
         if (error is null && command!.NeedsReplica && (view is null || (command.NeedsLeader && !view.Status.Serving && !configuration.Replica.ReadOnlyMode)))
         {
             error = NotServing;
@@ -118,13 +119,15 @@ internal sealed class CommandRoutes(
         return buffer.WrittenMemory;
     }
 
-    private async Task<ReplicaView?> QueryReplicaAsync(AdminCommand command, CancellationToken cancellationToken)
+    private async Task<ReplicaView?> QueryReplicaAsync(AdminCommand command, HttpContext context)
     {
+        var cancellationToken = context.RequestAborted;
+        var parts = command.Parts | (gate.IsAdministrator(context.Request) ? ReplicaReportParts.ProtectedPaths : 0);
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(Timeout);
         try
         {
-            return await replicas.InspectAsync(HealthProbe.Root, command.Parts, MaxListed, limit.Token);
+            return await replicas.InspectAsync(HealthProbe.Root, parts, MaxListed, limit.Token);
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {

@@ -79,6 +79,9 @@ public sealed class LargeSessionTests
         again.BeginConnect(session: client.SessionId, password: client.Password);
         ensemble.Elect(follower.Id.Value);
         ensemble.Advance(100);
+        Assert.Empty(again.ConnectResponse);
+        Assert.Equal("the session is ending, and still has nodes", again.CloseReason);
+        again = new TestClient(follower).Connect(session: client.SessionId, password: client.Password);
         Assert.Equal("the session has expired", again.CloseReason);
         Assert.Equal((0L, 0L), (follower.Core.Status.Sessions, follower.Core.Status.Ephemerals));
     }

@@ -7,6 +7,7 @@ namespace GrainKeeper.Core.Tests.Replica;
 public class RevokedSessionTests
 {
     private const int Timeout = 4_000;
+    private const string Ending = "the session is ending, and still has nodes";
 
     private readonly TestEnsemble _ensemble = new(3);
     private readonly TestClient _holder;
@@ -22,7 +23,7 @@ public class RevokedSessionTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void Client_is_refused_at_once_and_its_nodes_remain_for_the_timeout(bool changesLeader)
+    public void Client_is_disconnected_at_once_and_its_nodes_remain_for_the_timeout(bool changesLeader)
     {
         Revoke(3, 2, 1);
         Assert.Equal("the administrator has ended the session", _holder.CloseReason);
@@ -35,7 +36,6 @@ public class RevokedSessionTests
         for (var time = 0; time < 4 * Timeout; time += 500)
         {
             Assert.True(IsHeld || time > Timeout, $"the node was deleted after {time} ms");
-            Assert.Equal(0, new TestClient(_ensemble[1]).Connect(Timeout, _holder.SessionId, _holder.Password).Timeout);
             _ensemble.Advance(500);
         }
 
@@ -52,11 +52,72 @@ public class RevokedSessionTests
             Assert.Equal(ErrorCode.Ok, _holder.Get("/held").Error);
         }
 
-        Assert.Equal(ErrorCode.SessionExpired, _holder.Error(OpCode.SetData, Frames.SetData("/held", "x")));
+        Assert.Null(_holder.Write(1_000, OpCode.SetData, Frames.SetData("/held", "x")));
+        Assert.NotNull(_holder.CloseReason);
         _ensemble.Advance(Timeout);
         Assert.True(IsHeld);
         _ensemble.Advance(Timeout);
         Assert.False(IsHeld);
+    }
+
+    [Theory]
+    [InlineData(1, false)]
+    [InlineData(3, false)]
+    [InlineData(1, true)]
+    public void Returning_ZooKeeper_client_hears_of_the_expiry_when_its_nodes_are_gone_and_before_its_own_timeout(
+        int server, bool changesLeader)
+    {
+        Revoke(3, 2, 1);
+        if (changesLeader)
+        {
+            _ensemble.Kill(_ensemble[3]);
+            _ensemble.Elect(2);
+        }
+
+        Assert.Equal(3 * Timeout / 4, AwaitExpiry(_holder, server, keptResults: 0));
+    }
+
+    [Fact]
+    public void Returning_client_with_a_lease_keeps_its_nodes_for_the_whole_timeout()
+    {
+        var client = new TestClient(_ensemble[1], keptResults: 8).Connect(Timeout);
+        client.Write(1, OpCode.Create, Frames.Create("/leased", flags: 1));
+        _ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.RevokeSession(client.SessionId)));
+        Assert.InRange(AwaitExpiry(client, 1, keptResults: 8), Timeout, 2 * Timeout);
+    }
+
+    [Fact]
+    public void Expiry_is_not_reported_while_a_node_of_the_session_is_only_proposed()
+    {
+        var client = new TestClient(_ensemble[3]).Connect(Timeout);
+        _ensemble.Servers.ForEach(s => s.ConfirmsWrites = false);
+        client.Write(1, OpCode.Create, Frames.Create("/late", flags: 1));
+        _ensemble[3].Step(new ReplicaInput.RevokeSession(client.SessionId));
+        var again = new TestClient(_ensemble[1]).Connect(Timeout, client.SessionId, client.Password);
+        _ensemble.Servers.ForEach(s => s.ConfirmsWrites = true);
+        _ensemble.Advance(100);
+        Assert.Equal((0, Ending), (again.ConnectResponse.Length, again.CloseReason));
+    }
+
+    /// <summary>Tries to attach a session until the server answers, and returns the time that this took.</summary>
+    private int AwaitExpiry(TestClient client, int server, int keptResults)
+    {
+        for (var time = 0; time < 4 * Timeout; time += 500)
+        {
+            var again = new TestClient(_ensemble[server], keptResults: keptResults);
+            again.Connect(Timeout, client.SessionId, client.Password);
+            if (_ensemble.Leader.State.Tree.EphemeralsOf(client.SessionId).Count == 0)
+            {
+                Assert.NotEmpty(again.ConnectResponse);
+                Assert.Equal(0, again.Timeout);
+                return time;
+            }
+
+            Assert.Equal((0, Ending), (again.ConnectResponse.Length, again.CloseReason));
+            _ensemble.Advance(500);
+        }
+
+        return int.MaxValue;
     }
 
     private void Revoke(params int[] servers) =>

@@ -154,15 +154,15 @@ public class ServerWatchResumptionTests
     }
 
     [Fact]
-    public void ACL_history_of_a_restored_state_starts_at_the_snapshot()
+    public void ACL_history_of_a_state_from_another_server_starts_at_its_copy()
     {
         var ensemble = new TestEnsemble(1);
         var client = new TestClient(ensemble[1]).Connect();
         client.Create("/a");
-        Assert.Equal(Zxid.Zero, ensemble[1].State.EventAclHistory.Since);
+        Assert.Equal(Zxid.Zero, ensemble[1].State.AclHistory.Since);
         var copy = Restored(ensemble[1].State);
 
-        Assert.Equal(copy.LastApplied, copy.EventAclHistory.Since);
+        Assert.Equal(copy.LastApplied, copy.AclHistory.Since);
         Assert.True(copy.LastApplied > Zxid.Zero);
     }
 
@@ -183,7 +183,7 @@ public class ServerWatchResumptionTests
 
         // Each ACL was used by two transactions: a create and a delete.
         var state = ensemble[1].State;
-        var kept = (state.LastApplied.Counter - state.EventAclHistory.Since.Counter) / 2;
+        var kept = (state.LastApplied.Counter - state.AclHistory.Since.Counter) / 2;
         Assert.InRange(kept * encoded, 7 << 20, 8 << 20);
     }
 
@@ -200,7 +200,7 @@ public class ServerWatchResumptionTests
             Assert.Equal(ErrorCode.Ok, client.Error(OpCode.Delete, Frames.PathVersion("/a")));
         }
 
-        Assert.Equal(Zxid.Zero, ensemble[1].State.EventAclHistory.Since);
+        Assert.Equal(Zxid.Zero, ensemble[1].State.AclHistory.Since);
     }
 
     [Fact]
@@ -264,7 +264,8 @@ public class ServerWatchResumptionTests
                     var passing = Connect();
                     for (var i = 0; i < 3; i++)
                     {
-                        passing.Ask(OpCode.Create, Frames.Create(Path(), flags: 1, acl: Acl()));
+                        var path = Path();
+                        passing.Ask(OpCode.Create, Frames.Create(path, flags: 1, acl: Acl(path)));
                     }
 
                     passing.Ask(OpCode.CloseSession, []);
@@ -284,22 +285,23 @@ public class ServerWatchResumptionTests
             return client;
         }
 
-        private (OpCode Type, byte[] Body) Change() => _random.Next(6) switch
+        private (OpCode Type, byte[] Body) Change() => Change(Path());
+
+        private (OpCode Type, byte[] Body) Change(string path) => _random.Next(6) switch
         {
-            0 => (OpCode.Delete, Frames.PathVersion(Path())),
-            1 => (OpCode.SetAcl, Frames.SetAcl(Path(), Acl())),
-            2 or 3 => (OpCode.SetData, Frames.SetData(Path(), "x")),
-            _ => (OpCode.Create, Frames.Create(Path(), acl: Acl())),
+            0 => (OpCode.Delete, Frames.PathVersion(path)),
+            1 => (OpCode.SetAcl, Frames.SetAcl(path, Acl(path))),
+            2 or 3 => (OpCode.SetData, Frames.SetData(path, "x")),
+            _ => (OpCode.Create, Frames.Create(path, acl: Acl(path))),
         };
 
         private string Path() => string.Concat(Enumerable.Range(0, _random.Next(1, 4)).Select(_ => $"/n{_random.Next(2)}"));
 
-        private AclList Acl() => _random.Next(4) switch
-        {
-            0 => AnnasAcl,
-            1 => BobsAcl,
-            _ => AclList.Open,
-        };
+        // Anna never loses access to a path, which would hide its earlier events: see VisibilityTests.
+        private AclList Acl(string path) =>
+            path.StartsWith("/n0/n1", StringComparison.Ordinal) || path.StartsWith("/n1/n0", StringComparison.Ordinal)
+                ? BobsAcl
+                : _random.Next(3) == 0 ? AnnasAcl : AclList.Open;
     }
 
     /// <summary>A client that resumes its watches from a position.</summary>

@@ -86,7 +86,7 @@ public class SessionlessQueryTests
 
     [Fact]
     [Trait("Tier", "Full")]
-    public void Watched_path_with_many_missing_ancestors_is_listed_quickly_by_the_ACL_of_the_nearest_one()
+    public void Watched_path_with_many_missing_ancestors_is_listed_quickly_unless_an_existing_one_is_protected()
     {
         var missing = string.Concat(Enumerable.Repeat("/a", 500_000));
         _client.Ask(OpCode.Create, Frames.Create("/h", acl: Frames.Acl(Permissions.Create, "world", "anyone")));
@@ -100,7 +100,7 @@ public class SessionlessQueryTests
         var work = ProcessorWork.Of(() =>
         {
             var client = Assert.Single(queries.ListClients(AnonymousCaller, [_client.SessionId], 9));
-            Assert.Equal(["/a/a/a/", "/h/open"], client.Paths.Select(p => p[..7]).Order(StringComparer.Ordinal));
+            Assert.Equal(["/a/a/a/"], client.Paths.Select(p => p[..7]).Order(StringComparer.Ordinal));
         });
 
         Assert.InRange(work, 0, 10_000);

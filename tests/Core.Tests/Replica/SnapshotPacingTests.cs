@@ -30,7 +30,7 @@ public class SnapshotPacingTests
     {
         _scheduler.Begin(0, _effects);
 
-        Assert.Equal("...ppppppppppppp.", Complete(_ => { }));
+        Assert.Equal("...pppppppppppppp.", Complete(_ => { }));
     }
 
     [Fact]
@@ -39,14 +39,14 @@ public class SnapshotPacingTests
         _scheduler.Begin(0, _effects);
 
         // The log may grow by 64 MiB during the snapshot. After 42 MiB, the snapshot may pause again only when the same share, 10.5 slices, is copied.
-        Assert.Equal("...ppp....pppppp.", Complete(slice => Log(slice == 6 ? 42 : 0)));
+        Assert.Equal("...ppp....ppppppp.", Complete(slice => Log(slice == 6 ? 42 : 0)));
     }
 
     [Fact]
     public void Request_ends_the_pauses_of_the_running_snapshot_only()
     {
         _scheduler.Begin(0, _effects);
-        Assert.Equal("...ppp...........", Complete(slice =>
+        Assert.Equal("...ppp............", Complete(slice =>
         {
             if (slice == 6)
             {
@@ -55,7 +55,7 @@ public class SnapshotPacingTests
         }));
 
         _scheduler.Begin(0, _effects);
-        Assert.Equal("...ppppppppppppp.", Complete(_ => { }));
+        Assert.Equal("...pppppppppppppp.", Complete(_ => { }));
     }
 
     [Fact]
@@ -64,7 +64,7 @@ public class SnapshotPacingTests
         Log(200);
         _scheduler.Begin(0, _effects);
 
-        Assert.Equal(".................", Complete(_ => { }));
+        Assert.Equal("..................", Complete(_ => { }));
     }
 
     [Fact]
@@ -75,7 +75,7 @@ public class SnapshotPacingTests
         _scheduler.CountApplied();
 
         // The snapshot must be complete within half of the interval of 3 transactions. After one transaction, it may pause only when two thirds are copied.
-        Assert.Equal("..........pppppp.", Complete(_ => { }));
+        Assert.Equal("..........ppppppp.", Complete(_ => { }));
     }
 
     [Fact]
@@ -86,7 +86,7 @@ public class SnapshotPacingTests
         Assert.True(_scheduler.IsDue(0));
 
         _scheduler.Begin(0, _effects);
-        Assert.Equal(".................", Complete(_ => { }, isAbandoned: true));
+        Assert.Equal("..................", Complete(_ => { }, isAbandoned: true));
         Assert.False(_scheduler.IsDue(0));
     }
 

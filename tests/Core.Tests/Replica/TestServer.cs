@@ -176,6 +176,21 @@ internal sealed class TestServer : ReplicaHarness
         Core = Build(Options ?? Ensemble.Options);
     }
 
+    /// <summary>Writes a snapshot to the disk, and keeps the whole log.</summary>
+    /// <param name="betweenSlices">Runs after each slice.</param>
+    public void SaveSnapshot(Action? betweenSlices = null)
+    {
+        Chunks.Clear();
+        Step(new ReplicaInput.BeginSnapshot());
+        for (var seen = 0; seen < Chunks.Count; seen++)
+        {
+            betweenSlices?.Invoke();
+            Step(new ReplicaInput.ContinueSnapshot());
+        }
+
+        _disk.Image.AddSnapshot(new SnapshotFile(Chunks[0].Zxid, [.. Chunks.Select(c => c.Data)]), keep: 1_000);
+    }
+
     /// <summary>Empties the disk of a server that is down.</summary>
     public void Empty(EmptyReason reason)
     {

@@ -85,7 +85,7 @@ public class TimeoutRenewalTests
 
         ensemble.Advance(300);
         ensemble.Release(ensemble[2], ensemble.Leader);
-        Assert.Equal("the leader refused the session: SessionExpired", again.CloseReason);
+        Assert.Equal("the session has expired", again.CloseReason);
         Assert.All(ensemble.Servers, s => Assert.Equal(0, s.State.Sessions.Count));
     }
 

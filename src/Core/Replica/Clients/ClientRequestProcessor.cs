@@ -71,7 +71,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         _opener = new SessionOpener(options, state, connections, new SessionIdGenerator(self, firstSession));
         _reads = new ReadProcessor(state, connections, features, options);
         _resumption = new WatchResumption(state, recentLog, connections, options.SkipAcl);
-        _history = new HistoryRequestHandler(state, connections, new HistoryAccessControl(state, options.SkipAcl));
+        _history = new HistoryRequestHandler(state, connections, options.SkipAcl);
     }
 
     /// <summary>The link to the leader; null without a leader.</summary>
@@ -257,7 +257,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     public void OnSessionAttached(ConnectionId connection, long sessionId, int timeout, bool renews)
     {
-        if (_opener.OnAttached(connection, sessionId, timeout, renews ? Leader : null) is { } client)
+        if (Leader is not null && _opener.OnAttached(connection, sessionId, timeout, Leader, renews) is { } client)
         {
             AwaitEarlierWrites(client);
             ProcessEarlyFrames(client);
@@ -697,7 +697,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         {
             if (client.Phase == ClientPhase.Establishing)
             {
-                _connections.Close(client, $"the leader refused the session: {outcome.Error}");
+                _opener.OnRefused(client, outcome.Error);
             }
             else if (client is { IsHeld: true, Phase: not ClientPhase.Closed })
             {
@@ -795,7 +795,8 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         {
             SendCachedReply(client, pending);
         }
-        else if (pending.Type != Barrier)
+        else if (pending.Type != Barrier
+            && (error != ErrorCode.SessionExpired || _opener.MayReportExpiry(client.SessionId)))
         {
             Reply(client, pending.Xid, error);
         }

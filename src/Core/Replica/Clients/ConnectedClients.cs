@@ -72,7 +72,7 @@ internal sealed class ConnectedClients : IWatchSink
     public TrafficSamplers Traffic { get; } = new();
 
     /// <inheritdoc cref="SessionTracker.Revoked"/>
-    public HashSet<long> Revoked { get; } = [];
+    public Dictionary<long, long> Revoked { get; } = [];
 
     /// <summary>Connections.</summary>
     public int Count => _clients.Count;
@@ -145,10 +145,14 @@ internal sealed class ConnectedClients : IWatchSink
     }
 
     /// <summary>See <see cref="ReplicaInput.RevokeSession"/>.</summary>
-    public void Revoke(long session, SessionTable existing)
+    public void Revoke(long session, SessionTable existing, long now)
     {
-        Revoked.Add(session);
-        Revoked.RemoveWhere(s => !existing.Contains(s));
+        Revoked.TryAdd(session, now);
+        foreach (var ended in Revoked.Keys.Where(s => !existing.Contains(s)))
+        {
+            Revoked.Remove(ended);
+        }
+
         if (FindSession(session) is { } client)
         {
             Close(client, "the administrator has ended the session", CloseCause.Routine);
@@ -518,7 +522,8 @@ internal sealed class ConnectedClients : IWatchSink
     }
 
     bool IWatchSink.MayRead(long watcher, AclList acl) =>
-        _skipAcl || acl.AllowsAnyone(Permissions.Read) || (Find(new ConnectionId(watcher)) is { } client && AclChecker.Allows(acl, Permissions.Read, client.Credentials));
+        Visibility.IsPublic(acl)
+        || new Visibility(Find(new ConnectionId(watcher))?.Credentials ?? Credentials.None, _skipAcl).MayRead(acl);
 
     void IWatchSink.Deliver(long watcher, WatchEventType type, ReadOnlySpan<byte> path, WatchEventPosition at)
     {

@@ -178,5 +178,6 @@ internal sealed class KeeperListReader(ReplicaState state, ConnectedClients conn
         return true;
     }
 
-    private bool MayRead(ConnectedClient client, AclList acl) => skipAcl || AclChecker.Allows(acl, Permissions.Read, client.Credentials);
+    private bool MayRead(ConnectedClient client, AclList acl) =>
+        new Visibility(client.Credentials, skipAcl).MayRead(acl);
 }

@@ -139,7 +139,8 @@ internal sealed class PagedNodeReader(ReplicaState state, bool skipAcl)
         return node < 0 ? ErrorCode.NoNode : MayRead(client, Store.AclOf(node)) ? ErrorCode.Ok : ErrorCode.NoAuth;
     }
 
-    private bool MayRead(ConnectedClient client, AclList acl) => skipAcl || AclChecker.Allows(acl, Permissions.Read, client.Credentials);
+    private bool MayRead(ConnectedClient client, AclList acl) =>
+        new Visibility(client.Credentials, skipAcl).MayRead(acl);
 
     /// <summary>Writes the zxid, whether more names follow, and a vector. The vector's length is filled in at the end.</summary>
     private struct Page

@@ -325,7 +325,7 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         }
     }
 
-    internal static void WriteMasked(AclList acl, JuteWriter writer)
+    private static void WriteMasked(AclList acl, JuteWriter writer)
     {
         writer.WriteInt(acl.Count);
         foreach (var entry in acl.Entries)
@@ -524,7 +524,8 @@ internal sealed class ReadProcessor(ReplicaState state, ConnectedClients connect
         return Allows(client, node.Acl, any) ? ErrorCode.Ok : ErrorCode.NoAuth;
     }
 
-    private bool Allows(ConnectedClient client, AclList acl, Permissions any) => options.SkipAcl || AclChecker.Allows(acl, any, client.Credentials);
+    private bool Allows(ConnectedClient client, AclList acl, Permissions any) =>
+        new Visibility(client.Credentials, options.SkipAcl).Allows(acl, any);
 
     private bool Watch(ConnectedClient client, ReadOnlySpan<byte> path, WatchKind kind) =>
         connections.Watches.Add(client.Id.Value, path, kind) != WatchAddResult.LimitReached;

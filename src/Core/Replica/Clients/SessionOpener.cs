@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Forwarding;
+using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
@@ -82,7 +83,16 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
         {
             // Expire the session: the changes were lost by a promotion or restore, so the client may believe that it
             // holds a lock which does not exist here.
-            Refuse(client, "the client has seen changes that this ensemble has lost: its session has expired");
+            const string Reason = "the client has seen changes that this ensemble has lost: its session has expired";
+            if (client.ReplyCacheSize > 0 || MayReportExpiry(request.SessionId))
+            {
+                Refuse(client, Reason);
+            }
+            else
+            {
+                connections.Close(client, Reason, CloseCause.Unavailable);
+            }
+
             return false;
         }
 
@@ -115,9 +125,11 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
     /// <param name="connection">The connection.</param>
     /// <param name="sessionId">The session.</param>
     /// <param name="timeout">Its timeout in ms; 0 when the session has expired.</param>
-    /// <param name="renewing">The leader, if it can log a renewal; else null.</param>
+    /// <param name="leader">The leader.</param>
+    /// <param name="renews">Whether it can log a renewal.</param>
     /// <returns>The client when its session is open now; else null.</returns>
-    public ConnectedClient? OnAttached(ConnectionId connection, long sessionId, int timeout, LeaderLink? renewing)
+    public ConnectedClient? OnAttached(
+        ConnectionId connection, long sessionId, int timeout, LeaderLink leader, bool renews)
     {
         if (connections.Find(connection) is not { Phase: ClientPhase.Establishing } client || client.SessionId != sessionId)
         {
@@ -126,7 +138,9 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
 
         if (timeout == 0)
         {
-            Refuse(client, "the session has expired", CloseCause.Unavailable);
+            // This server may lack the session's last nodes, or their deletion. The leader refuses a sync without a
+            // session as expired, and that outcome takes effect here when all earlier proposals are applied.
+            leader.Submit(client, new WriteRequest(0, 0, OpCode.Sync, client.Credentials, default));
             return null;
         }
 
@@ -138,17 +152,42 @@ internal sealed class SessionOpener(ReplicaOptions options, ReplicaState state, 
             return null;
         }
 
-        if (renewing is not null && (client.Timeout != timeout || !renewing.IsAlone))
+        if (renews && (client.Timeout != timeout || !leader.IsAlone))
         {
             // The renewal shows all servers that the session's other connections are abandoned (see ConnectionHold).
             // The log must have the new timeout before the client relies on it: the next leader uses the timeout in the log.
-            SubmitTimeout(client, renewing, WriteRequest.Renewal);
+            SubmitTimeout(client, leader, WriteRequest.Renewal);
             return null;
         }
 
         client.Timeout = timeout;
         Open(client);
         return client;
+    }
+
+    /// <summary>
+    /// Whether a client may learn that its session has expired. It then opens a new one, in which the lock recipes of
+    /// kazoo and Curator would take a remaining node for their own. Until then it is disconnected without an answer.
+    /// </summary>
+    public bool MayReportExpiry(long session) => state.Tree.EphemeralsOf(session).Count == 0;
+
+    /// <summary>Disconnects a client whose session the leader has refused to create or to attach.</summary>
+    public void OnRefused(ConnectedClient client, ErrorCode error)
+    {
+        // After a loss of history, the .NET client must stop at once. It never uses the nodes of an earlier session.
+        if (error == ErrorCode.SessionExpired
+            && (MayReportExpiry(client.SessionId) || ProgramTransactions.MayBeRolledBack(state, client.SessionId)))
+        {
+            Refuse(client, "the session has expired", CloseCause.Unavailable);
+        }
+        else if (error == ErrorCode.SessionExpired)
+        {
+            connections.Close(client, "the session is ending, and still has nodes", CloseCause.Unavailable);
+        }
+        else
+        {
+            connections.Close(client, $"the leader refused the session: {error}");
+        }
     }
 
     /// <summary>

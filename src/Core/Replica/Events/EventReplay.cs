@@ -1,7 +1,6 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
 using GrainKeeper.Core.Wire;
@@ -14,12 +13,14 @@ namespace GrainKeeper.Core.Replica.Events;
 /// Writes them one after another, up to a limit.
 /// </summary>
 /// <param name="after">Events up to this position are omitted.</param>
-/// <param name="acls">The ACLs that applied to the events; null when the client may read everything.</param>
-/// <param name="caller">The client's credentials.</param>
+/// <param name="state">The present state.</param>
+/// <param name="visibility">What the client may see.</param>
 /// <param name="maxEvents">The maximum number of events.</param>
 /// <param name="maxBytes">The number of bytes after which no more events are written.</param>
 /// <param name="output">Receives the events.</param>
-internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acls, Credentials caller, int maxEvents, int maxBytes, ByteBuffer output) : IWatchSink
+internal sealed class EventReplay(
+    WatchEventPosition after, ReplicaState state, Visibility visibility, int maxEvents, int maxBytes, ByteBuffer output)
+    : IWatchSink
 {
     private const long Watcher = 1;
     private readonly int _start = output.Length;
@@ -36,6 +37,9 @@ internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acl
     /// <summary>Whether an event did not fit. It is the next one after <see cref="Position"/>.</summary>
     public bool IsFull { get; private set; }
 
+    /// <summary>Whether an event was withheld that a live watch gets, because its name is protected.</summary>
+    public bool HasGap { get; private set; }
+
     /// <summary>Adds a watch.</summary>
     /// <returns>False when there are too many watches.</returns>
     public bool Watch(ReadOnlySpan<byte> path, WatchKind kind) => (_watches ??= new WatchManager(this)).Add(Watcher, path, kind) != WatchAddResult.LimitReached;
@@ -49,13 +53,16 @@ internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acl
             switch (operation.Type)
             {
                 case OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl:
-                    _watches?.Created(txn.Zxid, operation.Path, NextAcl(txn.Zxid), NodeStore.ParentPath(operation.Path), NextAcl(txn.Zxid));
+                    _ordinals.Skip(txn.Zxid, 2);
+                    _watches?.Created(
+                        txn.Zxid, operation.Path, AclList.Open, NodeStore.ParentPath(operation.Path), AclList.Open);
                     break;
                 case OpCode.Delete or OpCode.DeleteContainer:
                     Deleted(txn.Zxid, operation.Path);
                     break;
                 case OpCode.SetData or OpCode.Reconfig:
-                    _watches?.DataChanged(txn.Zxid, operation.Path, NextAcl(txn.Zxid));
+                    _ordinals.Next(txn.Zxid);
+                    _watches?.DataChanged(txn.Zxid, operation.Path, AclList.Open);
                     break;
                 case OpCode.CloseSession:
                     foreach (var path in operation.Paths)
@@ -78,11 +85,12 @@ internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acl
     /// <summary>Records that all events up to a position are written.</summary>
     public void AdvanceTo(WatchEventPosition position) => Position = position > Position ? position : Position;
 
-    public bool MayRead(long watcher, AclList acl) => acls is null || AclChecker.Allows(acl, Permissions.Read, caller);
+    /// <summary>The log has no ACLs. <see cref="Deliver"/> looks them up, only for the watched events.</summary>
+    public bool MayRead(long watcher, AclList acl) => true;
 
     public void Deliver(long watcher, WatchEventType type, ReadOnlySpan<byte> path, WatchEventPosition at)
     {
-        if (at <= _after || IsFull)
+        if (at <= _after || IsFull || !IsVisible(type, path, at))
         {
             return;
         }
@@ -113,12 +121,20 @@ internal sealed class EventReplay(WatchEventPosition after, EventAclHistory? acl
             return;
         }
 
-        _watches?.Deleted(zxid, path, NextAcl(zxid), NodeStore.ParentPath(path), NextAcl(zxid));
+        _ordinals = ahead;
+        _watches?.Deleted(zxid, path, AclList.Open, NodeStore.ParentPath(path), AclList.Open);
     }
 
-    private AclList NextAcl(Zxid zxid)
+    private bool IsVisible(WatchEventType type, ReadOnlySpan<byte> path, WatchEventPosition at)
     {
-        var at = _ordinals.Next(zxid);
-        return acls?.At(at) ?? AclList.ReadOnly;
+        var watched = path;
+        while (watched.Length > 1 && !_watches!.Contains(Watcher, watched, WatcherType.Any))
+        {
+            watched = NodeStore.ParentPath(watched);
+        }
+
+        var result = visibility.OfChange(state, path, at, watched.Length, type == WatchEventType.NodeDeleted);
+        HasGap |= result == ChangeVisibility.Unlisted;
+        return result == ChangeVisibility.Visible;
     }
 }

@@ -123,9 +123,11 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
         || (request.LatestZxid is > 0 and var latest && state.IsCutOff(new Zxid(latest)));
 
     /// <summary>Whether the request's position is not in this history, or its ACLs are no longer known. In the second case the client might get events that it must not see.</summary>
-    private bool IsUnknown(ConnectedClient client, in ResumeWatchesRequest request) => IsCutOff(request) || (!SeesAll(client) && PositionOf(request).LastCompleteZxid < state.EventAclHistory.Since);
+    private bool IsUnknown(ConnectedClient client, in ResumeWatchesRequest request) => IsCutOff(request)
+        || (VisibilityOf(client) is { SeesAll: false } visibility
+            && PositionOf(request).LastCompleteZxid < visibility.KnownSince(state));
 
-    private bool SeesAll(ConnectedClient client) => skipAcl || client.Credentials.IsSuper;
+    private Visibility VisibilityOf(ConnectedClient client) => new(client.Credentials, skipAcl);
 
     private void Answer(ConnectedClient client, int xid, in ResumeWatchesRequest request)
     {
@@ -139,12 +141,13 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
         writer.WriteInt(0);
         var replay = new EventReplay(
             request.Zxid < 0 ? WatchEventPosition.After(state.LastApplied) : PositionOf(request),
-            SeesAll(client) ? null : state.EventAclHistory,
-            client.Credentials,
+            state,
+            VisibilityOf(client),
             request.MostEvents,
             MaxEventBytes,
             output);
         var status = Replay(client, request, replay);
+        status = replay.HasGap ? ResumeWatchesStatus.Lost : status;
         if (status is not { } reported || (reported != ResumeWatchesStatus.More && !Set(client, request)))
         {
             output.TruncateTo(start + sizeof(int));
@@ -197,7 +200,7 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
                 }
             }
 
-            if (replay.IsFull)
+            if (replay is { IsFull: true, HasGap: false })
             {
                 (_kept, _keptFor) = (reading, client);
             }

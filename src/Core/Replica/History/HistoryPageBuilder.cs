@@ -36,6 +36,9 @@ public sealed class HistoryPageBuilder(HistoryQuery query, Zxid oldest)
     /// <summary>The changes, in order.</summary>
     public IReadOnlyList<LoggedChange> Changes => _changes;
 
+    /// <summary>The path that the query names.</summary>
+    internal ReadOnlyMemory<byte> Top => query.Path;
+
     /// <summary>Examines the next transaction. All of its changes are in the same page.</summary>
     public void Add(Txn txn)
     {

@@ -2,16 +2,15 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.History;
 
 /// <summary>
-/// Answers requests for the history of nodes, page by page, from the server's own log. The host reads and searches the log, for two clients at a time. This
-/// class decides which changes a client may see, by the ACLs at the time of each change, as far back as these ACLs are known.
+/// Answers requests for the history of nodes, page by page, from the server's own log. The host reads and searches the
+/// log, for two clients at a time. <see cref="Visibility"/> selects the changes.
 /// </summary>
-internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients connections, HistoryAccessControl guard)
+internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients connections, bool skipAcl)
 {
     private const int MaxConcurrentReads = 2;
     private const int MaxChanges = 10_000;
@@ -40,7 +39,7 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
             {
                 var reader = new JuteReader(pending.Body.Span);
                 var request = HistoryRequest.Read(ref reader);
-                if (guard.CanReadHistory(request.Path, client.Credentials))
+                if (!new Visibility(client.Credentials, skipAcl).IsRefused(state.Tree, request.Path))
                 {
                     RequestHistory(client, request);
                     return false;
@@ -103,23 +102,22 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
 
     private void Answer(ConnectedClient client, int xid, HistoryPageBuilder page)
     {
-        var seesAll = guard.SeesAll(client.Credentials);
-        var (since, changes) = guard.Filter(page, client.Credentials);
+        var visibility = new Visibility(client.Credentials, skipAcl);
+        var (since, visible) = visibility.Filter(state, page);
         var output = connections.BeginFrame(client, out var start);
         var writer = new JuteWriter(output);
         new ReplyHeader(xid, state.LastApplied.Value, ErrorCode.Ok).Write(writer);
         writer.WriteLong(since.Value);
         writer.WriteLong(page.Position.Value);
         writer.WriteLong(state.LastApplied.Value);
-        var visible = changes.ToList();
         writer.WriteInt(visible.Count);
         foreach (var change in visible)
         {
-            Write(writer, change, seesAll);
+            Write(writer, change);
         }
 
         // These fields come last, where clients of earlier versions ignore them.
-        writer.WriteBool(seesAll);
+        writer.WriteBool(visibility.SeesAll);
         foreach (var change in visible)
         {
             writer.WriteInt(change.ParentSequence);
@@ -129,7 +127,7 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
         ConnectedClients.EndFrame(output, start);
     }
 
-    private static void Write(JuteWriter writer, LoggedChange change, bool seesAll)
+    private static void Write(JuteWriter writer, LoggedChange change)
     {
         writer.WriteLong(change.Zxid.Value);
         writer.WriteLong(change.Time);
@@ -142,41 +140,14 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
         {
             writer.WriteInt(0);
         }
-        else if (seesAll)
-        {
-            AclJuteConverter.Write(writer, change.Acl);
-        }
         else
         {
-            ReadProcessor.WriteMasked(change.Acl, writer);
+            AclJuteConverter.Write(writer, change.Acl);
         }
 
         writer.WriteInt((int)change.Kind);
         writer.WriteLong(change.TimeToLive);
     }
-}
-
-/// <summary>Decides which past changes a user may see, by the ACLs at the time of each change, as far back as these ACLs are known.</summary>
-internal sealed class HistoryAccessControl(ReplicaState state, bool skipAcl)
-{
-    /// <summary>Whether a user may see everything.</summary>
-    public bool SeesAll(Credentials caller) => skipAcl || caller.IsSuper;
-
-    /// <summary>Whether a user may read a node's history.</summary>
-    public bool CanReadHistory(ReadOnlySpan<byte> path, Credentials caller) => !state.Tree.TryFind(path, out var node) || MayRead(node.Acl, caller);
-
-    /// <summary>The changes of a page that a user may see, and the transaction after which the list of these changes is complete.</summary>
-    public (Zxid Since, IEnumerable<LoggedChange> Changes) Filter(HistoryPageBuilder page, Credentials caller)
-    {
-        var seesAll = SeesAll(caller);
-        var since = seesAll || state.EventAclHistory.Since < page.Oldest ? page.Oldest : state.EventAclHistory.Since;
-        return (since, page.Changes.Where(c => c.Zxid > since && (seesAll || MayRead(c.Type == OpCode.SetAcl ? c.Acl! : state.EventAclHistory.At(c.At), caller))));
-    }
-
-    /// <summary>A change as a user may see it: only a user that may see everything gets password hashes.</summary>
-    public LoggedChange WithoutHashes(LoggedChange change, Credentials caller) => change.Acl is null || SeesAll(caller) ? change : change with { Acl = new AclList(change.Acl.Select(AclChecker.WithoutHash)) };
-
-    private bool MayRead(AclList acl, Credentials caller) => skipAcl || AclChecker.Allows(acl, Permissions.Read, caller);
 }
 
 /// <summary>A client's pending request for history. It has no page until the host has searched the log.</summary>

@@ -34,7 +34,7 @@ public sealed class ReplicaInspector
 
     /// <summary>Returns Ok if the caller may read a node, and otherwise NoNode or NoAuth.</summary>
     public ErrorCode Check(byte[] path) => !_state.Tree.TryFind(path, out var node) ? ErrorCode.NoNode
-        : AclChecker.Allows(node.Acl, Permissions.Read, _caller) ? ErrorCode.Ok : ErrorCode.NoAuth;
+        : new Visibility(_caller).MayRead(node.Acl) ? ErrorCode.Ok : ErrorCode.NoAuth;
 
     /// <summary>Finds the largest subtrees of a node, by memory or by nodes.</summary>
     public UsageScan ScanUsage(byte[] path, int limit, bool byNodes) => new(_state.Tree, _caller, path, limit, byNodes);
@@ -90,7 +90,7 @@ public sealed class SessionScan : TreeScan
     {
         var client = _connections.FindSession(session);
         var ephemerals = _state.Tree.EphemeralsOf(session);
-        var details = new SessionDetails(session, timeout, ephemerals.Count, _connections.Revoked.Contains(session))
+        var details = new SessionDetails(session, timeout, ephemerals.Count, _connections.Revoked.ContainsKey(session))
         {
             Client = client?.Description,
             Waiting = client?.Pipeline.Count,
@@ -122,7 +122,7 @@ public sealed class SessionScan : TreeScan
     private void Add(List<string> paths, ReadOnlySpan<byte> path)
     {
         Spend(CostOfNode);
-        if (paths.Count < _maxPaths && VisibleLength(Store, path, Caller) == path.Length)
+        if (paths.Count < _maxPaths && Visibility.VisibleLength(_state, path) == path.Length)
         {
             paths.Add(TextOf(path));
         }

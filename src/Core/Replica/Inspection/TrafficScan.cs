@@ -1,6 +1,5 @@
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Sessions;
 
 namespace GrainKeeper.Core.Replica.Inspection;
 
@@ -8,12 +7,12 @@ namespace GrainKeeper.Core.Replica.Inspection;
 public sealed class TrafficScan : TreeScan
 {
     private readonly TrafficSamplers _samplers;
-    private readonly SessionTable _sessions;
+    private readonly ReplicaState _state;
     private readonly long _now;
     private readonly List<TrafficRow> _rows = [];
 
     internal TrafficScan(ReplicaState state, Credentials caller, TrafficSamplers samplers, long now)
-        : base(state.Tree, caller) => (_sessions, _samplers, _now) = (state.Sessions, samplers, now);
+        : base(state.Tree, caller) => (_state, _samplers, _now) = (state, samplers, now);
 
     /// <summary>Returns the busiest clients and paths.</summary>
     public TrafficReport GetResult(TrafficOrder order, int limit)
@@ -46,7 +45,7 @@ public sealed class TrafficScan : TreeScan
                         sampler == _samplers.Events ? share * count : 0,
                         path is [] ? null : VisiblePart(path),
                         client,
-                        _sessions.Contains(client.Session) ? 0 : 1));
+                        _state.Sessions.Contains(client.Session) ? 0 : 1));
                     if (Spend(4 * CostOfNode))
                     {
                         yield return Pause;
@@ -68,7 +67,7 @@ public sealed class TrafficScan : TreeScan
     private string VisiblePart(ReadOnlySpan<byte> path)
     {
         var known = path.Length < TrafficSampler.MaxPath ? path : path[..path.LastIndexOf((byte)'/')];
-        var visible = known[..VisibleLength(Store, known, Caller)];
+        var visible = known[..Visibility.VisibleLength(_state, known)];
         return visible.Length == path.Length ? TextOf(path) : TextOf(visible).TrimEnd('/') + "/*";
     }
 }

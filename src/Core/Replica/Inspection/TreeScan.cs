@@ -25,11 +25,12 @@ public abstract class TreeScan
     private IEnumerator<int>? _steps;
     private int _cost;
 
-    private protected TreeScan(DataTree tree, Credentials caller) => (Store, Caller) = (tree.Store, caller);
+    private protected TreeScan(DataTree tree, Credentials caller) =>
+        (Store, Visibility) = (tree.Store, new Visibility(caller));
 
     private protected NodeStore Store { get; }
 
-    private protected Credentials Caller { get; }
+    private protected Visibility Visibility { get; }
 
     /// <summary>Performs a step. Call it between the steps of the replica.</summary>
     /// <returns>False when the scan is complete. Then any thread may read its result.</returns>
@@ -44,19 +45,6 @@ public abstract class TreeScan
         ClientName.Printable(Encoding.UTF8.GetString(bytes[..Math.Min(bytes.Length, 4 * maxLength)]), maxLength)
         ?? string.Empty;
 
-    /// <summary>Returns the length of the start of a path that a caller could find by listing nodes.</summary>
-    internal static int VisibleLength(NodeStore store, ReadOnlySpan<byte> path, Credentials caller)
-    {
-        var end = caller.IsSuper ? path.Length : Math.Min(1, path.Length);
-        while (end < path.Length && store.Find(path[..end]) is >= 0 and var node
-            && AclChecker.Allows(store.AclOf(node), Permissions.Read, caller))
-        {
-            end = path[(end + 1)..].IndexOf((byte)'/') is >= 0 and var slash ? end + 1 + slash : path.Length;
-        }
-
-        return end;
-    }
-
     /// <summary>Runs the query, and yields <see cref="Pause"/> at the end of each step.</summary>
     private protected abstract IEnumerable<int> Run();
 
@@ -66,7 +54,7 @@ public abstract class TreeScan
     private protected bool MayRead(int node)
     {
         Spend(Store.AclOf(node).Count);
-        return AclChecker.Allows(Store.AclOf(node), Permissions.Read, Caller);
+        return Visibility.MayRead(Store.AclOf(node));
     }
 
     /// <summary>Returns the children of a node, in no order. A child that exists throughout is returned once.</summary>

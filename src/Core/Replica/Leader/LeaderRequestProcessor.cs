@@ -189,7 +189,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     public void DeleteExpiredNodes() => _collector.Collect(_proposals.Now);
 
     /// <summary>Refuses the sessions in a set, which may change: see <see cref="SessionTracker.Revoked"/>.</summary>
-    public void RefuseSessions(HashSet<long> revoked) => _sessions.Revoked = revoked;
+    public void RefuseSessions(Dictionary<long, long> revoked) => _sessions.Revoked = revoked;
 
     /// <summary>Ends a session even if its client is active.</summary>
     public void ExpireSession(long session) => _expiry.End(session);
@@ -277,6 +277,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     public void Attach(ServerId origin, long connection, long sessionId)
     {
         _revalidations += origin == _peer.Self ? 0 : 1;
+        _sessions.HastenRevoked(sessionId, _proposals.Now.Monotonic);
         var timeout = 0;
         if (!ProgramTransactions.MayBeRolledBack(_state, sessionId)
             && _sessions.TryAttach(sessionId, origin, _proposals.Now.Monotonic, out timeout)

@@ -21,14 +21,12 @@ public sealed class ReplicaQueries
 
     private readonly ReplicaState _state;
     private readonly ConnectedClients _connections;
-    private readonly HistoryAccessControl _history;
     private readonly bool _skipAcl;
 
     internal ReplicaQueries(ReplicaState state, ConnectedClients connections, bool skipAcl)
     {
         _state = state;
         _connections = connections;
-        _history = new HistoryAccessControl(state, skipAcl);
         _skipAcl = skipAcl;
     }
 
@@ -195,15 +193,16 @@ public sealed class ReplicaQueries
     /// <summary>Begins to read a node's history: returns whether the user may read it, and the last transaction that is applied.</summary>
     /// <param name="path">The node.</param>
     /// <param name="who">The user.</param>
-    public HistoryReport BeginHistory(ReadOnlyMemory<byte> path, Credentials who) => new(_history.CanReadHistory(path.Span, who), default, default, _state.LastApplied, []);
+    public HistoryReport BeginHistory(ReadOnlyMemory<byte> path, Credentials who) =>
+        new(!new Visibility(who, _skipAcl).IsRefused(_state.Tree, path.Span), default, default, _state.LastApplied, []);
 
     /// <summary>Selects the changes that a user may see from those found in the log.</summary>
     /// <param name="page">The changes found in the log.</param>
     /// <param name="who">The user.</param>
     public HistoryReport FilterHistory(HistoryPageBuilder page, Credentials who)
     {
-        var (since, changes) = _history.Filter(page, who);
-        return new HistoryReport(true, since, page.Position, _state.LastApplied, [.. changes.Select(c => _history.WithoutHashes(c, who))]);
+        var (since, changes) = new Visibility(who, _skipAcl).Filter(_state, page);
+        return new HistoryReport(true, since, page.Position, _state.LastApplied, changes);
     }
 
     private (List<ChildReport> Children, bool More) ChildrenOf(ReadOnlySpan<byte> path, NodeQuery query)
@@ -270,9 +269,11 @@ public sealed class ReplicaQueries
         return new SessionReport(session, timeout, nodes.Count, paths);
     }
 
-    private bool IsVisible(ReadOnlySpan<byte> path, Credentials caller) => _skipAcl || PathVisibility.IsVisible(_state.Tree, path, caller);
+    private bool IsVisible(ReadOnlySpan<byte> path, Credentials caller) =>
+        new Visibility(caller, _skipAcl).MaySeeName(_state, path);
 
-    private bool Allows(AclList acl, Permissions any, Credentials caller) => _skipAcl || AclChecker.Allows(acl, any, caller);
+    private bool Allows(AclList acl, Permissions any, Credentials caller) =>
+        new Visibility(caller, _skipAcl).Allows(acl, any);
 }
 
 /// <summary>A child of a node.</summary>
@@ -348,35 +349,6 @@ public sealed record NodeReport(Zxid AppliedTo)
 /// <param name="Watches">The number of paths that it watches.</param>
 /// <param name="Paths">The first of the watched paths that the ACLs allow the user to see.</param>
 public sealed record ClientReport(long Session, string Address, int Waiting, int Watches, IReadOnlyList<string> Paths);
-
-/// <summary>Decides whether a user may see a path's name. That requires read permission on the parent, or on the nearest ancestor that exists.</summary>
-internal static class PathVisibility
-{
-    public static bool IsVisible(DataTree tree, ReadOnlySpan<byte> path, Credentials caller)
-    {
-        if (path.Length <= 1)
-        {
-            return true;
-        }
-
-        var parent = NodeStore.ParentPath(path);
-        if (tree.TryFind(parent, out var above))
-        {
-            return AclChecker.Allows(above.Acl, Permissions.Read, caller);
-        }
-
-        // Searches from the root, because a watched path may have any number of missing ancestors.
-        AclList? nearest = null;
-        for (var end = 1; end < parent.Length && tree.TryFind(parent[..end], out above); end = EndOfNextName(parent, end))
-        {
-            nearest = above.Acl;
-        }
-
-        return nearest is null || AclChecker.Allows(nearest, Permissions.Read, caller);
-    }
-
-    private static int EndOfNextName(ReadOnlySpan<byte> path, int end) => path[(end + 1)..].IndexOf((byte)'/') is >= 0 and var slash ? end + 1 + slash : path.Length;
-}
 
 /// <summary>Sessions of the ensemble, by id.</summary>
 /// <param name="Total">The number of all sessions.</param>

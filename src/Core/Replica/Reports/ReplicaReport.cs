@@ -114,4 +114,7 @@ public enum ReplicaReportParts
 
     /// <summary>The hashes of the tree after recent transactions.</summary>
     Digests = 64,
+
+    /// <summary>For the administrator: also ephemeral and watched paths that not everyone may list.</summary>
+    ProtectedPaths = 128,
 }

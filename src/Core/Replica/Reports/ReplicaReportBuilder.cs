@@ -9,17 +9,18 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Reports;
 
 /// <summary>Builds lists for administrators. Their length is limited, because clients wait while they are built.</summary>
-internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, ConnectedClients connections)
+internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, ConnectedClients connections, bool skipAcl)
 {
     public ReplicaReport Build(ReplicaReportParts parts, int limit, LeaderReport? leader, IReadOnlyList<Txn> logged)
     {
         var entryLimit = new EntryLimit(limit);
+        var visibility = new Visibility(Credentials.None, skipAcl || parts.HasFlag(ReplicaReportParts.ProtectedPaths));
         return new ReplicaReport
         {
             Sessions = parts.HasFlag(ReplicaReportParts.Sessions) ? Sessions(entryLimit) : [],
-            Ephemerals = parts.HasFlag(ReplicaReportParts.Ephemerals) ? Ephemerals(entryLimit) : [],
+            Ephemerals = parts.HasFlag(ReplicaReportParts.Ephemerals) ? Ephemerals(entryLimit, visibility) : [],
             SessionsWithEphemerals = state.Tree.Store.AutoDeleted.Sessions.Count,
-            Watches = parts.HasFlag(ReplicaReportParts.Watches) ? Watches(entryLimit) : [],
+            Watches = parts.HasFlag(ReplicaReportParts.Watches) ? Watches(entryLimit, visibility) : [],
             Watchers = connections.Watches.WatcherCount,
             WatchedPaths = connections.Watches.PathCount,
             TotalWatches = connections.Watches.Count,
@@ -62,7 +63,7 @@ internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, Conn
         return [.. all.TakeWhile(_ => entryLimit.Take())];
     }
 
-    private List<KeyValuePair<long, IReadOnlyList<string>>> Ephemerals(EntryLimit entryLimit)
+    private List<KeyValuePair<long, IReadOnlyList<string>>> Ephemerals(EntryLimit entryLimit, Visibility visibility)
     {
         var list = new List<KeyValuePair<long, IReadOnlyList<string>>>();
         foreach (var session in state.Tree.SessionsWithEphemerals)
@@ -75,10 +76,13 @@ internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, Conn
                     break;
                 }
 
-                paths.Add(Encoding.UTF8.GetString(node.Path));
+                if (visibility.MaySeeName(state, node.Path))
+                {
+                    paths.Add(Encoding.UTF8.GetString(node.Path));
+                }
             }
 
-            if (paths.Count == 0)
+            if (paths.Count == 0 && entryLimit.IsCut)
             {
                 break;
             }
@@ -90,7 +94,7 @@ internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, Conn
         return list;
     }
 
-    private List<KeyValuePair<long, IReadOnlyList<string>>> Watches(EntryLimit entryLimit)
+    private List<KeyValuePair<long, IReadOnlyList<string>>> Watches(EntryLimit entryLimit, Visibility visibility)
     {
         var list = new List<KeyValuePair<long, IReadOnlyList<string>>>();
         foreach (var client in connections.OpenBySession())
@@ -103,12 +107,12 @@ internal sealed class ReplicaReportBuilder(string tree, ReplicaState state, Conn
             var paths = new List<string>();
             connections.Watches.Visit(client.Id.Value, (path, _) =>
             {
-                if (entryLimit.Take())
+                if (entryLimit.Take() && visibility.MaySeeName(state, path))
                 {
                     paths.Add(Encoding.UTF8.GetString(path));
                 }
             });
-            if (paths.Count == 0)
+            if (paths.Count == 0 && entryLimit.IsCut)
             {
                 break;
             }

@@ -64,8 +64,8 @@ public sealed class ReplicaState
     /// <summary>The records of atomic commit.</summary>
     public TransactionRecordTable TransactionRecordTable { get; private set; } = new();
 
-    /// <summary>The ACLs that applied to the events of the last transactions.</summary>
-    internal EventAclHistory EventAclHistory { get; private set; } = new(Zxid.Zero);
+    /// <summary>The former ACLs of paths.</summary>
+    internal AclHistory AclHistory { get; private set; } = new(Zxid.Zero);
 
     /// <summary>The last reconfiguration in the state, or null when there never was one. After a start it may not be committed yet.</summary>
     public Membership? LatestMembership { get; private set; }
@@ -136,9 +136,14 @@ public sealed class ReplicaState
     internal bool IsFuzzyAt(Zxid logged) => !IsReleased && logged < Tree.FuzzyUntil;
 
     /// <summary>Begins a fuzzy copy of the state. It is read in slices between transactions. A transaction that is applied during the copy may or may not be included.</summary>
-    public IStateReader OpenState() => new ReplicaStateReader(
+    public IStateReader OpenState() => Open(acls: null);
+
+    /// <summary>Begins a copy for this server's disk. It also has the former ACLs, which its older log needs.</summary>
+    internal IStateReader OpenSnapshot() => Open(IsWitness ? null : AclHistory);
+
+    private ReplicaStateReader Open(AclHistory? acls) => new(
         Tree.OpenState(), Sessions.ToCopy(), TransactionRecordTable.Snapshot(), CommittedMembership,
-        LatestMembership, Standby, PairSessionKey, new ReplyCacheSerializer(ReplyCache));
+        LatestMembership, Standby, PairSessionKey, new ReplyCacheSerializer(ReplyCache), acls);
 
     /// <summary>Copies what a witness keeps of this state.</summary>
     public IStateReader OpenWitnessState()
@@ -158,7 +163,7 @@ public sealed class ReplicaState
     public IStateWriter BeginRestore() => new ReplicaStateWriter(this);
 
     /// <summary>Creates the state of an imported tree, which has no sessions.</summary>
-    public static ReplicaState Of(DataTree tree) => new() { Tree = tree, EventAclHistory = EventAclHistory.Of(tree) };
+    public static ReplicaState Of(DataTree tree) => new() { Tree = tree, AclHistory = AclHistory.Of(tree) };
 
     /// <summary>The number of times that the whole content was replaced.</summary>
     internal int Restores { get; private set; }
@@ -205,7 +210,7 @@ public sealed class ReplicaState
             reply.Begin(header.Type, header.Type);
         }
 
-        Tree.Apply(zxid, change, EventAclHistory.Before(listener));
+        Tree.Apply(zxid, change, AclHistory.Before(listener));
         TransactionRecordTable.Pass(header.Time);
         SetMembership(zxid, kind, payload);
 
@@ -310,11 +315,13 @@ public sealed class ReplicaState
             Tree.BeginHashing();
         }
 
-        (EventAclHistory, IsReleased) = (EventAclHistory.Of(Tree), true);
+        (AclHistory, IsReleased) = (AclHistory.Of(Tree), true);
     }
 
     /// <summary>Replaces the content by a restored state.</summary>
-    internal void Replace(DataTree tree, SessionTable sessions, ReplyCache results, TransactionRecordTable roles, Membership? settled, Membership? latest, (StandbyRecord? Record, ReadOnlyMemory<byte> SessionKey) standby)
+    internal void Replace(
+        DataTree tree, SessionTable sessions, ReplyCache results, TransactionRecordTable roles, Membership? settled,
+        Membership? latest, (StandbyRecord? Record, ReadOnlyMemory<byte> SessionKey) standby, AclHistory? acls)
     {
         (Standby, PairSessionKey) = standby;
         ReplyCache = results;
@@ -328,7 +335,7 @@ public sealed class ReplicaState
             tree.BeginHashing();
         }
 
-        EventAclHistory = EventAclHistory.Of(tree);
+        AclHistory = AclHistory.Of(tree, acls);
         Sessions = sessions;
         IsReleased = false;
         (EpochEnds, _lastTime) = ([], 0);

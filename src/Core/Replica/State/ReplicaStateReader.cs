@@ -1,5 +1,6 @@
 using System.Buffers;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Standby;
@@ -16,7 +17,7 @@ namespace GrainKeeper.Core.Replica.State;
 internal sealed class ReplicaStateReader(
     TreeStateReader tree, KeyValuePair<long, int>[] sessions, IEnumerable<TransactionRecordSet> roles,
     Membership? settled, Membership? latest, StandbyRecord? standby, ReadOnlyMemory<byte> pairSessionKey,
-    ReplyCacheSerializer results) : IStateReader
+    ReplyCacheSerializer results, AclHistory? acls) : IStateReader
 {
     /// <summary>The first byte of a slice of sessions.</summary>
     public const byte Section = (byte)'S';
@@ -29,6 +30,11 @@ internal sealed class ReplicaStateReader(
 
     private const int BytesOfSession = 11;
     private readonly TransactionRecordSerializer _roles = new(roles);
+    private readonly ArrayBufferWriter<byte> _aclBytes = new();
+    private long _nextAcl;
+    private long _endOfAcls;
+    private bool _replicatedDone;
+    private bool _aclsDone;
     private int _next;
     private bool _sessionsDone;
     private bool _treeDone;
@@ -37,7 +43,35 @@ internal sealed class ReplicaStateReader(
 
     public Zxid Zxid => tree.Zxid;
 
+    /// <summary>
+    /// The start of a slice of former ACLs. Earlier versions refuse unknown slices, so it has the form of a slice
+    /// without reconfigurations, whose last field they ignore. The real reconfigurations are repeated afterwards.
+    /// </summary>
+    public static ReadOnlySpan<byte> FormerAcls => [MembershipSection, 0, 1, (byte)'H', 0];
+
     public bool ReadNext(IBufferWriter<byte> output, int targetBytes)
+    {
+        if (!_replicatedDone)
+        {
+            _replicatedDone = !ReadReplicated(output, targetBytes);
+            return !_replicatedDone || acls is not null;
+        }
+
+        if (_aclsDone)
+        {
+            WriteMembership(output, settled, latest);
+            return false;
+        }
+
+        _aclBytes.ResetWrittenCount();
+        _nextAcl = acls!.Write(new CompactWriter(_aclBytes), _nextAcl, _endOfAcls, targetBytes);
+        output.Write(FormerAcls);
+        new CompactWriter(output).Bytes(_aclBytes.WrittenSpan);
+        _aclsDone = _nextAcl >= _endOfAcls;
+        return !_aclsDone || latest is not null;
+    }
+
+    private bool ReadReplicated(IBufferWriter<byte> output, int targetBytes)
     {
         if (!_membershipDone)
         {
@@ -67,6 +101,7 @@ internal sealed class ReplicaStateReader(
                 if (_treeDone)
                 {
                     results.Begin();
+                    _endOfAcls = acls?.End ?? 0;
                 }
 
                 return !_treeDone || !results.IsDone;

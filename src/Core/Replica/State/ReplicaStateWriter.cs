@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Standby;
@@ -15,6 +16,7 @@ internal sealed class ReplicaStateWriter(ReplicaState target) : IStateWriter
     private readonly SessionTable _sessions = new();
     private readonly TransactionRecordTable _roles = new();
     private readonly ReplyCache _results = new();
+    private AclHistory? _acls;
     private Membership? _settled;
     private Membership? _latest;
     private (StandbyRecord? Record, ReadOnlyMemory<byte> SessionKey) _standby;
@@ -42,6 +44,11 @@ internal sealed class ReplicaStateWriter(ReplicaState target) : IStateWriter
             case ReplyCacheSerializer.Section:
                 ReplyCacheSerializer.Read(slice, _results);
                 break;
+            case ReplicaStateReader.MembershipSection when slice.StartsWith(ReplicaStateReader.FormerAcls):
+                var reader = new CompactReader(slice[ReplicaStateReader.FormerAcls.Length..]);
+                (_acls ??= new AclHistory(Zxid.Zero)).Read(reader.Bytes("former ACLs"));
+                reader.ExpectEnd("a slice of former ACLs");
+                break;
             case ReplicaStateReader.MembershipSection:
                 WriteMembership(slice[1..]);
                 break;
@@ -64,7 +71,8 @@ internal sealed class ReplicaStateWriter(ReplicaState target) : IStateWriter
         return null;
     }
 
-    public void Complete(Zxid zxid) => target.Replace(_tree.Complete(zxid), _sessions, _results, _roles, _settled, _latest, _standby);
+    public void Complete(Zxid zxid) =>
+        target.Replace(_tree.Complete(zxid), _sessions, _results, _roles, _settled, _latest, _standby, _acls);
 
     private void WriteMembership(ReadOnlySpan<byte> slice)
     {

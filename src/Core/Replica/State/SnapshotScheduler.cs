@@ -95,7 +95,7 @@ internal sealed class SnapshotScheduler(ReplicaState state, int? every, int slic
             // complete one.
             _isUrgent = isUrgent || _isRepeated || (state.ReplayCost > 1.5 * MaxReplayCost && every is null);
             (_copiedBytes, _isRepeated, _restores) = (0, false, state.Restores);
-            _reader = state.OpenState();
+            _reader = state.OpenSnapshot();
             _slice = RetryingAllocator.Allocate(() => new ArrayBufferWriter<byte>(sliceBytes + (sliceBytes / 16)));
             state.SnapshotBegun();
             _applied = 0;

@@ -23,6 +23,9 @@ public class LockedNodeMaintenanceTests
         Assert.Equal("mine", other.Get("/e").Data);
         Assert.Equal("mine", other.Get("/f").Data);
         other.Create("/free");
+        var returning = new TestClient(_ensemble[1]).Connect(session: leaving.SessionId, password: leaving.Password);
+        Assert.Empty(returning.ConnectResponse);
+        Assert.NotNull(returning.CloseReason);
 
         // The next leader finds the session, gives it its whole timeout again, and waits as well.
         _ensemble.Kill(Leader);
