@@ -17,19 +17,19 @@ public sealed class VersionTests : IDisposable
     [Fact]
     public void Version_is_derived_from_git_tags_and_kept_in_archives()
     {
-        Assert.Equal("0.4.1-dev", Run("sh", "packaging/version"));
+        Assert.Equal("0.6.0-dev", Run("sh", "packaging/version"));
         Run("git", "init", "-q");
         Run("git", "add", "-A");
-        Assert.Equal("0.4.1-dev.1", Commit());
+        Assert.Equal("0.6.0-dev.1", Commit());
 
         // Release candidates are ordered numerically and precede their release. Other tags are ignored.
         string[] tags = ["v1.2.3-rc.9", "v1.2.3-rc.10", "v1.2", "vnext"];
         Assert.Equal("1.2.3-rc.10 1.2.3-rc.10", Tag(tags));
         Assert.Equal("1.2.3-rc.10.dev.1", Commit());
         Assert.Equal("1.2.3 1.2.3", Tag("v1.2.3-rc.11", "v1.2.3"));
-        Assert.Equal("1.2.4-dev.1", Commit());
-        Assert.Equal("1.2.4-dev.2", Commit());
-        Assert.Equal("1.2.4-dev.2 1.2.4-dev.2", Tag());
+        Assert.Equal("1.3.0-dev.1", Commit());
+        Assert.Equal("1.3.0-dev.2", Commit());
+        Assert.Equal("1.3.0-dev.2 1.3.0-dev.2", Tag());
     }
 
     [Fact]
@@ -44,12 +44,12 @@ public sealed class VersionTests : IDisposable
         Commit();
         var release = Run("git", "rev-parse", "HEAD");
         Run("sed", "-i", $"s/^released_commit=.*/released_commit={release}/", "packaging/version");
-        Assert.Equal("0.4.0", Run("sh", "packaging/version"));
+        Assert.Equal("0.5.0", Run("sh", "packaging/version"));
 
-        Assert.Equal("0.4.1-dev.1", Commit());
-        Assert.Equal("0.4.1-dev.1 0.4.1-dev", Tag());
+        Assert.Equal("0.6.0-dev.1", Commit());
+        Assert.Equal("0.6.0-dev.1 0.6.0-dev", Tag());
         Run("git", "tag", "-d", "v0.2.0");
-        Assert.Equal("0.4.1-dev.1 0.4.1-dev", Tag());
+        Assert.Equal("0.6.0-dev.1 0.6.0-dev", Tag());
     }
 
     public void Dispose() => Directory.Delete(_clone, recursive: true);
