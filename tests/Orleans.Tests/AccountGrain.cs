@@ -3,6 +3,8 @@ using Orleans.Storage;
 namespace GrainKeeper.Orleans.Tests;
 
 /// <summary>See <see cref="IAccountGrain"/>.</summary>
+/// <remarks>The default placement follows the load, and on a busy machine may choose only one silo.</remarks>
+[global::Orleans.Placement.RandomPlacement]
 public sealed class AccountGrain([PersistentState("account")] IPersistentState<Account> account, ILocalSiloDetails silo) : Grain, IAccountGrain, IRemindable
 {
     private long _token;

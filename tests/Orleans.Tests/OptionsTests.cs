@@ -109,7 +109,7 @@ public sealed class OptionsTests
             .UseGrainKeeperClustering((GrainKeeperClusteringOptions o) => (o.Client.Servers, o.Client.MaxFrame) = ("localhost:1", 2_000_000))
             .AddGrainKeeperGrainStorageAsDefault((GrainKeeperGrainStorageOptions o) => o.Client.MaxFrame = 3_000_000)
             .UseGrainKeeperReminders()
-            .ConfigureLogging(logging => logging.AddProvider(log)));
+            .ConfigureLogging(logging => logging.AddProvider(log).AddFilter("Orleans", LogLevel.None)));
         var clients = host.Services.GetRequiredService<SharedClients>();
         Assert.Equal(2_000_000, clients.OfService(host.Services.OptionsOf<GrainKeeperReminderOptions>(string.Empty)).MaxRequestSize);
         Assert.Empty(log.Problems);

@@ -108,7 +108,7 @@ public sealed class ConfigurationKeyTests
             tickTime=2000
             initLimit=10
             syncLimit=5
-            dataDir=/var/lib/zookeeper
+            dataDir=/nonexistent/zookeeper
             clientPort=2181
             autopurge.snapRetainCount=3
             server.1=zoo1:2888:3888

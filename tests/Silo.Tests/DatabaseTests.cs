@@ -45,7 +45,7 @@ public sealed class DatabaseTests
         string[] settings = ["transactions.postgres.orders.file=" + path, "secret=0123456789abcdef", "clientPort=2181"];
         Assert.Equal(Connection, Assert.Single(temporaryConfiguration.Load(settings).Databases).ConnectionString);
         Assert.Empty(temporaryConfiguration.Load(settings).Warnings);
-        File.SetUnixFileMode(path, UnixFileMode.UserRead | UnixFileMode.OtherRead);
+        File.SetUnixFileMode(path, UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.OtherRead);
         Assert.Equal($"run: chmod 600 {path}", Assert.Single(temporaryConfiguration.Load(settings).Warnings).Remedy);
         Assert.Equal("both the connection string and a file with it are configured", Assert.Single(temporaryConfiguration.Errors([.. settings, "transactions.postgres.orders=" + Connection])).What);
         Assert.StartsWith("the file cannot be read", Assert.Single(temporaryConfiguration.Errors(["transactions.postgres.orders.file=/no/such"])).What, StringComparison.Ordinal);

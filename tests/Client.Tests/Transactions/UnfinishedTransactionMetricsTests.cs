@@ -14,14 +14,19 @@ public sealed class UnfinishedTransactionMetricsTests
         EnlistedDatabase orders = new("metrics/orders", "1"), stock = new("metrics/stock", "2");
         static EnlistedTransaction Begun(int seconds, params EnlistedDatabase[] databases) =>
             new("id", EnlistedTransactionState.Committed, new EnlistedTransactionRecord { Databases = databases }, DateTimeOffset.UtcNow.AddSeconds(-seconds), 0);
-        var worker = new object();
+        var (worker, begun) = (new object(), DateTimeOffset.UtcNow);
         ClientTelemetry.RecordUnfinished(worker, [Begun(20, orders, stock), Begun(100, orders, stock with { IsFinished = true })]);
-        Assert.Equal([("age metrics/orders", 100), ("age metrics/stock", 20), ("unfinished metrics/orders", 2), ("unfinished metrics/stock", 1)], Collect());
+        var found = Collect();
+        var passed = (int)(DateTimeOffset.UtcNow - begun).TotalSeconds;
+        Assert.Equal(["age metrics/orders", "age metrics/stock"], found.Take(2).Select(f => f.Name));
+        Assert.InRange(found[0].Value, 100, 100 + passed);
+        Assert.InRange(found[1].Value, 20, 20 + passed);
+        Assert.Equal([("unfinished metrics/orders", 2), ("unfinished metrics/stock", 1)], found.Skip(2));
         ClientTelemetry.RecordUnfinished(worker, null);
         Assert.Empty(Collect());
     }
 
-    private static List<(string, int)> Collect()
+    private static List<(string Name, int Value)> Collect()
     {
         const string Prefix = "grainkeeper.client.transactions.";
         var found = new List<(string Name, int Value)>();

@@ -32,6 +32,7 @@ public sealed class ThreadPoolStarvationGuardTests : IDisposable
     public void Dispose() => _watch.Dispose();
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Queued_work_runs_within_seconds_when_all_pool_threads_are_blocked()
     {
         ThreadPoolGuardTimer.Start();

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Net;
 using GrainKeeper.Client;
+using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Samples.OwnHost;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Features;
@@ -31,7 +32,11 @@ public sealed class EmbeddedServerTests
         {
             var answer = (Status: default(HttpStatusCode), Text: string.Empty);
             await Eventually.Is(async () => (answer = await AskAsync(path)).Status != HttpStatusCode.ServiceUnavailable, () => answer.Text);
-            Assert.Equal((HttpStatusCode.OK, text), answer);
+
+            // Other tests of this process may block threads, which the server rightly reports.
+            var lines = answer.Text.Split('\n')
+                .Where(line => !line.Contains(ThreadPoolStarvationGuard.Remedy, StringComparison.Ordinal));
+            Assert.Equal((HttpStatusCode.OK, text), (answer.Status, string.Join('\n', lines)));
         }
 
         Assert.Equal("hello, visitor 1\n", await http.GetStringAsync("/"));

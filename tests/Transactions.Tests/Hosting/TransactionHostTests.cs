@@ -43,6 +43,7 @@ public sealed class TransactionHostTests
 
     [Theory]
     [MemberData(nameof(Protocols))]
+    [Trait("Tier", "Full")]
     public async Task Missing_participant_aborts_transaction_without_waiting_for_vote_timeout(CommitProtocol protocol)
     {
         await using var rig = new TransactionHostHarness();
