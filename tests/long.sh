@@ -1,4 +1,4 @@
-# Sourced by ./check --long. Each part runs alone, and builds what it needs.
+# Sourced by ./test --long. Each part runs alone, and builds what it needs.
 parts=(tests moves portable browser samples clickhouse tutorial regions packages
   seeds combined client broken faults bench)
 
@@ -27,6 +27,8 @@ run_long() {
 # step COMMAND...: if it fails, the part continues, and fails at its end.
 step() { "$@" || failed=1; }
 
+simulate() { dotnet tests/Simulation/bin/Release/net10.0/GrainKeeper.Simulation.dll "$@"; }
+
 built() { build "$1" || refuse "$1 cannot be built."; }
 
 needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part needs $1: apt-get install $1"; }
@@ -35,13 +37,13 @@ needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part n
 long_tests() {
   local release program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  for release in a5b30a88 4f6844a; do
+  for release in a8e6667b 4f6844a; do
     mkdir "$earlier/$release"
     git archive $release | tar -x -C "$earlier/$release" || refuse "$release is missing: run git fetch --unshallow"
     CI=true built "$earlier/$release/src/Silo"
   done
-  export GRAINKEEPER_EARLIER=$earlier/a5b30a88/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
-  CheckTrimming=true ./test
+  export GRAINKEEPER_EARLIER=$earlier/a8e6667b/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
+  CheckTrimming=true ./test --all
 }
 
 # Moves from ZooKeeper and back. Beside other tests, ZooKeeper starts too slowly for the limits on clients' pauses.

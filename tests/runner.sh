@@ -1,4 +1,4 @@
-# Sourced by ./test and ./check. Runs test projects in parallel, and prints a summary with their times.
+# Sourced by ./test. Runs test projects in parallel, and prints a summary with their times.
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_CLI_UI_LANGUAGE=en
 
 # Profile-guided optimization pays off only after minutes. Without it, a newly started compiler builds everything in two thirds of the time.
@@ -19,6 +19,7 @@ refuse() { # prints why the tests could not run, and exits
 }
 
 dotnet --version >/dev/null 2>&1 || refuse "The .NET SDK with the version in global.json is required: https://dotnet.microsoft.com/download"
+command -v python3 >/dev/null || refuse "Python 3 is required: it names the tests that hang."
 
 # build WHAT OPTION...: builds with one shared compiler process for all projects. By default, an environment with UseSharedCompilation=false starts a new compiler for each project, which takes more than twice as long. There, the shared process is stopped after the build.
 build() {
@@ -28,11 +29,9 @@ build() {
   return $status
 }
 
-# run_project KIND NAME: runs a test project. Prints its failures at the end, so that outputs are not mixed.
+# run_project KIND NAME: runs a project's tests of $tier. Prints failures at the end, so that outputs are not mixed.
 run_project() {
-  local kind=$1 name=$2 from=$SECONDS log=$results/$2.log status TIMEFORMAT='%U %S' worked
-  local depth=(--filter 'Depth!=Long')
-  [ "${GRAINKEEPER_LONG:-}" != 1 ] || depth=(--filter 'Part!=moves')
+  local kind=$1 name=$2 from=$SECONDS log=$results/$2.$tier.log status TIMEFORMAT='%U %S' worked
   { time { (
     if [ "$kind" = computes ]; then
       # With a still lower priority, other programs on the machine would starve these tests.
@@ -41,8 +40,8 @@ run_project() {
       # These projects start servers that run only for seconds. Recompiling frequently called methods would take two fifths of their processor time.
       export DOTNET_TC_CallCountingDelayMs=2000
     fi
-    exec tests/watchdog "$log" dotnet test "tests/$name/bin/Release/net10.0/GrainKeeper.$name.dll" "${depth[@]}" \
-      --logger "trx;LogFileName=$name.trx" --results-directory "$results" \
+    exec tests/watchdog "$log" "${runner[@]}" test "tests/$name/bin/Release/net10.0/GrainKeeper.$name.dll" \
+      --filter "$filter" --logger "trx;LogFileName=$name.$tier.trx" --results-directory "$results" \
       --logger 'console;verbosity=normal' -- xUnit.ReporterSwitch=verbose
   ) 2>&1 </dev/null; }; } 2>"$results/$name.time"
   status=$?
@@ -69,27 +68,51 @@ work() {
   done
 }
 
-# run_projects FILE: runs the projects in FILE, which has the longest of each kind first:
+# run_tier quick|full: runs the projects in tests/projects.txt, which has the longest of each kind first:
 #     computes NAME    needs a whole processor
 #     serves NAME      starts servers that need most of a processor, and measures their times
 #     waits NAME       needs less than three quarters of a processor
-#     long NAME        only for ./check --long
+#     long NAME        only for ./test --long
 # Beside one project that serves, one that waits runs. The projects that compute take the time that these two leave on two processors, with a lower priority. The packages are checked first.
-run_projects() {
-  local kind
+run_tier() {
+  local tier=$1 kind from=$SECONDS filter='Tier!=Full&Depth!=Long' runner=(dotnet)
+  local unprivileged=(setpriv --bounding-set=-all --inh-caps=-all)
+  if [ "$tier" = full ]; then
+    filter='Tier=Full&Depth!=Long'
+    [ "${GRAINKEEPER_LONG:-}" != 1 ] || filter='(Tier=Full|Depth=Long)&Part!=moves'
+  elif [ "$(id -u)" -eq 0 ] && "${unprivileged[@]}" test -w . 2>/dev/null; then
+    # Without root's capabilities, a test that needs them fails as it would for an ordinary user.
+    runner=("${unprivileged[@]}" dotnet)
+  fi
   for kind in computes serves waits; do
-    grep "^$kind " "$1" >"$results/$kind"
+    grep "^$kind " tests/projects.txt >"$results/$kind"
   done
   work "$results/serves" "$results/waits" "$results/computes" &
   work "$results/waits" "$results/serves" "$results/computes" &
   {
-    (
+    [ "$tier" = quick ] || (
       renice -n 5 "$BASHPID" >/dev/null
       DOTNET_TC_CallCountingDelayMs=2000 look_into_packages
     )
     work "$results/computes" "$results/waits"
   } &
   wait
+  echo "The $tier tier took $((SECONDS - from)) s."
+  if [ "$tier" = quick ]; then
+    echo "Its tests above two seconds:"
+    durations quick | awk '$1 > 2'
+  else
+    echo "Its ten slowest tests:"
+    durations full | awk 'NR <= 10'
+  fi
+}
+
+# durations TIER: prints the tests with their times, the slowest first.
+durations() {
+  grep -aho '<UnitTestResult [^>]*>' "$results"/*."$1".trx |
+    sed -nE 's/.* testName="([^"]*)".* duration="([0-9]+):([0-9]+):([0-9]+\.[0-9]).*/\2 \3 \4 \1/p' |
+    awk '{ printf "%7.1f s ", $1 * 3600 + $2 * 60 + $3; $1 = $2 = $3 = ""; print substr($0, 4) }' | sort -rn |
+    sed -E 's/&quot;/"/g; s/&lt;/</g; s/&gt;/>/g; s/&amp;/\&/g' | cut -c 1-180
 }
 
 # Packs the built libraries as in a release, and checks the packages.
@@ -98,14 +121,10 @@ look_into_packages() {
     packaging/look "$results/packages" "$(packaging/version)" --for-development || echo Packages >>"$results/broken"
 }
 
-# sum_up: prints the slowest tests, then "N passed, N failed". Skipped tests and projects that did not complete count as failed.
+# sum_up: prints "N passed, N failed". Skipped tests and projects that did not complete count as failed.
 sum_up() {
   local passed failed
   cat "$results"/*.trx 2>/dev/null | grep -ao '<UnitTestResult [^>]*>' >"$results/tests"
-  echo "The ten slowest tests:"
-  sed -nE 's/.* testName="([^"]*)".* duration="([0-9]+):([0-9]+):([0-9]+\.[0-9]).*/\2 \3 \4 \1/p' "$results/tests" |
-    awk '{ printf "%7.1f s ", $1 * 3600 + $2 * 60 + $3; $1 = $2 = $3 = ""; print substr($0, 4) }' | sort -rn | head -n 10 |
-    sed -E 's/&quot;/"/g; s/&lt;/</g; s/&gt;/>/g; s/&amp;/\&/g' | cut -c 1-180
   passed=$(grep -ac ' outcome="Passed"' "$results/tests")
   failed=$(grep -avc ' outcome="Passed"' "$results/tests")
   [ "$failed" -gt 0 ] || [ ! -s "$results/broken" ] || failed=$(sort -u "$results/broken" | wc -l)

@@ -9,7 +9,7 @@ namespace GrainKeeper.Process.Tests;
 
 /// <summary>
 /// Tests a rolling upgrade from an earlier release and the rolling downgrade back to it, under continuous writes.
-/// GRAINKEEPER_EARLIER is the path of the earlier program (<c>./check --long</c> builds version 0.4.0). Without it, the
+/// GRAINKEEPER_EARLIER is the path of the earlier program (<c>./test --long</c> builds version 0.5.0). Without it, the
 /// test only restarts the leader, and has no case with a witness or a pair.
 /// </summary>
 [Trait("Tier", "Full")]
@@ -165,7 +165,10 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         await Eventually.Is(async () => (await other.GetChildrenAsync("/")).Names.Count(c => c.StartsWith('t')) == transactions * Protocols.Length, "the other tree has applied its part of all transactions");
     }
 
-    /// <summary>GRAINKEEPER_FIRST is the path of the program of version 0.1.0 (<c>./check --long</c> builds it). Without it, the servers open their own data.</summary>
+    /// <summary>
+    /// GRAINKEEPER_FIRST is the path of the program of version 0.1.0 (<c>./test --long</c> builds it). Without it, the
+    /// servers open their own data.
+    /// </summary>
     [Fact]
     [Trait("Depth", "Long")]
     public async Task Data_of_the_first_release_is_opened_without_loss()

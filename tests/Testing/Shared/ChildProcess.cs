@@ -81,7 +81,8 @@ public sealed class ChildProcess : IDisposable
         }
         catch (System.ComponentModel.Win32Exception e)
         {
-            throw new InvalidOperationException($"{program} cannot be started ({e.Message}); ./test installs what the tests need", e);
+            throw new InvalidOperationException(
+                $"{program} cannot be started ({e.Message}); ./test --all installs what the tests need", e);
         }
     }
 

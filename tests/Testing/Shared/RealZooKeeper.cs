@@ -36,7 +36,8 @@ public sealed class RealZooKeeper : IDisposable
     {
         if (!File.Exists(Path.Combine(Jars, "zookeeper.jar")))
         {
-            throw new InvalidOperationException($"the file {Jars}/zookeeper.jar does not exist: apt-get install zookeeper default-jdk-headless (./test does)");
+            throw new InvalidOperationException($"the file {Jars}/zookeeper.jar does not exist: "
+                + "apt-get install zookeeper default-jdk-headless, or run ./test --all");
         }
 
         var clientPort = port ?? LoopbackPorts.Take();

@@ -1,6 +1,9 @@
 namespace GrainKeeper.Testing.Shared;
 
-/// <summary>Selects how much work a test does. A regular check does a limited amount. A long run (<c>./check --long</c>, before a release) does all of it.</summary>
+/// <summary>
+/// Selects how much work a test does. A regular check does a limited amount. A long run (<c>./test --long</c>, before a
+/// release) does all of it.
+/// </summary>
 public static class TestDepth
 {
     /// <summary>Whether this is a long run.</summary>
