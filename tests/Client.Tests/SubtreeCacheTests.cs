@@ -32,6 +32,24 @@ public sealed class SubtreeCacheTests : RecipeTest
         Assert.Equal(("/a/b/d", 0, false), (full.Find("/a/b/d")?.GetText(), missing.Nodes.Count, missing.IsStale));
     }
 
+    [Fact]
+    public async Task Node_that_changes_during_the_load_has_its_children()
+    {
+        var client = await ConnectAsync();
+        string[] paths = ["/a", "/a/b", "/a/b/c"];
+        await client.MultiAsync([.. paths.Select(path => new TreeOperation.Create(path, new byte[1]))]);
+        var copy = new SubtreeCopy("/a", new());
+
+        copy.OnEvent(new WatchEvent(Core.Watches.WatchEventType.NodeDataChanged, "/a/b", client.LastZxid));
+        while (!copy.IsComplete)
+        {
+            var reads = copy.NextReads(100, 10_000, 0);
+            copy.OnAnswer(reads, await client.ReadManyAsync(reads));
+        }
+
+        Assert.Equal(paths, copy.Nodes.Select(node => node.Path));
+    }
+
     [Theory]
     [InlineData(2, 1_000, "more than 2 nodes are below /a")]
     [InlineData(100, 50, "more than 50 bytes are below /a")]

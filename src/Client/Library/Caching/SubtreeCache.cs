@@ -139,6 +139,9 @@ public sealed record SubtreeCacheOptions
     /// <summary>Whether each change makes the cache read all nodes, whatever their number.</summary>
     internal bool ChecksAll { get; init; }
 
+    /// <summary>Whether the cache ignores all nodes below its top node.</summary>
+    internal bool OnlyTop { get; init; }
+
     /// <summary>How long the cache collects changes before it reads them.</summary>
     internal TimeSpan Delay { get; init; }
 

@@ -62,9 +62,14 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
             _pending.Remove(change.Path);
             Remove(change.Path);
         }
-        else if (_pending.TryAdd(change.Path, change.Zxid) && HasTooManyPending)
+        else
         {
-            Clear();
+            // Events report all children of a new node. An older node that was not read yet may have some already.
+            var knowsChildren = change.Type == WatchEventType.NodeCreated || Nodes.Find(change.Path) is not null;
+            if (_pending.TryAdd(change.Path, knowsChildren ? change.Zxid : Unlisted) && HasTooManyPending)
+            {
+                Clear();
+            }
         }
     }
 
@@ -104,7 +109,7 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
             }
 
             reads.Add(new TreeRead.Data(path));
-            if (since == Unlisted)
+            if (since == Unlisted && !options.OnlyTop)
             {
                 reads.Add(new TreeRead.Children(path));
             }
@@ -121,7 +126,7 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
         {
             var isListed = i + 1 < reads.Count && reads[i + 1] is TreeRead.Children;
             if (reads[i] is TreeRead.Data(var path) && _pending.TryGetValue(path, out var since)
-                && (isListed || since != Unlisted))
+                && (isListed || since != Unlisted || options.OnlyTop))
             {
                 _pending.Remove(path);
                 Store(path, results[i], isListed ? results[i + 1].Children : null);
@@ -188,6 +193,10 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
             {
                 _bytes -= SizeOf(node);
                 Nodes = Nodes.Remove(node);
+                if (_pending.ContainsKey(node.Path))
+                {
+                    _pending[node.Path] = Unlisted;
+                }
             }
         }
     }

@@ -242,6 +242,11 @@ internal sealed class SubtreeFollower
 
     private void OnEvent(WatchEvent change)
     {
+        if (_options.OnlyTop && change.Path != _path && change.Type != WatchEventType.EventsLost)
+        {
+            return;
+        }
+
         _lastEvent = change.Position;
         _copy.OnEvent(change);
         FallBehind();
@@ -250,7 +255,7 @@ internal sealed class SubtreeFollower
     /// <summary>Notices an unreadable child: the event of the parent then follows no event of the child.</summary>
     private void OnEventOfRoot(WatchEvent change)
     {
-        if (change.Type == WatchEventType.NodeChildrenChanged
+        if (change.Type == WatchEventType.NodeChildrenChanged && !_options.OnlyTop
             && _lastEvent != new WatchPosition(change.Zxid, change.Index - 1))
         {
             _hasHiddenChange = true;
