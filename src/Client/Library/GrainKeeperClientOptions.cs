@@ -109,6 +109,9 @@ public sealed record GrainKeeperClientOptions
     /// <summary>The clock of pings and leases, which must keep pace with the servers. Default: the system's.</summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
+    /// <summary>Whether a new session tries further servers while the first one is still silent.</summary>
+    internal bool OverlapsAttempts { get; init; }
+
     /// <summary>Checks the ranges of all options.</summary>
     /// <exception cref="ArgumentException">A value is out of range; the message names it, the range and the remedy.</exception>
     public void Validate() => Validate("client option ");

@@ -176,6 +176,54 @@ public sealed class ConfigurationTests : IAsyncLifetime
         await Eventually.Is(() => provider.TryGet("a", out var a) && a == "3" && provider.Problem is null, "a reload");
     }
 
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Optional_source_loads_although_the_first_server_hangs()
+    {
+        await using var writer = await _replica.ConnectAsync();
+        await writer.CreateAsync("/app", """{ "a": 1 }""");
+        var (hanging, never) = (default(int?), new TaskCompletionSource().Task);
+        var link = new LateDialer(_replica) { Delay = port => port == (hanging ??= port) ? never : Task.Delay(100) };
+        var client = LoopbackReplica.Options() with { AttemptTimeout = TimeSpan.FromSeconds(6) };
+        using var provider = new GrainKeeperConfigurationProvider(
+            new() { Client = client, Path = "/app", IsJson = true, Optional = true },
+            options => GrainKeeperClient.Start(options, link, new Random(1)));
+
+        await Task.Run(provider.Load);
+
+        Assert.Equal((true, "1", null), (provider.TryGet("a", out var value), value, provider.Problem));
+    }
+
+    [Fact]
+    public async Task Json_source_ignores_the_children_of_its_node()
+    {
+        await using var writer = await _replica.ConnectAsync();
+        await writer.CreateAsync("/app", """{ "a": 1 }""");
+        await writer.CreateAsync("/app/other");
+        await writer.SetAclAsync("/app/other", SubtreeCacheTests.Unreadable);
+        using var provider = new GrainKeeperConfigurationProvider(
+            new() { Client = LoopbackReplica.Options(), Path = "/app", IsJson = true, MaxNodes = 1 },
+            options => GrainKeeperClient.Start(options, _replica, new Random(1)));
+        provider.Load();
+
+        await writer.CreateAsync("/app/later");
+        await writer.SetDataAsync("/app", """{ "a": 2 }""");
+
+        await Eventually.Is(() => provider.TryGet("a", out var a) && a == "2" && provider.Problem is null, "a reload");
+    }
+
+    [Fact]
+    public void Json_whose_keys_would_fill_the_memory_is_refused_before_they_exist()
+    {
+        var json = $$"""{ "{{new string('k', 10_000)}}": [{{string.Join(',', new int[2_000])}}] }""";
+        var keys = new Dictionary<string, string?>();
+
+        var problem = JsonKeys.Read(System.Text.Encoding.UTF8.GetBytes(json), keys);
+
+        Assert.StartsWith("its keys have more than 16000000 characters", problem, StringComparison.Ordinal);
+        Assert.Empty(keys);
+    }
+
     private GrainKeeperConfigurationProvider Provider(string path, bool optional = false, int max = 100, Action<Exception>? failed = null) => new(
         new GrainKeeperConfigurationSource
         {

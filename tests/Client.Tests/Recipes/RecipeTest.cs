@@ -1,3 +1,7 @@
+using System.Buffers.Binary;
+using GrainKeeper.Client.Sessions;
+using GrainKeeper.Core.Jute;
+
 namespace GrainKeeper.Client.Tests.Recipes;
 
 /// <summary>The base class of tests that connect clients to one replica. The clients are closed at the end of each test.</summary>
@@ -23,6 +27,14 @@ public abstract class RecipeTest : IAsyncLifetime
     }
 
     internal Task<GrainKeeperClient[]> ConnectAsync(int count) => Task.WhenAll(Enumerable.Range(0, count).Select(_ => ConnectAsync()));
+
+    internal static IEnumerable<OpCode> RequestsIn(ReadOnlyMemory<byte> batch)
+    {
+        while (FrameWriter.TryRead(ref batch, out var frame))
+        {
+            yield return (OpCode)BinaryPrimitives.ReadInt32BigEndian(frame.Span[sizeof(int)..]);
+        }
+    }
 
     internal static Task SoonAsync(Task task) => task.WaitAsync(TimeSpan.FromSeconds(60));
 

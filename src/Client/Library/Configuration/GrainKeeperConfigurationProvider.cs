@@ -42,12 +42,12 @@ internal sealed partial class GrainKeeperConfigurationProvider(
             return;
         }
 
-        var client = _client = start(source.Client with { RenewSession = true });
+        var client = _client = start(source.Client with { RenewSession = true, OverlapsAttempts = true });
         try
         {
             _cache = new SubtreeCache(client, _path, SubtreeCacheOptions.Largest with
             {
-                MaxNodes = source.MaxNodes, Delay = source.ReloadDelay, ChecksAll = true,
+                MaxNodes = source.MaxNodes, Delay = source.ReloadDelay, ChecksAll = true, OnlyTop = source.IsJson,
             });
             Take(source.Optional ? WaitBriefly(client, _cache) : Wait(client, _cache));
         }
@@ -95,7 +95,7 @@ internal sealed partial class GrainKeeperConfigurationProvider(
             $"the configuration node {source.Path} does not exist: create it, or make the source optional");
     }
 
-    /// <summary>Waits for a server that answers, but not for one that refuses connections or stays silent.</summary>
+    /// <summary>Waits for the first snapshot, unless each server has refused the session or stayed silent.</summary>
     private SubtreeSnapshot WaitBriefly(GrainKeeperClient client, SubtreeCache cache)
     {
         using var end = new CancellationTokenSource();
@@ -103,7 +103,7 @@ internal sealed partial class GrainKeeperConfigurationProvider(
         while (Task.WaitAny([loading], StartPoll) < 0)
         {
             if (client.State != ClientState.Connected && (client.ConnectionRefusal is not null
-                || Stopwatch.GetElapsedTime(begun) > source.Client.AttemptTimeout))
+                || (client.Session.HaveAllFailed && Stopwatch.GetElapsedTime(begun) > source.Client.AttemptTimeout)))
             {
                 end.Cancel();
             }
@@ -159,7 +159,7 @@ internal sealed partial class GrainKeeperConfigurationProvider(
             return false;
         }
 
-        foreach (var node in snapshot.Set.Below(_path).Where(node => !source.IsJson && node.Data.Length > 0))
+        foreach (var node in snapshot.Set.Below(_path).Where(node => node.Data.Length > 0))
         {
             data[node.Path[_path.Length..].TrimStart('/').Replace('/', ':')] = node.GetText();
         }

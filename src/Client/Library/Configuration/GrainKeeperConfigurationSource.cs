@@ -21,8 +21,8 @@ public sealed class GrainKeeperConfigurationSource : IConfigurationSource
 
     /// <summary>
     /// Whether the program may start without this configuration, which is then loaded as soon as it is available. The
-    /// start waits for a connection at most <see cref="GrainKeeperClientOptions.AttemptTimeout"/>, and not at all if
-    /// every server refuses it. Default false: the start fails.
+    /// start gives each server <see cref="GrainKeeperClientOptions.AttemptTimeout"/> to answer, in overlapping
+    /// attempts. It does not wait if every server refuses the connection. Default false: the start fails.
     /// </summary>
     public bool Optional { get; init; }
 

@@ -6,6 +6,10 @@ namespace GrainKeeper.Client.Configuration;
 /// <summary>Converts JSON to configuration keys by the rules of <c>appsettings.json</c>.</summary>
 internal static class JsonKeys
 {
+    /// <summary>Each key repeats the names above it, so the keys can be far longer than their document.</summary>
+    private const long MaxKeyCharacters = 16_000_000;
+    private const long MaxExpansion = 16;
+
     private static readonly JsonDocumentOptions Lenient =
         new() { AllowTrailingCommas = true, CommentHandling = JsonCommentHandling.Skip };
 
@@ -17,9 +21,11 @@ internal static class JsonKeys
         {
             using var text = new StreamReader(new MemoryStream(json.ToArray()));
             using var document = JsonDocument.Parse(text.ReadToEnd(), Lenient);
-            return document.RootElement.ValueKind == JsonValueKind.Object
-                ? Add(document.RootElement, null, keys)
-                : "it is not a JSON object";
+            var limit = Math.Max(MaxKeyCharacters, MaxExpansion * json.Length);
+            return document.RootElement.ValueKind != JsonValueKind.Object ? "it is not a JSON object"
+                : LengthOfKeys(document.RootElement, 0) > limit
+                    ? $"its keys have more than {limit} characters together, so it needs shorter names or fewer values"
+                : Add(document.RootElement, null, keys);
         }
         catch (JsonException e)
         {
@@ -31,15 +37,20 @@ internal static class JsonKeys
         }
     }
 
+    private static List<(string Name, JsonElement Value)> ChildrenOf(JsonElement element) => element.ValueKind switch
+    {
+        JsonValueKind.Object => [.. element.EnumerateObject().Select(p => (p.Name, p.Value))],
+        JsonValueKind.Array =>
+            [.. element.EnumerateArray().Select((value, i) => (i.ToString(CultureInfo.InvariantCulture), value))],
+        _ => [],
+    };
+
+    private static long LengthOfKeys(JsonElement element, long ownLength) =>
+        ownLength + ChildrenOf(element).Sum(child => LengthOfKeys(child.Value, ownLength + 1 + child.Name.Length));
+
     private static string? Add(JsonElement element, string? key, Dictionary<string, string?> keys)
     {
-        List<(string Name, JsonElement Value)> children = element.ValueKind switch
-        {
-            JsonValueKind.Object => [.. element.EnumerateObject().Select(p => (p.Name, p.Value))],
-            JsonValueKind.Array =>
-                [.. element.EnumerateArray().Select((value, i) => (i.ToString(CultureInfo.InvariantCulture), value))],
-            _ => [],
-        };
+        var children = ChildrenOf(element);
         if (key is null || children.Count > 0)
         {
             return children.Select(c => Add(c.Value, key is null ? c.Name : $"{key}:{c.Name}", keys))

@@ -6,12 +6,14 @@ namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
 /// A first-in, first-out queue of items. Consumers line up in a separate queue, and only the first consumer watches the items, so a new item
-/// wakes only one consumer. Suitable for hundreds of items, not for millions, because each consumer reads all names to find the first item.
+/// wakes only one consumer. The cost of an item does not depend on the length of the queue.
 /// </summary>
 /// <param name="client">The client.</param>
 /// <param name="path">The queue's node; created if it is missing.</param>
 public sealed class DistributedQueue(GrainKeeperClient client, string path)
 {
+    private const string ItemPrefix = "item-";
+
     private readonly string _path = Chroot.Node(path);
 
     /// <summary>Uses the session of an injected client.</summary>
@@ -90,7 +92,8 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
         }
 
         while (await call.RetryAsync(
-            () => call.Create($"{Items}/item-", CreateMode.PersistentSequential, item), isRepeatable: false) is null)
+            () => call.Create($"{Items}/{ItemPrefix}", CreateMode.PersistentSequential, item),
+            isRepeatable: false) is null)
         {
             await call.EnsureAsync(Items);
         }
@@ -117,10 +120,12 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
             catch (Exception)
             {
                 // The outcome of the removal takes precedence over the end of the call.
-                await call.Session.WaitWhileAnsweredAsync(removal);
-                if (!removal.IsCompleted)
+                // This wait has its own limit while a host stops. A closing session could not put the item back.
+                await call.Session.WaitWhileAnsweredAsync(removal, ClientSession.MaxCleanupSilence);
+                if (!removal.IsCompleted && !call.Session.Closing)
                 {
-                    _ = PutBackAsync(item, removal);
+                    call.Session.DueBeforeClose.RemoveAll(static work => work.IsCompleted);
+                    call.Session.DueBeforeClose.Add(PutBackAsync(item, removal));
                     throw;
                 }
             }
@@ -225,6 +230,11 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     /// <returns>The first item without a claim; null if the queue has changed.</returns>
     private async Task<Item?> FindOrWaitAsync(RecipeCall call)
     {
+        if (await FindAtHeadAsync(call) is { } head)
+        {
+            return await ReadAsync(call, head);
+        }
+
         if (await call.ListAsync(Items, watch: true) is not { } names)
         {
             await call.EnsureAsync(Items);
@@ -232,14 +242,40 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
         }
 
         var claims = names.Count > 0 ? await call.ListAsync(Claims, watch: true) ?? [] : [];
-        if (QueueListing.Sort(names).Find(name => !claims.Any(claim => IsClaim(claim, name))) is { } first)
+        if (FirstUnclaimed(names, claims) is { } first)
         {
-            return await call.GetAsync($"{Items}/{first}") is { } node ? new($"{Items}/{first}", first, node) : null;
+            return await ReadAsync(call, first);
         }
 
         await call.ChangedAsync();
         return null;
     }
+
+    /// <summary>Finds the first item without a claim, and reads only the lowest names for that.</summary>
+    /// <returns>Null if no such item exists, or if the order of the names may not be that of the items.</returns>
+    private async Task<string?> FindAtHeadAsync(RecipeCall call)
+    {
+        // Overflowed numbers have a sign, and sort before all digits. Other clients' names sort before or after them.
+        var foreign = call.Session.Enqueue(Page(call, ItemPrefix + ":", 1));
+        var claims = await call.ListAsync(Claims) ?? [];
+        var page = await call.RetryAsync(() => Page(call, null, claims.Count + 1));
+        return page?.Names is [var lowest, ..] names && string.CompareOrdinal(lowest, ItemPrefix + "0") > 0
+            && foreign.IsCompletedSuccessfully && await foreign is { Names: [] }
+            ? FirstUnclaimed(names, claims)
+            : null;
+    }
+
+    private PendingRequest<ChildrenPage?> Page(RecipeCall call, string? after, int limit)
+    {
+        var body = RequestBodies.Page(call.Session.Chroot.ToServer(Items), null, after, limit);
+        return new(OpCode.GetChildrenPage, body, Items, ReplyBodies.ChildrenPage) { IsInternal = true };
+    }
+
+    private async Task<Item?> ReadAsync(RecipeCall call, string name) =>
+        await call.GetAsync($"{Items}/{name}") is { } node ? new($"{Items}/{name}", name, node) : null;
+
+    private static string? FirstUnclaimed(IEnumerable<string> names, IReadOnlyList<string> claims) =>
+        QueueListing.Sort(names).Find(name => !claims.Any(claim => IsClaim(claim, name)));
 
     private static bool IsClaim(string claim, string item) => claim.Contains(item, StringComparison.Ordinal);
 

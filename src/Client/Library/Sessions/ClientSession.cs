@@ -29,7 +29,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
     private static readonly TimeSpan DrainTimeout = TimeSpan.FromMilliseconds(250);
 
     /// <summary>Below a second, within which a cancelled call returns.</summary>
-    private static readonly TimeSpan MaxCleanupSilence = TimeSpan.FromMilliseconds(800);
+    internal static readonly TimeSpan MaxCleanupSilence = TimeSpan.FromMilliseconds(800);
 
     private readonly GrainKeeperClientOptions _options;
     private readonly SessionConnector _connector;
@@ -131,6 +131,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
     /// <summary>The library's own handlers of each change of <see cref="State"/>.</summary>
     internal HashSet<Action> Observers { get; } = [];
 
+    /// <summary>Background work that the end of the session does not replace. Closing waits for it.</summary>
+    internal List<Task> DueBeforeClose { get; } = [];
+
     /// <summary>Raised for each change of state, in order, on the thread of the watch callbacks.</summary>
     internal event Action<ClientState>? StateChanged;
 
@@ -163,6 +166,9 @@ internal sealed partial class ClientSession : IAsyncDisposable
 
     /// <summary>Whether an attempt has failed since a server last accepted the session.</summary>
     internal bool HasFailed => _connector.HasFailed;
+
+    /// <summary>See <see cref="SessionConnector.HaveAllFailed"/>.</summary>
+    internal bool HaveAllFailed => _connector.HaveAllFailed;
 
     /// <summary>See <see cref="SessionConnector.IsRefusedByAll"/>.</summary>
     internal bool IsRefusedByAll => _connector.IsRefusedByAll;
@@ -381,6 +387,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
         // The holders must know before the servers pass their locks on.
         (_closing, _needsLease) = (true, false);
         Lease.Close();
+        await WaitWhileAnsweredAsync(Task.WhenAll(DueBeforeClose), _options.AttemptTimeout);
         if (State == ClientState.Connected)
         {
             // Without an answer, the servers expire the session by its timeout.
@@ -523,7 +530,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
         SetState(ClientState.Connecting);
     }
 
-    private bool Closing => _closing;
+    internal bool Closing => _closing;
 
     private void FailOverdue()
     {

@@ -54,6 +54,18 @@ internal sealed class SessionConnector(
         }
     }
 
+    /// <summary>Whether an attempt has failed at every server.</summary>
+    internal bool HaveAllFailed
+    {
+        get
+        {
+            lock (_lock)
+            {
+                return options.Servers.Servers.All(_failures.ContainsKey);
+            }
+        }
+    }
+
     /// <summary>Whether every server was tried, and each one refused the connection at once or is not a GrainKeeper server.</summary>
     internal bool IsRefusedByAll
     {
@@ -87,6 +99,11 @@ internal sealed class SessionConnector(
     /// <exception cref="UnknownSessionException">A server reports that the session has expired.</exception>
     internal async Task<SessionConnection> ConnectAsync(SessionCredentials session, long lastZxid, Func<bool> takesWithoutQuorum, Action attemptFailed, CancellationToken token)
     {
+        if (options.OverlapsAttempts && session.Id == 0 && await TryAllAsync(lastZxid, token) is { } first)
+        {
+            return Accept(first);
+        }
+
         var pause = MinRetryDelay;
 
         // A server that hangs must not delay the attachment to another one for long: the first round has short timeouts, later rounds longer ones.
@@ -99,12 +116,7 @@ internal sealed class SessionConnector(
                 var endpoint = _rotation.Next();
                 if (await TryConnectAsync(endpoint, session, lastZxid, timeout, false, token) is { } sessionConnection)
                 {
-                    lock (_lock)
-                    {
-                        _failures.Clear();
-                    }
-
-                    return sessionConnection;
+                    return Accept(sessionConnection);
                 }
 
                 if (round > 0 && takesWithoutQuorum()
@@ -125,6 +137,48 @@ internal sealed class SessionConnector(
             await Task.Delay(pause * (0.5 + (random.NextDouble() / 2)), time, token);
             pause = pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay;
             timeout = timeout * 2 < options.AttemptTimeout ? timeout * 2 : options.AttemptTimeout;
+        }
+    }
+
+    private SessionConnection Accept(SessionConnection connection)
+    {
+        lock (_lock)
+        {
+            _failures.Clear();
+        }
+
+        return connection;
+    }
+
+    /// <summary>Asks each server for a new session. All attempts begin within half of their timeout.</summary>
+    /// <returns>The first session; null if all attempts fail. Further sessions are left to expire.</returns>
+    private async Task<SessionConnection?> TryAllAsync(long lastZxid, CancellationToken token)
+    {
+        using var end = CancellationTokenSource.CreateLinkedTokenSource(token);
+        var attempts = new List<Task>();
+        SessionConnection? first = null;
+        while (attempts.Count < _rotation.Count && !end.IsCancellationRequested)
+        {
+            attempts.Add(AttemptAsync(_rotation.Next()));
+            await attempts[^1].WaitAsync(options.AttemptTimeout / (2 * _rotation.Count), time, token).Ended();
+        }
+
+        await Task.WhenAll(attempts).Ended();
+        return first;
+
+        async Task AttemptAsync(ServerEndpoint endpoint)
+        {
+            var opened = await TryConnectAsync(
+                endpoint, SessionCredentials.None, lastZxid, options.AttemptTimeout, false, end.Token);
+            if (opened is not null && first is not null)
+            {
+                await opened.Connection.DisposeAsync();
+            }
+            else if (opened is not null)
+            {
+                first = opened;
+                end.Cancel();
+            }
         }
     }
 
