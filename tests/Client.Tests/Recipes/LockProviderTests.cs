@@ -43,6 +43,29 @@ public sealed class LockProviderTests : RecipeTest
         Assert.Throws<ObjectDisposedException>(() => held.HandleLostToken);
     }
 
+    [Theory]
+    [InlineData(false, "stays held")]
+    [InlineData(true, "is released")]
+    [Trait("Tier", "Full")]
+    public async Task Collected_handle_is_logged_and_released_only_on_request(bool releases, string result)
+    {
+        using var log = new RecordingLoggerProvider();
+        var client = await ConnectAsync(LoopbackReplica.Options() with { Logger = log.CreateLogger("client") });
+        var locks = new GrainKeeperLockProvider(client, "/l") { ReleaseAbandonedHandles = releases };
+        await Task.Run(() => GC.KeepAlive(locks.AcquireLock("a")));
+
+        await Eventually.Is(
+            () =>
+            {
+                GC.Collect();
+                return log.Contains($"/l/exclusive/a was collected, but not disposed of. The lock {result}");
+            },
+            "the warning");
+
+        await using var next = await locks.TryAcquireLockAsync("a", releases ? TimeSpan.FromMinutes(1) : Short);
+        Assert.Equal(releases, next is not null);
+    }
+
     [Fact]
     public async Task Handle_reports_the_loss_of_its_node()
     {

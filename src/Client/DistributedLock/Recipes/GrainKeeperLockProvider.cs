@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Sessions;
 using Medallion.Threading;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -14,6 +15,12 @@ public sealed class GrainKeeperLockProvider(IGrainKeeperClient client, string pa
 {
     private readonly GrainKeeperClient _client = GrainKeeperClient.Of(client);
     private readonly string _path = Chroot.Node(path);
+
+    /// <summary>
+    /// Whether a lock is released when the garbage collector finds that its handle was not disposed of, as with the
+    /// other providers of DistributedLock. Default false: it stays held until the session ends. Both cases are logged.
+    /// </summary>
+    public bool ReleaseAbandonedHandles { get; init; }
 
     /// <inheritdoc/>
     public IDistributedLock CreateLock(string name) =>
@@ -30,7 +37,7 @@ public sealed class GrainKeeperLockProvider(IGrainKeeperClient client, string pa
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(maxCount, 1);
         var (node, queue) = (PathOf("permits", name), PathOf("waiting", name));
-        return new NamedLock(name, maxCount, (timeout, token) => RecipeCall.RunAsync(
+        return new NamedLock(this, name, maxCount, (timeout, token) => RecipeCall.RunAsync(
             _client,
             "Semaphore.Acquire",
             node,
@@ -38,12 +45,29 @@ public sealed class GrainKeeperLockProvider(IGrainKeeperClient client, string pa
             token));
     }
 
+    /// <summary>Handles a handle that was collected. Runs on the finalizer's thread, and must not block it.</summary>
+    internal void OnAbandoned(Holding holding) => _ = Task.Run(async () =>
+    {
+        if (!holding.HasEnded)
+        {
+            _client.Session.Log.LogWarning(
+                "The handle of the lock {Path} was collected, but not disposed of. The lock {Result}",
+                Chroot.Parent(holding.Path),
+                ReleaseAbandonedHandles ? "is released" : "stays held: dispose of it, or set ReleaseAbandonedHandles");
+        }
+
+        if (ReleaseAbandonedHandles)
+        {
+            await holding.DisposeAsync().ConfigureAwait(false);
+        }
+    });
+
     private string PathOf(string kind, string name) => Chroot.Child(_path, $"{kind}/{RecipeName.Of(name)}");
 
     private NamedLock Create(string operation, string kind, string name, Func<RecipeCall, string, Contender> contend)
     {
         var node = PathOf(kind, name);
-        return new NamedLock(name, 1, (timeout, token) =>
+        return new NamedLock(this, name, 1, (timeout, token) =>
             RecipeCall.RunAsync(_client, operation, node, call => contend(call, node).TryAcquireAsync(timeout), token));
     }
 }
@@ -51,9 +75,20 @@ public sealed class GrainKeeperLockProvider(IGrainKeeperClient client, string pa
 /// <summary>The handle that the locks of a <see cref="GrainKeeperLockProvider"/> return.</summary>
 public sealed class GrainKeeperLockHandle : IDistributedSynchronizationHandle
 {
+    private readonly GrainKeeperLockProvider _provider;
     private Holding? _holding;
 
-    internal GrainKeeperLockHandle(Holding holding) => _holding = holding;
+    internal GrainKeeperLockHandle(GrainKeeperLockProvider provider, Holding holding) =>
+        (_provider, _holding) = (provider, holding);
+
+    /// <summary>See <see cref="GrainKeeperLockProvider.ReleaseAbandonedHandles"/>.</summary>
+    ~GrainKeeperLockHandle()
+    {
+        if (_holding is { } holding)
+        {
+            _provider.OnAbandoned(holding);
+        }
+    }
 
     /// <summary>Provides the fencing token, and can be required by transactions.</summary>
     /// <exception cref="ObjectDisposedException">The lock was released.</exception>
@@ -64,8 +99,16 @@ public sealed class GrainKeeperLockHandle : IDistributedSynchronizationHandle
     public CancellationToken HandleLostToken => Holding.Lost;
 
     /// <inheritdoc cref="Holding.DisposeAsync"/>
-    public void Dispose() => DisposeAsync().AsTask().GetAwaiter().GetResult();
+    public void Dispose()
+    {
+        GC.SuppressFinalize(this);
+        DisposeAsync().AsTask().GetAwaiter().GetResult();
+    }
 
     /// <inheritdoc cref="Holding.DisposeAsync"/>
-    public ValueTask DisposeAsync() => Interlocked.Exchange(ref _holding, null)?.DisposeAsync() ?? default;
+    public ValueTask DisposeAsync()
+    {
+        GC.SuppressFinalize(this);
+        return Interlocked.Exchange(ref _holding, null)?.DisposeAsync() ?? default;
+    }
 }

@@ -5,7 +5,8 @@ namespace GrainKeeper.Client.Recipes;
 
 /// <summary>A lock, a semaphore, or one side of a reader-writer lock.</summary>
 /// <remarks>Synchronous calls wait for the session's own thread, so they need no thread of the pool.</remarks>
-internal sealed class NamedLock(string name, int maxCount, Func<TimeSpan, CancellationToken, Task<Holding?>> acquire)
+internal sealed class NamedLock(
+    GrainKeeperLockProvider owner, string name, int maxCount, Func<TimeSpan, CancellationToken, Task<Holding?>> acquire)
     : IDistributedLock, IDistributedSemaphore
 {
     public string Name => name;
@@ -30,11 +31,11 @@ internal sealed class NamedLock(string name, int maxCount, Func<TimeSpan, Cancel
     {
         return WrapAsync(Begin(timeout, cancellationToken));
 
-        static async ValueTask<Handle?> WrapAsync(Task<Holding?> attempt) =>
+        async ValueTask<Handle?> WrapAsync(Task<Holding?> attempt) =>
             HandleOf(await attempt.ConfigureAwait(false));
     }
 
-    private static GrainKeeperLockHandle? HandleOf(Holding? holding) => holding is null ? null : new(holding);
+    private GrainKeeperLockHandle? HandleOf(Holding? holding) => holding is null ? null : new(owner, holding);
 
     private Task<Holding?> Begin(TimeSpan timeout, CancellationToken cancellationToken) =>
         timeout >= TimeSpan.Zero || timeout == Timeout.InfiniteTimeSpan
