@@ -1,33 +1,14 @@
 using System.Diagnostics.CodeAnalysis;
-using GrainKeeper.Client.Caching;
-using GrainKeeper.Client.Errors;
-using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
-using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.ServiceDiscovery;
 
 namespace GrainKeeper.Client.Hosting;
 
-/// <summary>Provides the instances of one service from a cache. During an outage the last known ones remain.</summary>
-internal sealed partial class InstanceEndpointProvider : IServiceEndpointProvider
+/// <summary>Selects the addresses of a service that answer one query.</summary>
+internal sealed class InstanceEndpointProvider(Func<ServiceWatch> service, ServiceEndpointQuery query)
+    : IServiceEndpointProvider
 {
-    private readonly TaskCompletionSource _loaded = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly ServiceEndpointQuery _query;
-    private readonly string _path;
-    private readonly ILogger _logger;
-    private readonly SubtreeCache _cache;
-    private readonly Task<Task> _firstLoad;
-    private ConfigurationReloadToken _change = new();
-
-    public InstanceEndpointProvider(IGrainKeeperClient client, string path, ServiceEndpointQuery query, ILogger logger)
-    {
-        (_query, _path, _logger, _cache) = (query, path, logger, new SubtreeCache(client, path));
-        var limit = GrainKeeperClient.Of(client).Session.Options.AttemptTimeout;
-        _firstLoad = Task.WhenAny(_loaded.Task, Task.Delay(limit));
-        _ = FollowAsync();
-    }
-
     public async ValueTask PopulateAsync(IServiceEndpointBuilder endpoints, CancellationToken cancellationToken)
     {
         if (endpoints.Endpoints.Count > 0)
@@ -35,25 +16,14 @@ internal sealed partial class InstanceEndpointProvider : IServiceEndpointProvide
             return;
         }
 
-        await _firstLoad.WaitSharedAsync(cancellationToken).ConfigureAwait(false);
-
-        // The token is taken before the snapshot, so that no change is missed.
-        endpoints.AddChangeToken(Volatile.Read(ref _change));
-        var snapshot = _cache.Current;
-        if (snapshot.IsStale || snapshot.Unreadable.Count > 0)
-        {
-            LogIncomplete(_path, snapshot.Problem?.Message ?? $"the session may not read {snapshot.Unreadable[0]}");
-        }
-
-        var urls = snapshot.ChildrenOf(_path).SelectMany(node => node.GetText().Split('\n'))
-            .Select(line => Uri.TryCreate(line, UriKind.Absolute, out var url) && url.Host.Length > 0 ? url : null)
-            .OfType<Uri>()
-            .Distinct()
-            .ToList();
+        var (addresses, change) = await service().ReadAsync(cancellationToken).ConfigureAwait(false);
+        endpoints.AddChangeToken(change);
+        var urls = addresses.FindAll(a => string.Equals(a.Name, query.EndpointName, StringComparison.OrdinalIgnoreCase))
+            .ConvertAll(a => a.Url);
 
         // Of a query such as https+http://orders, the first scheme that has instances applies.
-        var scheme = _query.IncludedSchemes.FirstOrDefault(s => urls.Exists(url => url.Scheme == s));
-        var allowsAll = !_query.ToString()!.Contains("://", StringComparison.Ordinal);
+        var scheme = query.IncludedSchemes.FirstOrDefault(s => urls.Exists(url => url.Scheme == s));
+        var allowsAll = !query.ToString()!.Contains("://", StringComparison.Ordinal);
         foreach (var url in urls.Where(url => allowsAll || url.Scheme == scheme))
         {
             if (ServiceEndpoint.TryParse(url.AbsoluteUri, out var endpoint))
@@ -64,44 +34,55 @@ internal sealed partial class InstanceEndpointProvider : IServiceEndpointProvide
         }
     }
 
-    public ValueTask DisposeAsync() => _cache.DisposeAsync();
+    public ValueTask DisposeAsync() => ValueTask.CompletedTask;
 
     public override string ToString() => "GrainKeeper";
-
-    private async Task FollowAsync()
-    {
-        try
-        {
-            await foreach (var _ in _cache.ObserveAsync().ConfigureAwait(false))
-            {
-                Interlocked.Exchange(ref _change, new()).OnReload();
-                _loaded.TrySetResult();
-            }
-        }
-        catch (GrainKeeperException e)
-        {
-            LogIncomplete(_path, e.Message);
-        }
-        catch (ObjectDisposedException)
-        {
-            // The host has closed its client.
-        }
-    }
-
-    [LoggerMessage(1, LogLevel.Warning, "The instances of {Path} may be outdated or incomplete: {Problem}")]
-    private partial void LogIncomplete(string path, string problem);
 }
 
-/// <summary>Creates providers for service names. Named endpoints and names with dots are left to others.</summary>
-internal sealed class InstanceEndpointProviderFactory(IGrainKeeperClient client, string path, ILogger logger)
-    : IServiceEndpointProviderFactory
+/// <summary>Creates providers for service names. Names with dots are left to others.</summary>
+/// <remarks>
+/// The factory owns the watches, because the resolver disposes of a provider after 10 to 20 idle seconds. A gateway
+/// still waits for its change token then, and a later call may need the last known instances.
+/// </remarks>
+internal sealed class InstanceEndpointProviderFactory(GrainKeeperClient client, string path, ILogger logger)
+    : IServiceEndpointProviderFactory, IDisposable
 {
+    /// <summary>Names may come from outside. Beyond this number, the least recently resolved one is dropped.</summary>
+    private const int MaxServices = 10_000;
+
+    private readonly OrderedDictionary<string, ServiceWatch> _watches = new(StringComparer.Ordinal);
+
     public bool TryCreateProvider(
         ServiceEndpointQuery query, [NotNullWhen(true)] out IServiceEndpointProvider? provider)
     {
-        provider = query.EndpointName is null && GrainKeeperDiscoveryHosting.NameOf(query.ServiceName) is { } name
-            ? new InstanceEndpointProvider(client, Chroot.Child(path, name), query, logger)
+        provider = GrainKeeperDiscoveryHosting.NameOf(query.ServiceName) is { } name
+            ? new InstanceEndpointProvider(() => WatchOf(name), query)
             : null;
         return provider is not null;
+    }
+
+    public void Dispose()
+    {
+        lock (_watches)
+        {
+            foreach (var watch in _watches.Values)
+            {
+                _ = watch.DisposeAsync().AsTask();
+            }
+        }
+    }
+
+    private ServiceWatch WatchOf(string name)
+    {
+        lock (_watches)
+        {
+            if (!_watches.Remove(name, out var watch) && _watches.Count == MaxServices)
+            {
+                _ = Task.Run(_watches.GetAt(0).Value.EvictAsync);
+                _watches.RemoveAt(0);
+            }
+
+            return _watches[name] = watch ?? new ServiceWatch(client, Chroot.Child(path, name), logger);
+        }
     }
 }

@@ -1,89 +1,117 @@
-using System.Net;
-using System.Net.NetworkInformation;
-using System.Net.Sockets;
 using System.Text;
 using GrainKeeper.Client.Recipes;
-using Microsoft.AspNetCore.Hosting.Server;
-using Microsoft.AspNetCore.Hosting.Server.Features;
-using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Options;
 
 namespace GrainKeeper.Client.Hosting;
 
-/// <summary>Keeps a host in a <see cref="ServiceDirectory"/>. Its node has one URL in each line.</summary>
-internal sealed class InstanceRegistration(IServiceProvider services, string path, string service, Uri[]? addresses)
+/// <summary>Keeps a host in a <see cref="ServiceDirectory"/> while it is ready for requests.</summary>
+internal sealed class InstanceRegistration(IServiceProvider services, string service, ServiceInstanceOptions options)
     : BackgroundService, IHostedLifecycleService
 {
     private readonly GrainKeeperClient _client = GrainKeeperClient.Of(services.GetClient());
-    private readonly TaskCompletionSource<Uri[]> _urls = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource<byte[]> _ready = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    public Task StartingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+    /// <summary>All registrations of the host. They leave together, so that their waits do not add up.</summary>
+    private readonly List<InstanceRegistration> _all = services.GetRequiredService<List<InstanceRegistration>>();
 
-    // The web server knows its ports only now.
-    public async Task StartedAsync(CancellationToken cancellationToken) =>
-        _urls.SetResult(addresses ?? await FindUrlsAsync(cancellationToken).ConfigureAwait(false));
+    private readonly HealthCheckService? _health = options.HealthChecks is null ? null
+        : services.GetService<HealthCheckService>()
+            ?? throw new InvalidOperationException($"service {service} follows health checks: call AddHealthChecks()");
 
-    // The instance is removed before the web server refuses connections.
-    public Task StoppingAsync(CancellationToken cancellationToken) => StopAsync(cancellationToken);
+    private Task? _leaving;
+
+    public Task StartingAsync(CancellationToken cancellationToken)
+    {
+        lock (_all)
+        {
+            _all.Add(this);
+        }
+
+        return Task.CompletedTask;
+    }
+
+    // The web server knows its ports only now. Other services may still be starting.
+    public async Task StartedAsync(CancellationToken cancellationToken)
+    {
+        var addresses = await new HostAddresses(services, _client, service).FindAsync(options, cancellationToken)
+            .ConfigureAwait(false);
+        services.GetRequiredService<IHostApplicationLifetime>().ApplicationStarted
+            .Register(() => _ready.TrySetResult(Encoding.UTF8.GetBytes(string.Join('\n', addresses))));
+    }
+
+    // The web server refuses connections only after this.
+    public Task StoppingAsync(CancellationToken cancellationToken)
+    {
+        lock (_all)
+        {
+            return Task.WhenAll(_all.ConvertAll(one => one._leaving ??= one.LeaveAsync(cancellationToken)));
+        }
+    }
 
     public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
-        var urls = await _urls.Task.WaitAsync(stoppingToken).ConfigureAwait(false);
-        var data = Encoding.UTF8.GetBytes(string.Join('\n', urls.Select(url => url.AbsoluteUri)));
-        var instance = new ServiceInstance($"{RecipeName.Of(Environment.MachineName)}-{Guid.NewGuid():N}", data);
-        await new ServiceDirectory(_client, path).RunAsync(service, instance, stoppingToken).ConfigureAwait(false);
-    }
-
-    private async Task<Uri[]> FindUrlsAsync(CancellationToken cancellationToken)
-    {
-        var server = services.GetService<IServer>() ?? throw new InvalidOperationException(
-            $"service {service} has no web server: pass its addresses to AddGrainKeeperServiceInstance");
-        var urls = new List<Uri>();
-        var bindings = (server.Features.Get<IServerAddressesFeature>()?.Addresses ?? []).Select(BindingAddress.Parse);
-        foreach (var binding in bindings.Where(b => !b.IsUnixPipe && !b.IsNamedPipe))
+        var directory = new ServiceDirectory(_client, options.Path);
+        try
         {
-            var host = binding.Host is "*" or "+" or "[::]" or "0.0.0.0"
-                ? $"{await FindOwnAddressAsync(binding.Host == "0.0.0.0", cancellationToken).ConfigureAwait(false)}"
-                : binding.Host;
-            urls.Add(new UriBuilder(binding.Scheme, host, binding.Port, binding.PathBase).Uri);
-        }
-
-        return [.. urls];
-    }
-
-    private async Task<IPAddress> FindOwnAddressAsync(bool needsIPv4, CancellationToken cancellationToken)
-    {
-        var family = needsIPv4 ? AddressFamily.InterNetwork : AddressFamily.Unspecified;
-        foreach (var server in _client.Session.Options.Servers.Servers)
-        {
-            try
+            var data = await _ready.Task.WaitAsync(stoppingToken).ConfigureAwait(false);
+            while (!stoppingToken.IsCancellationRequested)
             {
-                var found = await Dns.GetHostAddressesAsync(server.Host, family, cancellationToken)
-                    .ConfigureAwait(false);
-                if (Array.Find(found, a => !IPAddress.IsLoopback(a)) is { } target)
-                {
-                    // Connecting a UDP socket sends nothing. It only selects a route.
-                    using var socket = new Socket(target.AddressFamily, SocketType.Dgram, ProtocolType.Udp);
-                    await socket.ConnectAsync(target, server.Port, cancellationToken).ConfigureAwait(false);
-                    return ((IPEndPoint)socket.LocalEndPoint!).Address;
-                }
-            }
-            catch (SocketException)
-            {
-                // The next server may have an address and a route.
+                await WaitForHealthAsync(isHealthy: true, stoppingToken).ConfigureAwait(false);
+                using var end = CancellationTokenSource.CreateLinkedTokenSource(stoppingToken);
+                var id = $"{RecipeName.Of(Environment.MachineName)}-{Guid.NewGuid():N}";
+                var registration = directory.RunAsync(service, new ServiceInstance(id, data), end.Token);
+                await Task.WhenAny(registration, WaitForHealthAsync(isHealthy: false, end.Token)).ConfigureAwait(false);
+                await end.CancelAsync().ConfigureAwait(false);
+                await registration.ConfigureAwait(false);
             }
         }
+        catch (OperationCanceledException) when (stoppingToken.IsCancellationRequested)
+        {
+            // The host stops while the instance is not registered.
+        }
+    }
 
-        // The servers are on this machine, but their other clients may not be.
-        return NetworkInterface.GetAllNetworkInterfaces()
-            .Where(i => i.OperationalStatus == OperationalStatus.Up)
-            .Select(i => i.GetIPProperties())
-            .OrderBy(i => i.GatewayAddresses.Count == 0)
-            .SelectMany(i => i.UnicastAddresses, (_, unicast) => unicast.Address)
-            .FirstOrDefault(a => a.AddressFamily == AddressFamily.InterNetwork && !IPAddress.IsLoopback(a))
-            ?? IPAddress.Loopback;
+    private async Task LeaveAsync(CancellationToken token)
+    {
+        await StopAsync(token).ConfigureAwait(false);
+
+        // The other services need a part of the host's time too.
+        var limit = services.GetRequiredService<IOptions<HostOptions>>().Value.ShutdownTimeout;
+        var time = limit >= TimeSpan.Zero && limit / 2 < options.DrainTime ? limit / 2 : options.DrainTime;
+        await Task.Delay(_ready.Task.IsCompleted ? time : TimeSpan.Zero, token)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+
+    private async Task WaitForHealthAsync(bool isHealthy, CancellationToken token)
+    {
+        // In an outage a check of the servers fails on all instances. They would all be removed when it ends.
+        bool Counts() => isHealthy || _client.State == ClientState.Connected;
+
+        while (!(Counts() && await IsHealthyAsync(token).ConfigureAwait(false) == isHealthy && Counts()))
+        {
+            await Task.Delay(_health is null ? Timeout.InfiniteTimeSpan : options.HealthCheckInterval, token)
+                .ConfigureAwait(false);
+        }
+    }
+
+    private async Task<bool> IsHealthyAsync(CancellationToken token)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
+        limit.CancelAfter(ServiceInstanceOptions.HealthCheckTimeout);
+        try
+        {
+            return _health is null
+                || await _health.CheckHealthAsync(options.HealthChecks, limit.Token).WaitAsync(limit.Token)
+                    .ConfigureAwait(false) is { Status: not HealthStatus.Unhealthy };
+        }
+        catch (OperationCanceledException) when (!token.IsCancellationRequested)
+        {
+            return false;
+        }
     }
 }

@@ -1,0 +1,115 @@
+using GrainKeeper.Client.Caching;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Primitives;
+
+namespace GrainKeeper.Client.Hosting;
+
+/// <summary>Follows the instances of one service. During an outage the last known ones remain. Thread-safe.</summary>
+internal sealed partial class ServiceWatch : IAsyncDisposable
+{
+    private readonly TaskCompletionSource _loaded = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly GrainKeeperClient _client;
+    private readonly string _path;
+    private readonly ILogger _logger;
+    private readonly SubtreeCache _cache;
+    private readonly Task<bool> _firstLoad;
+    private ConfigurationReloadToken _change = new();
+
+    public ServiceWatch(GrainKeeperClient client, string path, ILogger logger)
+    {
+        (_client, _path, _logger, _cache) = (client, path, logger, new SubtreeCache(client, path));
+        _firstLoad = WaitForLoadAsync();
+        _ = FollowAsync();
+    }
+
+    /// <summary>Returns the addresses of all instances, and a token for their next change.</summary>
+    public async Task<(List<InstanceAddress> Addresses, IChangeToken Change)> ReadAsync(CancellationToken token)
+    {
+        await _firstLoad.WaitSharedAsync(token).ConfigureAwait(false);
+
+        // The token is taken before the snapshot, so that no change is missed.
+        var change = Volatile.Read(ref _change);
+        var snapshot = _cache.Current;
+        if (snapshot.IsStale || snapshot.Unreadable.Count > 0)
+        {
+            LogIncomplete(_path, snapshot.Problem?.Message ?? $"the session may not read {snapshot.Unreadable[0]}");
+        }
+
+        return ([.. snapshot.ChildrenOf(_path).SelectMany(InstanceAddress.Parse).Distinct()], change);
+    }
+
+    /// <summary>Stops following, and makes those who wait for a change resolve the service again.</summary>
+    public async Task EvictAsync()
+    {
+        await DisposeAsync().ConfigureAwait(false);
+        Notify(Volatile.Read(ref _change));
+    }
+
+    public ValueTask DisposeAsync() => _cache.DisposeAsync();
+
+    /// <summary>Waits for the first snapshot, unless all servers have failed. Callers then continue with DNS.</summary>
+    private async Task<bool> WaitForLoadAsync()
+    {
+        var (step, limit) = (_client.Session.Options.AttemptTimeout, _client.Session.Options.QueueTimeout);
+        for (var waited = step; ; waited += step)
+        {
+            await _loaded.Task.WaitAsync(step).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (_loaded.Task.IsCompleted || _client.Session.HaveAllFailed || waited >= limit)
+            {
+                return _loaded.Task.IsCompleted;
+            }
+        }
+    }
+
+    private async Task FollowAsync()
+    {
+        try
+        {
+            var reported = 0L;
+            await foreach (var snapshot in _cache.ObserveAsync().ConfigureAwait(false))
+            {
+                if (snapshot.ChildrenOf(_path).Where(node => node.Mzxid > reported)
+                    .FirstOrDefault(node => !InstanceAddress.Parse(node).Any()) is { } foreign)
+                {
+                    LogForeign(foreign.Path);
+                }
+
+                reported = snapshot.Zxid;
+                Notify(Interlocked.Exchange(ref _change, new()));
+                _loaded.TrySetResult();
+            }
+        }
+        catch (GrainKeeperException e)
+        {
+            LogIncomplete(_path, e.Message);
+        }
+        catch (ObjectDisposedException)
+        {
+            // The host has closed its client.
+        }
+
+        _loaded.TrySetResult();
+    }
+
+    private void Notify(ConfigurationReloadToken change)
+    {
+        try
+        {
+            change.OnReload();
+        }
+        catch (AggregateException e)
+        {
+            // A subscriber has failed. Later changes must still be reported.
+            _client.ReportCallbackFailure(e);
+        }
+    }
+
+    [LoggerMessage(1, LogLevel.Warning, "The instances of {Path} may be outdated or incomplete: {Problem}")]
+    private partial void LogIncomplete(string path, string problem);
+
+    [LoggerMessage(2, LogLevel.Warning, "The instance {Path} is ignored: its data must have one URL in each line")]
+    private partial void LogForeign(string path);
+}

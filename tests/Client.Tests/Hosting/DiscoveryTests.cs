@@ -1,0 +1,162 @@
+using System.Net;
+using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Tests.Recipes;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.ServiceDiscovery;
+using Microsoft.Extensions.Time.Testing;
+
+namespace GrainKeeper.Client.Tests.Hosting;
+
+/// <summary>Tests service discovery through idle periods, outages and deployments.</summary>
+public sealed class DiscoveryTests : RecipeTest
+{
+    private readonly FakeTimeProvider _clock = new();
+
+    [Fact]
+    public async Task Idle_caller_learns_of_changes_and_keeps_the_instances_during_an_outage()
+    {
+        var writer = await StoreAsync("http://127.0.0.1:1");
+        await using var caller = await CallerAsync();
+        var first = await ResolveAsync(caller, "http://orders");
+
+        PassIdleMinute();
+        await writer.SetDataAsync("/services/orders/a", "http://127.0.0.1:2");
+        await Eventually.Is(() => first.ChangeToken.HasChanged, "the notification");
+        Replica.SwitchOff(1, 2, 3);
+        Replica.BreakAll();
+        PassIdleMinute();
+
+        Assert.Equal("http://127.0.0.1:2/", await FindAsync(caller, "http://orders"));
+    }
+
+    [Fact]
+    public async Task Node_without_a_url_is_logged()
+    {
+        using var log = new RecordingLoggerProvider();
+        await StoreAsync("""{ "address": "127.0.0.1", "port": 1 }""");
+        await using var caller = await CallerAsync(log);
+
+        await ResolveAsync(caller, "http://orders");
+
+        Assert.Equal(
+            ["The instance /services/orders/a is ignored: its data must have one URL in each line"], log.Problems);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Named_ports_and_ports_for_Http2_receive_no_ordinary_calls()
+    {
+        var (web, grpc, admin) = (LoopbackPorts.Take(), LoopbackPorts.Take(), LoopbackPorts.Take());
+        await using var site = await StartSiteAsync(o => o.NamedPorts["admin"] = admin, builder =>
+        {
+            builder.Configuration["Kestrel:Endpoints:Grpc:Url"] = $"http://127.0.0.1:{grpc}";
+            builder.Configuration["Kestrel:Endpoints:Grpc:Protocols"] = "Http2";
+            builder.WebHost.ConfigureKestrel(kestrel =>
+            {
+                kestrel.Configure(builder.Configuration.GetSection("Kestrel"));
+                kestrel.Listen(IPAddress.Loopback, web);
+                kestrel.Listen(IPAddress.Loopback, admin);
+                kestrel.Listen(IPAddress.Loopback, 0, port => port.Protocols = HttpProtocols.Http2);
+            });
+        });
+        await InstancesAsync(1);
+        await using var caller = await CallerAsync();
+
+        Assert.Equal($"http://127.0.0.1:{web}/", await FindAsync(caller, "http://orders"));
+        Assert.Equal($"http://127.0.0.1:{grpc}/", await FindAsync(caller, "http://_grpc.orders"));
+        Assert.Equal($"http://127.0.0.1:{admin}/", await FindAsync(caller, "http://_admin.orders"));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Instance_is_registered_only_while_it_is_healthy()
+    {
+        var (status, checks) = (HealthStatus.Unhealthy, 0);
+        await using var site = await StartSiteAsync(
+            o => (o.HealthChecks, o.HealthCheckInterval) = (_ => true, TimeSpan.FromMilliseconds(10)),
+            builder => builder.Services.AddHealthChecks().AddCheck("own", () => new(status, $"check {++checks}")));
+        await Eventually.Is(() => checks > 3, "several checks");
+        await InstancesAsync(0);
+
+        status = HealthStatus.Degraded;
+        await InstancesAsync(1);
+        status = HealthStatus.Unhealthy;
+        await InstancesAsync(0);
+        status = HealthStatus.Healthy;
+        await InstancesAsync(1);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Stopping_instance_serves_after_it_has_deregistered()
+    {
+        var hour = TimeSpan.FromHours(1);
+        await using var site = await StartSiteAsync(
+            o => o.DrainTime = hour, builder => builder.Services.Configure<HostOptions>(o => o.ShutdownTimeout = hour));
+        await InstancesAsync(1);
+        using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false });
+        using var patience = new CancellationTokenSource();
+
+        var stopping = site.StopAsync(patience.Token);
+        await InstancesAsync(0);
+
+        Assert.Equal(("ok", false), (await http.GetStringAsync(site.Urls.Single()), stopping.IsCompleted));
+        await patience.CancelAsync();
+        await SoonAsync(stopping);
+    }
+
+    private static ValueTask<ServiceEndpointSource> ResolveAsync(IServiceProvider caller, string url) =>
+        caller.GetRequiredService<ServiceEndpointResolver>().GetEndpointsAsync(url, default);
+
+    private static async Task<string> FindAsync(IServiceProvider caller, string url) =>
+        string.Join(' ', (await ResolveAsync(caller, url)).Endpoints);
+
+    /// <summary>Lets the resolver dispose of its providers.</summary>
+    private void PassIdleMinute() => _clock.Advance(TimeSpan.FromMinutes(1));
+
+    private async Task<GrainKeeperClient> StoreAsync(string instance)
+    {
+        var client = await ConnectAsync();
+        await client.CreateAsync("/services");
+        await client.CreateAsync("/services/orders");
+        await client.CreateAsync("/services/orders/a", instance);
+        return client;
+    }
+
+    private async Task<ServiceProvider> CallerAsync(ILoggerProvider? log = null) => new ServiceCollection()
+        .AddSingleton<IGrainKeeperClient>(await ConnectAsync())
+        .AddSingleton<IConfiguration>(new ConfigurationBuilder().Build())
+        .AddSingleton<TimeProvider>(_clock)
+        .AddLogging(logging => logging.AddProvider(log ?? new RecordingLoggerProvider()))
+        .AddGrainKeeperServiceDiscovery()
+        .BuildServiceProvider();
+
+    private async Task InstancesAsync(int count)
+    {
+        var directory = new ServiceDirectory(await ConnectAsync(), "/services");
+        await Eventually.Is(async () => (await directory.FindAsync("orders")).Count == count, $"{count} instances");
+    }
+
+    private async Task<WebApplication> StartSiteAsync(
+        Action<ServiceInstanceOptions> options, Action<WebApplicationBuilder> configure)
+    {
+        var builder = WebApplication.CreateEmptyBuilder(new());
+        builder.WebHost.UseKestrelCore().UseUrls("http://127.0.0.1:0");
+        builder.Services.AddSingleton<IGrainKeeperClient>(await ConnectAsync())
+            .AddGrainKeeperServiceInstance("orders", options);
+        configure(builder);
+        var site = builder.Build();
+        site.Run(context => context.Response.WriteAsync("ok"));
+        await site.StartAsync();
+        return site;
+    }
+}
