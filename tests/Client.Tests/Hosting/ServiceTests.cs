@@ -1,3 +1,4 @@
+using System.Text.Json.Nodes;
 using System.Threading.Channels;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Tests.Recipes;
@@ -84,6 +85,94 @@ public sealed class ServiceTests : RecipeTest
         await ExpectAsync(hour: 2, completed: null);
     }
 
+    [Fact]
+    public async Task Leader_service_gets_its_whole_lifecycle_and_stops_without_the_thread_pool()
+    {
+        var service = new Lifecycle();
+        using var end = new CancellationTokenSource();
+        var running = LeaderServiceHosting.RunAsync(service, untilCancelled: true, end.Token);
+
+        await end.CancelAsync();
+
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => running);
+        Assert.Equal(["starting", "start", "started", "stopping", "stop on its own thread", "stopped"], service.Calls);
+    }
+
+    [Fact]
+    public async Task Callbacks_have_the_ambient_values_of_the_creator_of_their_client()
+    {
+        var (tenant, seen) = (new AsyncLocal<string> { Value = "creator" }, new TaskCompletionSource<string?>());
+
+        await ConnectAsync(LoopbackReplica.Options() with { StateChanged = _ => seen.TrySetResult(tenant.Value) });
+
+        Assert.Equal("creator", await SoonAsync(seen.Task));
+    }
+
+    // The old schedule is daily at 3:00, and ran on the first day. Times are hours since its midnight.
+    [Theory]
+    [InlineData("0 4 * * *", 14, 28)]
+    [InlineData("0 5 * * *", 4, 29)]
+    [InlineData("0 2 * * *", 14, 26)]
+    [InlineData("0 3,5 * * *", 4, 5)]
+    [InlineData("0 * * * *", 14, 15)]
+    [InlineData("0 5 * * *", 28, 29)]
+    [InlineData("0 4 * * *", 30, 28)]
+    public async Task Changed_schedule_repeats_no_run_but_makes_up_for_a_missed_one(string cron, int deployed, int next)
+    {
+        var (clock, client) = (new SetClock(), await ConnectAsync());
+        using var old = await StartAsync(
+            s => s.AddSingleton<TimeProvider>(clock).AddScheduledService<Work>("a", "0 3 * * *"));
+        await StatusAsync("Created");
+        clock.Minutes = 3 * 60;
+        (await ExpectAsync(hour: 3, completed: null)).End.SetResult();
+        await StatusAsync(":\"Completed");
+        await old.StopAsync();
+
+        clock.Minutes = deployed * 60;
+        using var host = await StartAsync(
+            s => s.AddSingleton<TimeProvider>(clock).AddScheduledService<Work>("a", cron));
+        await StatusAsync(cron);
+        if (next > deployed)
+        {
+            var state = JsonNode.Parse(await client.GetTextAsync("/schedules/a"))!;
+            Assert.Equal(Midnight.AddHours(next), (DateTimeOffset)state["Next"]!);
+            clock.Minutes = next * 60;
+        }
+
+        await ExpectAsync(hour: next, completed: 3);
+    }
+
+    [Theory]
+    [InlineData("0 3 * * *", false)]
+    [InlineData("0 4 * * *", true)]
+    public void Change_is_noticed_in_a_state_without_a_definition(string cron, bool isChanged)
+    {
+        var state = new ScheduleState(Midnight.AddHours(3), OccurrenceStatus.Failed, null);
+        var now = Midnight.AddDays(1);
+
+        Assert.Equal(isChanged ? now : null, new CronSchedule(cron, new()).StartAfterChange(state, now));
+    }
+
+    [Theory]
+    [InlineData("0 * * * *", 48)]
+    [InlineData("30 1 * * *", 2)]
+    [Trait("Tier", "Full")]
+    public void Occurrences_advance_when_summer_time_begins_in_Dublin(string cron, int inTwoDays)
+    {
+        var zone = TimeZoneInfo.FindSystemTimeZoneById("Europe/Dublin");
+        var schedule = new CronSchedule(cron, new() { TimeZone = zone });
+        List<DateTimeOffset> times = [new(2030, 3, 30, 12, 0, 0, TimeSpan.Zero)];
+        var end = times[0].AddDays(2);
+
+        while (schedule.After(times[^1]) is var next && next <= end)
+        {
+            Assert.True(next > times[^1], $"{next:u} follows {times[^1]:u}");
+            times.Add(next);
+        }
+
+        Assert.Equal((inTwoDays, times[^1]), (times.Count - 1, schedule.Latest(times[1], end)));
+    }
+
     [Theory]
     [InlineData("every day")]
     [InlineData("0 0 30 2 *")]
@@ -93,6 +182,7 @@ public sealed class ServiceTests : RecipeTest
     [Theory]
     [InlineData("http://orders")]
     [InlineData("https+http://orders")]
+    [Trait("Tier", "Full")]
     public async Task HttpClient_follows_the_instances_and_keeps_them_during_an_outage(string url)
     {
         await using var one = await StartSiteAsync("one");
@@ -180,6 +270,30 @@ public sealed class ServiceTests : RecipeTest
             Stop = stoppingToken;
             started.Writer.TryWrite(this);
             return End.Task.WaitAsync(stoppingToken);
+        }
+    }
+
+    private sealed class Lifecycle : IHostedLifecycleService
+    {
+        public List<string> Calls { get; } = [];
+
+        public Task StartingAsync(CancellationToken cancellationToken) => Note("starting");
+
+        public Task StartAsync(CancellationToken cancellationToken) => Note("start");
+
+        public Task StartedAsync(CancellationToken cancellationToken) => Note("started");
+
+        public Task StoppingAsync(CancellationToken cancellationToken) => Note("stopping");
+
+        public Task StopAsync(CancellationToken cancellationToken) =>
+            Note(Thread.CurrentThread.IsThreadPoolThread ? "stop" : "stop on its own thread");
+
+        public Task StoppedAsync(CancellationToken cancellationToken) => Note("stopped");
+
+        private Task Note(string call)
+        {
+            Calls.Add(call);
+            return Task.CompletedTask;
         }
     }
 

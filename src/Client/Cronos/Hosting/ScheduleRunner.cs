@@ -29,7 +29,7 @@ internal sealed partial class ScheduleRunner(
         var state = await LoadAsync(end).ConfigureAwait(false);
         while (true)
         {
-            var (first, now) = (schedule.After(state.Last), _clock.GetUtcNow());
+            var (first, now) = (schedule.After(state.SettledUntil), _clock.GetUtcNow());
             if (first > now)
             {
                 var wait = TimeSpan.FromMilliseconds(Math.Ceiling((first - now).TotalMilliseconds));
@@ -67,6 +67,12 @@ internal sealed partial class ScheduleRunner(
             state = state with { Status = OccurrenceStatus.Interrupted };
         }
 
+        if (schedule.StartAfterChange(state, _clock.GetUtcNow()) is { } start)
+        {
+            state = state with { ValidAfter = start };
+            LogChanged(path, schedule.Definition, schedule.After(state.SettledUntil));
+        }
+
         if (state.Last - _clock.GetUtcNow() > TimeSpan.FromMinutes(1))
         {
             LogAhead(path, state.Last);
@@ -93,6 +99,7 @@ internal sealed partial class ScheduleRunner(
     private async Task StoreAsync(ScheduleState state, CancellationToken end)
     {
         end.ThrowIfCancellationRequested();
+        state = state with { Schedule = schedule.Definition, Next = schedule.After(state.SettledUntil) };
         var json = JsonSerializer.SerializeToUtf8Bytes(state, ScheduleJson.Default.ScheduleState);
         TreeOperation[] operations =
             [new TreeOperation.Check(leadership.Path, -1), new TreeOperation.SetData(path, json, _version++)];
@@ -141,13 +148,28 @@ internal sealed partial class ScheduleRunner(
 
     [LoggerMessage(5, LogLevel.Warning, "{Path} contains invalid data; the schedule starts again from now")]
     private partial void LogInvalid(string path);
+
+    [LoggerMessage(6, LogLevel.Information, "{Path}: the schedule has changed to {Schedule}; it begins at {Next:u}")]
+    private partial void LogChanged(string path, string schedule, DateTimeOffset next);
 }
 
 /// <summary>The data of a schedule's node.</summary>
 /// <param name="Last">No occurrence up to this time may start.</param>
 /// <param name="Status">The result of the last occurrence.</param>
 /// <param name="LastCompleted">See <see cref="ScheduledOccurrence.LastCompleted"/>.</param>
-internal sealed record ScheduleState(DateTimeOffset Last, OccurrenceStatus Status, DateTimeOffset? LastCompleted);
+internal sealed record ScheduleState(DateTimeOffset Last, OccurrenceStatus Status, DateTimeOffset? LastCompleted)
+{
+    /// <summary>The <see cref="CronSchedule.Definition"/> of the last leader.</summary>
+    public string? Schedule { get; init; }
+
+    /// <summary>The occurrence that this leader planned to run next.</summary>
+    public DateTimeOffset? Next { get; init; }
+
+    /// <summary>After a change of the schedule: its occurrences up to this time do not count.</summary>
+    public DateTimeOffset? ValidAfter { get; init; }
+
+    internal DateTimeOffset SettledUntil => ValidAfter > Last ? ValidAfter.Value : Last;
+}
 
 internal enum OccurrenceStatus
 {

@@ -61,9 +61,9 @@ internal sealed class CronSchedule
         ArgumentNullException.ThrowIfNull(cron);
         ArgumentOutOfRangeException.ThrowIfLessThan(
             options.MaxDelay ?? TimeSpan.MaxValue, TimeSpan.FromSeconds(1), nameof(options.MaxDelay));
-        var fields = cron.Split(default(char[]), StringSplitOptions.RemoveEmptyEntries).Length;
-        _expression = CronExpression.Parse(cron, fields == 6 ? CronFormat.IncludeSeconds : CronFormat.Standard);
-        Options = options;
+        var fields = cron.Split(default(char[]), StringSplitOptions.RemoveEmptyEntries);
+        _expression = CronExpression.Parse(cron, fields.Length == 6 ? CronFormat.IncludeSeconds : CronFormat.Standard);
+        (Options, Definition) = (options, $"{string.Join(' ', fields)} {options.TimeZone.Id}");
         if (After(DateTimeOffset.UnixEpoch) == DateTimeOffset.MaxValue)
         {
             throw new FormatException($"the cron expression '{cron}' never occurs: correct its day and month");
@@ -72,14 +72,53 @@ internal sealed class CronSchedule
 
     public ScheduleOptions Options { get; }
 
+    /// <summary>The expression and the time zone.</summary>
+    public string Definition { get; }
+
     /// <summary>Returns the first occurrence after a time; the maximum value if none follows.</summary>
-    public DateTimeOffset After(DateTimeOffset time) =>
-        _expression.GetNextOccurrence(time, Options.TimeZone) ?? DateTimeOffset.MaxValue;
+    public DateTimeOffset After(DateTimeOffset time)
+    {
+        // In zones with a negative daylight saving time, Cronos returns an earlier time for the skipped hour.
+        for (var from = time; ; from = from.AddTicks(-from.Ticks % TimeSpan.TicksPerMinute).AddMinutes(1))
+        {
+            var next = _expression.GetNextOccurrence(from, Options.TimeZone, inclusive: from > time)
+                ?? DateTimeOffset.MaxValue;
+            if (next > time || next == DateTimeOffset.MaxValue)
+            {
+                return next;
+            }
+        }
+    }
+
+    /// <summary>If a state is that of another schedule, returns up to when this one must not run; else null.</summary>
+    public DateTimeOffset? StartAfterChange(ScheduleState state, DateTimeOffset now)
+    {
+        var (last, isNew) = (state.Last, state.Status == OccurrenceStatus.Created);
+        if (state is not { Schedule: { } definition, Next: { } planned })
+        {
+            // Version 0.5.0 stores no definition. The last run shows a change if it is not an occurrence.
+            return isNew || last <= DateTimeOffset.UnixEpoch || After(last.AddSeconds(-1)) == last ? null : now;
+        }
+
+        if (definition == Definition)
+        {
+            return null;
+        }
+
+        // Past occurrences count only if the old schedule has missed one, and they are nearer to it than to the last.
+        var middle = last + ((planned - last) / 2);
+        var start = planned <= now ? middle : now;
+
+        // A run was only moved if it and an occurrence of this schedule are nearer to each other than to any other.
+        var next = After(last);
+        var isMoved = !isNew && next < middle && After(last - (next - last)) == next;
+        return isMoved && next > start ? next : start;
+    }
 
     /// <summary>Returns the last occurrence up to now, given an earlier one. Bisects, as millions may be due.</summary>
     public DateTimeOffset Latest(DateTimeOffset due, DateTimeOffset now)
     {
-        for (var end = now; After(due) <= now;)
+        for (var end = now; due < end && After(due) <= now;)
         {
             var middle = due + ((end - due) / 2);
             (due, end) = After(middle) is var next && next <= now ? (next, end) : (due, middle);

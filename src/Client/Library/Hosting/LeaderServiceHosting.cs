@@ -52,17 +52,40 @@ public static class LeaderServiceHosting
     /// <summary>Starts a service, and stops it when its work has ended or the token is cancelled.</summary>
     internal static async Task RunAsync(IHostedService service, bool untilCancelled, CancellationToken end)
     {
+        var lifecycle = service as IHostedLifecycleService;
+        await (lifecycle?.StartingAsync(end) ?? Task.CompletedTask).ConfigureAwait(false);
         await service.StartAsync(end).ConfigureAwait(false);
         var work = (service as BackgroundService)?.ExecuteTask ?? Task.CompletedTask;
+
+        // The stop begins on its own thread, because a busy thread pool could delay it until another instance leads.
+        var stop = new Lazy<Task>(() => Task.Factory.StartNew(
+            StopAsync, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default).Unwrap());
+        using var loss = end.Register(() => _ = stop.Value);
         try
         {
+            await (lifecycle?.StartedAsync(end) ?? Task.CompletedTask).ConfigureAwait(false);
             await work.WaitAsync(end).ConfigureAwait(false);
+
+            // Work that returns because of the stop has not completed.
             await Task.Delay(untilCancelled ? Timeout.Infinite : 0, end).ConfigureAwait(false);
         }
         finally
         {
             // The leadership is released only after the work has ended. The host limits its own wait.
-            await service.StopAsync(CancellationToken.None).ConfigureAwait(false);
+            await stop.Value.ConfigureAwait(false);
+        }
+
+        async Task StopAsync()
+        {
+            try
+            {
+                await (lifecycle?.StoppingAsync(CancellationToken.None) ?? Task.CompletedTask).ConfigureAwait(false);
+            }
+            finally
+            {
+                await service.StopAsync(CancellationToken.None).ConfigureAwait(false);
+                await (lifecycle?.StoppedAsync(CancellationToken.None) ?? Task.CompletedTask).ConfigureAwait(false);
+            }
         }
     }
 

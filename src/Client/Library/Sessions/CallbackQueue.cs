@@ -11,6 +11,9 @@ internal sealed class CallbackQueue(SessionScheduler scheduler, int capacity, Ac
 
     private readonly Lock _lock = new();
     private readonly Queue<(Action Callback, bool IsEvent)> _queue = new();
+
+    /// <summary>Callbacks have the <see cref="AsyncLocal{T}"/> values of the code that created the client.</summary>
+    private readonly ExecutionContext? _creator = ExecutionContext.Capture();
     private int _events;
     private bool _isRunning;
 
@@ -92,7 +95,14 @@ internal sealed class CallbackQueue(SessionScheduler scheduler, int capacity, Ac
         {
             try
             {
-                callback();
+                if (_creator is null)
+                {
+                    callback();
+                }
+                else
+                {
+                    ExecutionContext.Run(_creator, static callback => ((Action)callback!)(), callback);
+                }
             }
             catch (Exception e)
             {
