@@ -21,6 +21,9 @@ public abstract class GrainKeeperProviderOptions
     /// <summary>The node below which all clusters and services store their data. Default <c>/orleans</c>.</summary>
     public string Root { get; set; } = "/orleans";
 
-    /// <summary>The ACL of new nodes. Null (default): all permissions for the identities that the session has authenticated, or an open ACL if it has authenticated none.</summary>
+    /// <summary>
+    /// The ACL of new nodes. Null (default): the client's <c>DefaultAcl</c> unless it is open; otherwise all
+    /// permissions for the session's authenticated identities, or an open ACL if it has none.
+    /// </summary>
     public AclList? Acl { get; set; }
 }

@@ -336,6 +336,9 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     /// <summary>The ACL of a create that names none.</summary>
     internal AclList DefaultAcl => _options.DefaultAcl ?? AclList.Open;
 
+    /// <summary>The default ACL unless it is open: that must not weaken nodes that are protected without it.</summary>
+    internal AclList? ProtectingAcl => DefaultAcl.Equals(AclList.Open) ? null : DefaultAcl;
+
     internal OpenNodeWarning OpenNodes { get; }
 
     internal RecipeState Recipes { get; } = new();

@@ -38,9 +38,10 @@ internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string 
 
     /// <summary>Returns the ACL of new nodes.</summary>
     public async ValueTask<AclList> AclAsync(CancellationToken cancellationToken = default) =>
-        _acl ??= (await Client.WhoAmIAsync(cancellationToken)).Any(i => i.Scheme is not ("ip" or "world"))
-            ? new AclList([new AclEntry(Permissions.All, "auth", string.Empty)])
-            : AclList.Open;
+        _acl ??= Client.Unwrap()?.ProtectingAcl
+            ?? ((await Client.WhoAmIAsync(cancellationToken)).Any(i => i.Scheme is not ("ip" or "world"))
+                ? AclList.Creator
+                : AclList.Open);
 
     /// <summary>
     /// Makes a silo wait for the servers when it starts. If they are unavailable, the silo fails to start with a
@@ -58,8 +59,8 @@ internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string 
         {
             try
             {
-                // Ancestors of the root get an open ACL, because other clusters and services share them.
-                var access = path.Length < root.Length ? AclList.Open : await AclAsync(cancellationToken);
+                // Ancestors of the root get the client's default, because other clusters and services share them.
+                var access = path.Length < root.Length ? null : await AclAsync(cancellationToken);
                 await Client.CreateAsync(path, default, CreateMode.Persistent, access, null, cancellationToken);
                 return;
             }
